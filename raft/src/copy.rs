@@ -1,9 +1,9 @@
 //! Point-in-time copies of all shards, for a backup.
 //!
-//! Each leader [pauses](RaftNode::hold) its shard: it stops proposing commands, waits until the
-//! proposed ones are applied, and takes an engine snapshot. Once all shards of the cluster are
-//! paused, they are [resumed](HeldShard::release). All copies then show the same moment. Resuming
-//! fails if a pause expired or the leader changed in between.
+//! Each leader [pauses](RaftNode::hold) writes to its shard, waits until pending commands are
+//! applied, and takes a storage snapshot. No shard is [resumed](HeldShard::release) until all are
+//! paused, so all copies show the same moment. Resuming fails if the pause timed out or the leader
+//! changed.
 
 use std::sync::Arc;
 
@@ -56,7 +56,8 @@ impl Drop for HoldGuard {
 }
 
 impl RaftNode {
-    /// Pauses proposals on a shard that this node leads, at most until `until`.
+    /// Pauses writes to a shard that this node leads, so that it can be copied for a backup. The
+    /// pause ends at `until` at the latest.
     ///
     /// # Errors
     /// This node is not the leader, or the deadline has passed.
@@ -83,11 +84,12 @@ impl HeldShard {
         self.shard.id()
     }
 
-    /// Resumes proposals immediately. Returns the copy of the shard's state that was taken while
-    /// they were [paused](RaftNode::hold).
+    /// Resumes writes to the shard. Returns the copy of its state that was taken while writes were
+    /// [paused](RaftNode::hold).
     ///
     /// # Errors
-    /// The pause expired or leadership was lost, so the copy may be out of date.
+    /// Fails if the pause had already timed out or this node lost leadership, because the copy may
+    /// then be out of date.
     pub async fn release(self) -> Result<ShardCopy, HoldError> {
         let Self { shard, term, hold, copy } = self;
         if !hold.submitter.end_hold(hold.number) {
@@ -102,7 +104,8 @@ impl HeldShard {
     }
 }
 
-/// A point-in-time copy of a shard's state. It pins the rows and segments that it refers to.
+/// A point-in-time copy of a shard's state. While it exists, the rows and segment files that it
+/// needs are kept on disk.
 #[derive(Clone)]
 pub struct ShardCopy {
     live: LiveSnapshot,
@@ -120,7 +123,7 @@ impl ShardCopy {
     }
 }
 
-/// Reads those rows of a shard copy that belong in a backup.
+/// Reads the rows to back up from a point-in-time copy of a shard.
 pub struct CopyRows(RowReader);
 
 impl CopyRows {

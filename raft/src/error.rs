@@ -106,7 +106,8 @@ pub enum ControlError {
         /// The existing replica.
         existing: ReplicaId,
     },
-    /// Another change is in progress, or the change is invalid; the message has the details.
+    /// The change is invalid, or another change to the shard is in progress. The string explains
+    /// which.
     #[error("{0}")]
     Rejected(String),
     /// The replica has stopped.
@@ -131,7 +132,7 @@ pub enum FatalError {
         /// The error message from openraft, or the panic message.
         reason: String,
     },
-    /// A task that all shards share has panicked.
+    /// A Raft background task that serves all shards of this node has panicked.
     #[error("Raft stopped on this node: {0}; restart the node")]
     Task(String),
 }

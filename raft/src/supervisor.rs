@@ -1,8 +1,8 @@
 //! Terminates the process when a Raft task panics.
 //!
-//! openraft does not monitor its tasks: after a panic of its core, a replication stream or the
-//! state machine, the replica would stay registered and make no progress. Every task that openraft
-//! spawns goes through [`Runtime`], and inherits the [`Supervisor`] of its parent task.
+//! openraft does not monitor its tasks, so after a panic a replica would silently stop making
+//! progress. To detect this, openraft spawns every task through [`Runtime`], which reports panics
+//! to the [`Supervisor`] of the parent task.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -40,7 +40,8 @@ impl Supervisor {
         Self { shard: Some(shard), ..self.clone() }
     }
 
-    /// Supervises the tasks that openraft starts within `future`.
+    /// Runs `future` so that a panic in any task that openraft spawns from it is reported to this
+    /// supervisor.
     pub(crate) fn scope<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         CURRENT.scope(self.clone(), future)
     }
@@ -69,7 +70,8 @@ impl Supervisor {
     }
 
     fn report(&self, panic: &(dyn Any + Send)) {
-        // Timers panic while the runtime shuts down; that must not change the exit status.
+        // Ignore panics during shutdown: Tokio's timers panic when the runtime stops, which is not
+        // a failure.
         if self.admission.is_stopping() {
             return;
         }

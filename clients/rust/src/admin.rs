@@ -26,7 +26,8 @@ pub struct Admin {
     client: Client,
 }
 
-/// Defines methods for a queue's messages. These try the queue's leader first.
+/// Defines client methods that operate on a queue's messages. Each method tries the queue's leader
+/// first.
 macro_rules! queue_calls {
     ($($(#[$doc:meta])* $retry:ident $name:ident($request:ident) -> $response:ident;)*) => {
         impl Admin {$(
@@ -190,8 +191,8 @@ calls! {
 
     /// Looks up offsets. Partitions fail individually, so check every result.
     LogClient Always list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
-    /// Allocates a producer id, or the next epoch of an existing id. An unused id takes no
-    /// resources.
+    /// Allocates an id for an idempotent producer, or bumps the epoch of an existing id. An id that
+    /// is never used takes no resources.
     LogClient Always init_producer(InitProducerRequest) -> InitProducerResponse;
     /// Deletes the records below an offset. Partitions fail individually, so check every result.
     LogClient Always delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse;
@@ -226,8 +227,8 @@ queue_calls! {
 }
 
 impl Admin {
-    /// Receives messages under an attempt id. If the response is lost, a retry with the same id
-    /// returns the same messages.
+    /// Receives messages with a caller-chosen attempt id, like SQS's `ReceiveRequestAttemptId`. If
+    /// the response is lost, a retry with the same id returns the same messages.
     ///
     /// # Errors
     /// Same as [`receive`](Self::receive).

@@ -19,7 +19,8 @@ use crate::{Client, Error};
 const IN_FLIGHT_MAX: usize = 1_024;
 /// Capacity of the channel of requests that wait to be written to the stream.
 pub(crate) const QUEUE_MAX: usize = 64;
-/// Extra time allowed beyond the request timeout before the stream counts as broken.
+/// If a response is still missing this long after its request timed out, the stream counts as
+/// broken.
 pub(crate) const GRACE: Duration = Duration::from_secs(5);
 
 /// A streaming RPC whose responses are matched to requests by correlation id.
@@ -28,7 +29,7 @@ pub(crate) trait StreamingCall {
     type StreamResponse;
     /// The result that is returned to the caller.
     type Outcome;
-    /// A buffer reservation that is held until the response arrives.
+    /// A guard that reserves memory for a request until its response arrives.
     type Permit;
 
     /// Opens a stream.
@@ -75,9 +76,9 @@ impl<'a, C: StreamingCall> RequestStream<'a, C> {
         Self { address, timeout, next_id: 1, in_flight: BTreeMap::new() }
     }
 
-    /// Sends jobs until `jobs` is closed or `should_switch` returns true, then waits for the
-    /// in-flight responses. In the second case, returns the unsent job that belongs on another
-    /// stream.
+    /// Sends the requests from `jobs` until that channel closes or `should_switch` says that a
+    /// request belongs on another stream. Then waits for the outstanding responses, and returns
+    /// that unsent request, if any.
     ///
     /// # Errors
     /// Returns an error if the stream breaks. The caller must then [fail](Self::fail) the in-flight
@@ -123,8 +124,8 @@ impl<'a, C: StreamingCall> RequestStream<'a, C> {
         let id = self.next_id;
         self.next_id += 1;
         C::set_correlation_id(&mut request, id);
-        // The channel has capacity for all in-flight requests. If it is closed, the response stream
-        // ends too, which fails this request.
+        // The send can fail only if the stream has closed, since the channel has room for all
+        // in-flight requests. This request then fails when the response stream ends.
         let _ = requests.try_send(request);
         self.in_flight
             .insert(id, InFlightRequest { sent_at: Instant::now(), response_tx, _permit: permit });
@@ -162,8 +163,8 @@ impl<'a, C: StreamingCall> RequestStream<'a, C> {
         Error::new(v1::ErrorKind::Unknown, message)
     }
 
-    /// Fails all in-flight requests. Their outcome is unknown unless the node ended the stream with
-    /// an error code: a node first responds to every request that it has started.
+    /// Fails all in-flight requests. If the node ended the stream with an error code, it had not
+    /// started them, so they get that error. Otherwise their outcome is unknown.
     pub(crate) fn fail(&mut self, error: &Error) {
         let kind = if error.code == 0 { v1::ErrorKind::Unknown } else { error.kind };
         for (_, request) in std::mem::take(&mut self.in_flight) {

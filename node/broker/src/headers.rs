@@ -7,8 +7,8 @@ use kontiki_shards::options::bounds::RESERVED_PREFIX;
 
 use crate::session::Protocol;
 
-/// Returns the prefix of the headers in which a protocol's gateway stores message properties that
-/// records have no field for. That gateway rejects client headers with this prefix.
+/// Returns the header name prefix under which the SQS or AMQP gateway stores its protocol's message
+/// properties. The gateway itself rejects client headers with this prefix.
 fn gateway_prefix(protocol: Protocol) -> Option<&'static [u8]> {
     match protocol {
         Protocol::Sqs => Some(b"kontiki.sqs"),
@@ -18,7 +18,7 @@ fn gateway_prefix(protocol: Protocol) -> Option<&'static [u8]> {
 }
 
 /// # Errors
-/// A header name is reserved; the error names the first such header.
+/// Fails if a header has a name that is reserved for the broker.
 pub(crate) fn check(protocol: Protocol, headers: &[Header]) -> Result<(), Error> {
     let reserved = |header: &&Header| {
         header.name.starts_with(RESERVED_PREFIX.as_bytes())

@@ -82,8 +82,8 @@ fn single_char_words() -> Vec<String> {
     letters.take(86).map(String::from).collect()
 }
 
-/// Builds the worst case: patterns of three words in order, each after a `#`, followed by a word
-/// that never occurs. Routing visits every trie node and matches nothing.
+/// Builds the worst case for a topic exchange: patterns of the form `#.a.#.b.#.c.#.never`. Routing
+/// visits every trie node and matches nothing.
 fn near_match_table() -> Table {
     let mut table = table(Kind::Topic);
     let words = single_char_words();

@@ -1,18 +1,19 @@
-//! The destinations of the bindings that share one entry, such as a routing key, in an exchange's
-//! index: usually one, rarely many.
+//! A compact list of binding destinations, for example those of all bindings with the same routing
+//! key. It usually has a single element.
 
 /// The destination of a binding, as stored in an exchange's index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sink {
-    /// Id of the destination: a queue, an exchange, or a content filter in front of one.
+    /// Id of the destination: a queue, an exchange, or an exchange that is reached only if a filter
+    /// matches.
     pub(crate) target: u32,
     /// Id of the binding (or, in a headers exchange, the header rule) that routes to this
     /// destination.
     pub(crate) owner: u32,
 }
 
-/// A list of binding destinations. Insertion and removal take constant time, because each binding
-/// stores its position. A single destination, the common case, needs no heap allocation.
+/// A list of binding destinations, with constant-time insertion and removal by index. The common
+/// case of a single destination needs no heap allocation.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Sinks {
     #[default]
@@ -52,8 +53,8 @@ impl Sinks {
         }
     }
 
-    /// Removes the destination at `position`, which belongs to `owner`. If another destination is
-    /// moved into that position, returns its owner.
+    /// Removes the destination at `position`; `owner` is the id of its binding or header rule. If
+    /// another destination is moved to fill the gap, returns that one's `owner`.
     pub(crate) fn remove(&mut self, position: u32, owner: u32) -> Option<u32> {
         let at = position as usize;
         let actual_owner = self.as_slice().get(at).map(|sink| sink.owner);

@@ -1,8 +1,8 @@
 //! The routing table: exchanges by name, bindings by ID, and the indexes over them.
 //!
-//! Each binding is referenced from four structures: its source's index, its source's outgoing list,
-//! its destination's incoming list, and a hash table that detects duplicates. A binding stores its
-//! positions in them, so it can be removed in constant time.
+//! A binding is listed in four places: the routing index and the binding list of its source
+//! exchange, the binding list of its destination, and a hash table that detects duplicates. It
+//! stores its position in each, so it can be removed in constant time.
 
 mod bind;
 mod route;
@@ -31,7 +31,8 @@ enum Node {
     Queue(QueueId),
     /// An exchange, by ID.
     Exchange(u32),
-    /// A caller-defined condition that guards an exchange.
+    /// An exchange that receives a message only if a condition holds. The caller evaluates the
+    /// condition.
     Gate {
         gate: GateId,
         exchange: u32,
@@ -40,10 +41,10 @@ enum Node {
 
 /// The exchanges of one virtual host with their bindings, compiled for routing.
 ///
-/// The cost of a change is proportional to its size, not to the size of the table: for a binding,
-/// to its words or arguments (see [`Kind::ConsistentHash`](crate::Kind) for weights). A rejected
-/// change has no effect. Routing results depend only on the current exchanges and bindings, not on
-/// the order in which they were added.
+/// The cost of a change does not depend on the size of the table. Adding or removing a binding
+/// costs time proportional to its number of words or arguments (see
+/// [`Kind::ConsistentHash`](crate::Kind) for weighted bindings). A rejected change has no effect.
+/// Routing results do not depend on the order in which exchanges and bindings were added.
 ///
 /// The default exchange `""`, which routes to each queue by its name, is not part of the table: the
 /// caller looks up the queue by the routing key.
@@ -66,13 +67,13 @@ pub struct Table {
     exchanges: Slab<Exchange>,
     names: HashMap<Box<str>, u32, FixedState>,
     bindings: Slab<StoredBinding>,
-    /// Binding IDs, hashed by source, target, syntax, key and arguments.
+    /// The IDs of all bindings, hashed by their full definition, to detect duplicates.
     identities: HashTable<u32>,
     targets: Slab<Target>,
     /// Destination ID of each bound queue.
     queues: HashMap<QueueId, u32, FixedState>,
-    /// Destination ID of each gate (a condition on a binding to an exchange), keyed by gate ID and
-    /// exchange ID.
+    /// Destination ID of each conditional route to an exchange, keyed by the IDs of the condition
+    /// and the exchange.
     gates: HashMap<(GateId, u32), u32, FixedState>,
     hasher: FixedState,
 }
@@ -158,7 +159,7 @@ impl Table {
             return Err(Error::DefaultExchange);
         }
         let Some(id) = self.names.get(name).copied() else { return Ok(false) };
-        // Removes from the end, so that no list entries have to move.
+        // Remove the last binding first, so that the other list entries do not have to move.
         while let Some(binding) = self.exchanges.get(id).outgoing.last() {
             self.remove_binding(*binding);
         }
@@ -183,8 +184,8 @@ impl Table {
         Some(&self.exchanges.get(*id).declaration)
     }
 
-    /// Returns the number of bindings that have the exchange as their source, or 0 if it does not
-    /// exist. An exchange without any is unused for AMQP's `if-unused` and auto-delete.
+    /// Returns the number of bindings whose source is the exchange `name`, or 0 if it does not
+    /// exist. AMQP's `if-unused` and auto-delete treat 0 as unused.
     #[must_use]
     pub fn bindings_from(&self, name: &str) -> usize {
         self.names.get(name).map_or(0, |id| self.exchanges.get(*id).outgoing.len())
@@ -218,8 +219,8 @@ impl Table {
         self.names.values().map(|id| &self.exchanges.get(*id).index)
     }
 
-    /// Returns the sizes of the internal tables: bindings, queues plus conditional destinations,
-    /// and all destinations.
+    /// Returns three counts: bindings, destinations that are queues or conditional routes, and all
+    /// destinations.
     #[cfg(test)]
     pub(crate) fn sizes(&self) -> (usize, usize, usize) {
         let queues_and_gates = self.queues.len() + self.gates.len();

@@ -30,12 +30,12 @@ enum Edge {
 struct Node {
     parent: u32,
     edge: Edge,
-    /// Number of outgoing edges labeled with a literal word.
+    /// Number of children that are reached by a literal word rather than a wildcard.
     branches: u32,
-    /// Bloom-style bitmask of the outgoing word edges and the `*` edge. Bits of removed words may
-    /// stay set until the last word edge is removed.
+    /// A Bloom filter of the words (and `*`) for which this node has a child. Bits of removed words
+    /// may stay set until no child for a literal word remains.
     edge_mask: u64,
-    /// The child for `*`. It is nonzero because ID 0 is the root, which is never a child.
+    /// The child node for the `*` wildcard. Its ID is never 0, which is the root's ID.
     one: Option<NonZeroU32>,
     /// The child for `#`.
     any: Option<NonZeroU32>,
@@ -56,21 +56,22 @@ impl Node {
 /// The bit of a trie node's `edge_mask` that indicates an outgoing `*` edge.
 const STAR_BIT: u64 = 1 << 63;
 
-/// Returns the bits that a trie node's `edge_mask` is tested against: the node can match this word
-/// only if it has one of them. This rules out most nodes without a hash lookup.
+/// Returns a bitmask for `word`. A trie node can have a child that matches the word only if its
+/// `edge_mask` shares a bit with it, which avoids most hash lookups.
 fn word_mask(word: Option<u32>) -> u64 {
     STAR_BIT | word.map_or(0, |word| 1 << (word % 63))
 }
 
-/// Scratch buffers for matching a key, reused between messages.
+/// Scratch buffers for matching a routing key against topic patterns, reused between messages.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TrieScratch {
     words: Vec<Option<u32>>,
-    /// The nodes reached at the current word, except `#` nodes.
+    /// The trie nodes that match the routing key up to the current word. `#` nodes are kept in
+    /// `sticky` instead.
     active: Vec<u32>,
     next: Vec<u32>,
-    /// The trie nodes for `#` reached so far, each with the bitmask of its outgoing edges. They
-    /// stay active for the rest of the routing key, because `#` matches any word.
+    /// The `#` wildcard nodes reached so far, each with its `edge_mask`. They are tested against
+    /// every remaining word of the routing key, because `#` matches any number of words.
     sticky: Vec<(u32, u64)>,
     is_sticky: VisitedSet,
 }
@@ -92,8 +93,8 @@ impl Trie {
         Self { nodes, words: WordInterner::new(hasher), branches }
     }
 
-    /// Adds a destination for `pattern`. Returns the ID of the pattern's trie node and the
-    /// destination's position in that node.
+    /// Adds a binding's destination under `pattern`. Returns the ID of the trie node where the
+    /// pattern ends, and the index in that node's list of destinations.
     pub(crate) fn insert(&mut self, pattern: &Pattern, sink: Sink) -> (u32, u32) {
         let mut at = ROOT;
         for token in pattern.tokens() {
@@ -143,8 +144,8 @@ impl Trie {
         child
     }
 
-    /// Removes the destination of binding `owner`, at `position` in trie node `at`. Returns the
-    /// binding whose destination was moved into that position, if any.
+    /// Removes the destination of binding `owner`, at index `position` in trie node `at`. If
+    /// another binding's destination is moved to fill the gap, returns that binding's id.
     pub(crate) fn remove(&mut self, at: u32, position: u32, owner: u32) -> Option<u32> {
         let moved = self.nodes.get_mut(at).sinks.remove(position, owner);
         self.prune(at);
@@ -218,8 +219,8 @@ impl Trie {
         }
     }
 
-    /// Adds the children of node `at` that match `word` to `next`. They need no deduplication: a
-    /// node other than `#` has one incoming edge and is reached at most once per word.
+    /// Appends to `next` the children of trie node `at` that match `word`, literally or by `*`. No
+    /// child is added twice, because each has only one parent.
     fn step(&self, at: u32, word: Option<u32>, next: &mut Vec<u32>) {
         let node = self.nodes.get(at);
         if let Some(word) = word
@@ -231,8 +232,8 @@ impl Trie {
         next.extend(node.one.map(NonZeroU32::get));
     }
 
-    /// Activates the chain of `#` nodes below node `at`, which are reachable without consuming a
-    /// word.
+    /// Adds to `sticky` the `#` wildcard nodes that directly follow trie node `at`. They are
+    /// reached immediately, because `#` can match zero words.
     fn activate_hash_nodes(
         &self,
         mut at: u32,

@@ -1,4 +1,5 @@
-//! The wall time of the majority of nodes, for absolute times that are exchanged with clients.
+//! The wall-clock time according to a majority of the nodes. It is used for timestamps that clients
+//! send or see.
 //!
 //! This time follows a jump of the wall clocks immediately. Durations, retention and expiry use
 //! [`Node::time_ms`] instead, which never jumps.
@@ -9,14 +10,15 @@ use kontiki_state::partition::{Append, Command};
 use crate::node::Node;
 
 impl Node {
-    /// The time by the wall clocks of a majority, in milliseconds since 1970. It can step back.
+    /// Returns the wall-clock time according to a majority of the nodes, in milliseconds
+    /// since 1970. It can jump backward.
     #[must_use]
     pub fn wall_ms(&self) -> i64 {
         self.time_ms().saturating_add(self.raft.clock_skew_ms())
     }
 
-    /// Returns the timestamp for a record that has none. It does not follow a backward clock jump,
-    /// because retention would then delete the record early.
+    /// Returns the timestamp for a record that the client sent without one. It ignores backward
+    /// jumps of the wall clocks, which would make retention delete the record early.
     #[must_use]
     pub fn timestamp_ms(&self) -> i64 {
         let skew_ms = self.raft.clock_skew_ms();
@@ -24,8 +26,8 @@ impl Node {
         self.time_ms().saturating_add(if follows { skew_ms } else { 0 })
     }
 
-    /// Builds the command for an append. It includes the wall-clock time if that differs from the
-    /// cluster's clock, which never jumps.
+    /// Builds the Raft command for an append. If the wall-clock time differs from the cluster's
+    /// monotonic clock, the command also carries the wall-clock time.
     #[must_use]
     pub fn append_command(&self, append: Append) -> Command {
         if self.raft.clock_skew_ms() != 0 && self.supports(FeatureLevel::WALL_TIME) {

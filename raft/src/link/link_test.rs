@@ -15,7 +15,8 @@ use tonic::transport::{Channel, Endpoint};
 use super::is_misdirected;
 use crate::{Dialer, RaftNode, RaftNodeConfig, testing};
 
-/// A dialer that, like the real one, resolves a name once per channel.
+/// A test dialer with a fake DNS table. Like the real dialer, it resolves a host name only once per
+/// gRPC channel.
 #[derive(Default)]
 struct Resolver {
     names: Mutex<BTreeMap<String, String>>,

@@ -11,21 +11,23 @@ use super::{PeerChannel, RecipientCheck};
 use crate::node::RaftNode;
 
 impl RaftNode {
-    /// Returns the address of a member's connected link, which may be newer than the catalog's, or
-    /// `recorded` if the link is down.
+    /// Returns the address at which this node is currently connected to `node`. If it is not
+    /// connected, returns `recorded`, the possibly older address from the catalog.
     #[must_use]
     pub fn peer_address(&self, node: NodeId, recorded: &str) -> String {
         let link = self.0.links.get(node).filter(|link| link.is_up());
         link.map_or_else(|| recorded.to_owned(), |link| link.address())
     }
 
-    /// Wraps `channel`, which was dialed to `address`, so that only `node` accepts its calls.
+    /// Wraps a gRPC channel to `address` so that each call names `node` as its recipient. Any other
+    /// node at that address rejects the call.
     #[must_use]
     pub fn peer_channel(&self, node: NodeId, address: &str, channel: Channel) -> PeerChannel {
         PeerChannel::new(&self.0.links, node, address, channel)
     }
 
-    /// Returns the interceptor for services that are called through a [`PeerChannel`].
+    /// Returns a gRPC interceptor that rejects calls meant for a different node. Use it on services
+    /// that are called through a [`PeerChannel`].
     #[must_use]
     pub fn recipient_check(&self) -> RecipientCheck {
         RecipientCheck { node: self.0.node, links: Arc::clone(&self.0.links) }
@@ -45,13 +47,15 @@ impl RaftNode {
         links.iter().filter_map(|link| Some((link.node, link.round_trip()?))).collect()
     }
 
-    /// The longest round trip that this node's heartbeat and election timeouts allow.
+    /// Returns the longest network round-trip time that this node's heartbeat and election timeouts
+    /// can tolerate.
     #[must_use]
     pub fn round_trip_limit(&self) -> Duration {
         Duration::from_millis(self.0.options.round_trip_limit_ms())
     }
 
-    /// Returns `count` times `raft.round_trip_ms_max`.
+    /// Returns a timeout that allows for `count` network round trips, each of
+    /// `raft.round_trip_ms_max`.
     #[must_use]
     pub fn round_trips(&self, count: u64) -> Duration {
         Duration::from_millis(self.0.options.round_trips_ms(count))

@@ -1,4 +1,4 @@
-//! openraft's writer of one shard's log.
+//! Implements openraft's `RaftLogStorage`, which writes the Raft log of one shard.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use crate::committer::{CommitOp, Completion};
 use crate::mutant::{self, Mutant};
 use crate::types::{Entry, EntryPayload, LogId, Types, Vote};
 
-/// Appends, truncates, and purges log entries through the node's committer.
+/// Appends, truncates and purges the entries of one shard's Raft log. Writes are batched with those
+/// of the node's other shards.
 pub(crate) struct LogStore(pub(crate) Arc<ShardLog>);
 
 impl LogStore {
@@ -34,8 +35,8 @@ impl LogStore {
         }
         let locations = match self.0.context.payloads.append(self.0.shard, &large) {
             Ok(locations) => locations,
-            // The disk filled up after these entries were accepted. Keep their payloads in the log
-            // rows instead, since the key-value store has disk space reserved.
+            // The disk is full, but these entries are already accepted. Store their payloads in the
+            // key-value store instead, which has reserved disk space.
             Err(error) if error.is_full() => return Ok(false),
             Err(error) => return Err(crate::error::io(error)),
         };
@@ -51,8 +52,8 @@ impl LogStore {
         Ok(true)
     }
 
-    /// Adds entries to the in-memory end of the log and writes their large payloads to segment
-    /// files. Returns the log rows, their size, and whether the segment files need a sync.
+    /// Caches new log entries in memory and writes their large payloads to segment files. Returns
+    /// the rows to write, their size in bytes, and whether the segment files need a sync.
     fn store(&self, mut entries: Vec<Entry>, last: LogId) -> io::Result<(WriteBatch, usize, bool)> {
         let _storing = self.0.storing.lock().expect("no code panics while it stores payloads");
         let payloads = self.store_payloads(&mut entries)?;

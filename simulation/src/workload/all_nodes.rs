@@ -1,5 +1,5 @@
-//! Writes and reads through all nodes concurrently, with short timeouts, to detect a node that
-//! serves stale data after another node has accepted a write.
+//! A workload that detects stale reads: it writes and reads through all nodes concurrently, with
+//! short timeouts.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -25,8 +25,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
 /// Minimum and maximum pause between two operations on the same node.
 const PAUSE_MS: (u64, u64) = (5, 40);
 
-/// Returns the one partition that all reads and writes of this workload use, so that every write
-/// affects every read.
+/// Returns the single partition that this workload writes and reads, so that every read can reveal
+/// a missed write.
 pub(super) fn target_partition(context: &Context) -> PartitionName {
     PartitionName { topic: context.topics.stable[0].0.clone(), partition: 0 }
 }
@@ -107,7 +107,7 @@ pub(super) async fn read(context: Context) {
     .await;
 }
 
-/// Runs `work` in an independent loop for each node until the client is stopped.
+/// For each node, concurrently calls `work` in a loop until this simulated client is stopped.
 pub(super) async fn each_node(
     context: &Context,
     pause_ms: (u64, u64),

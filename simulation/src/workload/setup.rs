@@ -10,7 +10,8 @@ use crate::check::FinalLog;
 use crate::history::{Call, ClientId, OpResponse, Outcome, PartitionName, Recorder};
 use crate::trace::Trace;
 
-/// Maximum number of attempts; each includes the production client's own retries.
+/// Maximum number of attempts at a client call or final read. Within each attempt, the client
+/// library also retries on its own.
 const RETRY_ATTEMPTS_MAX: usize = 4;
 
 /// Creates the topics, queues, exchanges and subscription that exist for the entire run.
@@ -70,7 +71,7 @@ pub async fn set_up(
     Ok(())
 }
 
-/// Reads all records of the topics that exist for the entire run.
+/// Reads all records at the end of a simulation, from the topics that are never deleted during it.
 ///
 /// # Errors
 /// Fails if a topic cannot be read to its end.

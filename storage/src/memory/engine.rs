@@ -15,7 +15,7 @@ use crate::error::Error;
 /// The sequence number of a write and the keys that it changed.
 type WrittenKeys = (u64, Vec<(Family, Bytes)>);
 
-/// The part of a simulated disk that stores rows.
+/// The key-value store on a simulated disk.
 #[derive(Debug, Clone, Default)]
 pub(super) struct RowsDevice {
     pub(super) status: DeviceStatus,
@@ -27,11 +27,13 @@ pub(super) struct RowsDevice {
     durable: u64,
     /// The writes that are not synced yet, and may be lost in a crash.
     unsynced: VecDeque<WrittenKeys>,
-    /// Keys whose older versions can be pruned once neither a snapshot nor a crash needs them.
+    /// Keys with old versions. Those can be pruned once no snapshot reads them and no simulated
+    /// crash can roll back to them.
     outdated: VecDeque<(u64, Family, Bytes)>,
     /// Number of open snapshots at each sequence number.
     snapshots: BTreeMap<u64, usize>,
-    /// Corrupt rows. `Some` simulates a bad sector, `None` a checksum mismatch.
+    /// The rows that fail to read. The value is `Some` for a simulated bad sector, and `None` for a
+    /// checksum mismatch.
     corrupt: BTreeMap<(Family, Bytes), Option<ReadError>>,
     written_bytes: u64,
 }
@@ -185,7 +187,8 @@ pub struct MemoryEngine {
 }
 
 impl MemoryEngine {
-    /// Opens the rows of a disk. Engines opened on it earlier become stale.
+    /// Opens the key-value store on a simulated disk. Engines that were opened on that disk earlier
+    /// can no longer write.
     #[must_use]
     pub fn open(disk: &Disk) -> Arc<Self> {
         let epoch = disk.rows().open();
@@ -221,7 +224,8 @@ impl Engine for MemoryEngine {
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<Sequence, Error>> {
-        // Read the sequence before the future is polled: a sync covers the writes before the call.
+        // A sync covers only the writes made before this call, so read the last write's sequence
+        // number now, not inside the future.
         let (sequence, delay) = {
             let device = self.disk.rows();
             (device.written, device.status.fault_settings.delay)
@@ -309,7 +313,7 @@ impl Drop for Snapshot {
     }
 }
 
-/// A view that reads a disk's rows directly, without opening an engine.
+/// A read-only view of the key-value store on a simulated disk. It needs no open storage engine.
 pub(super) struct DiskView(pub(super) Disk);
 
 impl View for DiskView {

@@ -16,8 +16,8 @@ pub struct BannedCode {
     pub allowed: &'static [&'static str],
 }
 
-/// Paths that may read a real clock: executables, benchmarks, clients, tests, each crate's
-/// `clock.rs` (which provides the time to the rest of the crate), and one deliberate bug.
+/// Paths that may read the real clock. Library crates do so only in their `clock.rs`; `mutant.rs`
+/// does so to inject a deliberate bug for tests.
 const CLOCK_USERS: &[&str] = &[
     "node/bench",
     "node/cli",
@@ -51,8 +51,8 @@ pub const BANNED: &[BannedCode] = &[
     BannedCode {
         code: ".expect(\"\")",
         reason: "state why the error cannot occur",
-        // This pattern is matched against the raw source, because the lexer makes every string
-        // literal look empty.
+        // This ban is checked against the raw source text. Most others are checked with the
+        // contents of string literals removed.
         allowed: &[],
     },
     BannedCode {
@@ -185,7 +185,8 @@ fn is_explained(source: &Source, index: usize) -> bool {
         }
         let Some(next) = above.checked_sub(1) else { return false };
         let code = source.lines[next].code.trim();
-        // Continue upward through comments, attributes and the start of the same statement.
+        // Keep searching upward for the safety comment, past other comments, attributes and a line
+        // that ends with `=`.
         if !(code.is_empty() || code.starts_with("#[") || code.ends_with('=')) {
             return has_safety_comment(next);
         }

@@ -57,8 +57,8 @@ pub struct PeersArgs {
     /// Batch size for sending, receiving and acknowledging in the `queue` workload.
     #[arg(long, default_value_t = 64)]
     pub batch: usize,
-    /// Messages per second in the second `queue` run, which sends messages one at a time. The first
-    /// run is not rate limited, so its latencies include time spent in the backlog.
+    /// Send rate in messages per second for the `queue` workload. It runs twice: first without a
+    /// limit, then at this rate with one message per send.
     #[arg(long, default_value_t = 2_000)]
     pub queue_rate: u64,
     /// Records per second in the `e2e` workload.
@@ -92,8 +92,8 @@ pub struct RunSettings {
     pub repetitions: u32,
 }
 
-/// The script in Debian's package. The wrapper that Debian puts in PATH would run the server as
-/// another user.
+/// Path of the RabbitMQ start script in Debian's package. It is called directly, because Debian's
+/// wrapper in PATH would run the server as another user.
 const RABBITMQ_DEBIAN: &str = "/usr/lib/rabbitmq/bin/rabbitmq-server";
 
 impl PeersArgs {

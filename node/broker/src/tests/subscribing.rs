@@ -98,7 +98,8 @@ impl Subscriber {
         }
     }
 
-    /// Reads at least `count` records, and returns them sorted as `topic@offset=value`.
+    /// Reads at least `count` records. Returns a sorted list of strings of the form
+    /// `topic@offset=value`.
     async fn take(&mut self, count: usize) -> Vec<String> {
         let mut taken = Vec::new();
         while taken.len() < count {
@@ -220,7 +221,8 @@ async fn only_matching_records_are_delivered_and_the_position_skips_the_rest() {
     let blue = (0..50).map(|_| colored("x", "blue")).collect();
     node.produce("t", 0, blue).await.expect("write succeeds");
     subscriber.advance_to("t", 53).await;
-    // A missing header makes the filter fail for that record only.
+    // The filter fails on a record that lacks the header. That record is skipped, and later ones
+    // are still delivered.
     node.write("t", &["plain"]).await;
     node.produce("t", 0, vec![colored("d", "red")]).await.expect("write succeeds");
     assert_eq!(subscriber.take(1).await, ["t@54=d"]);
@@ -307,7 +309,8 @@ async fn an_ephemeral_subscription_resumes_at_the_positions_of_its_client() {
     let mut subscriber =
         Subscriber::open(&node, SubscribeParams { positions, ..pattern("*") }).await;
     assert_eq!(subscriber.take(3).await, ["new@0=x", "t@1=b", "t@2=c"]);
-    // A position past the end, as from an earlier topic of this name, falls back to the end.
+    // A position past the end of the partition is reset to the end. This can happen if the topic
+    // was deleted and recreated.
     let positions = vec![PartitionPosition { topic: "t".into(), partition: 0, offset: 100 }];
     let mut beyond = Subscriber::open(&node, SubscribeParams { positions, ..pattern("t") }).await;
     assert_eq!(beyond.at("t", 0), Some(100));

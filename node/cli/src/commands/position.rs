@@ -13,7 +13,7 @@ pub(super) const TIME_FORMS: &str = "a date or time (2026-01-31, 2026-01-31T12:0
 /// The value of `--from`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// A position that the client resolves.
+    /// A position that is passed unchanged to the client library, such as an offset or a time.
     At(Position),
     /// This many records before the end of each partition.
     Last(u64),
@@ -59,13 +59,13 @@ fn absolute_ms(text: &str) -> Option<i64> {
     }
     let parse = |omitted: &str| format!("{text}{omitted}").parse::<DateTime<FixedOffset>>().ok();
     let time = ["", "Z", ":00Z", "T00:00:00Z"].into_iter().find_map(parse)?;
-    // Otherwise 01-02-26 would be a date in the year 1.
+    // Require a four-digit year, or `01-02-26` would be read as a date in the year 1.
     (text.find('-') == Some(4)).then(|| time.timestamp_millis())
 }
 
 /// Parses a duration before `now`: `15m`, `-15m` or `15m ago`.
 fn ago_ms(text: &str, now: SystemTime) -> Option<i64> {
-    // `humantime` reads 5M as months, which is too easily meant as minutes.
+    // Reject `M`: `humantime` reads `5M` as five months, but the user probably means minutes.
     if text.contains('M') {
         return None;
     }

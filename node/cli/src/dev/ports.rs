@@ -51,8 +51,8 @@ pub struct Ports {
 }
 
 impl PortArgs {
-    /// Allocates the ports, calling `probe` to check that each is free. Otherwise another cluster
-    /// on the same port could be mistaken for a node that has started.
+    /// Allocates the ports, calling `probe` to check that each is free. Without this check, another
+    /// cluster's listener could be mistaken for a newly started node.
     ///
     /// # Errors
     /// An explicitly requested or mandatory port is in use or out of range.
@@ -122,7 +122,8 @@ struct PortAllocator<P> {
 }
 
 impl<P: Fn(u16) -> io::Result<()>> PortAllocator<P> {
-    /// Reserves one port per node, or none if any of them is unavailable.
+    /// Reserves one port per node, starting at `first` and `step` apart. If any is unavailable,
+    /// fails without reserving any.
     fn claim(&mut self, first: u32, step: u16) -> Result<Vec<u16>, (Exit, String)> {
         let mut ports = Vec::new();
         for port in (first..).step_by(step.into()).take(self.nodes.into()) {

@@ -4,7 +4,7 @@
 #[derive(Debug)]
 pub(crate) struct Wildcard {
     first: Box<str>,
-    /// The segment after each `*`; empty if the pattern has no `*`.
+    /// The literal text after each `*` in the pattern; empty if there is no `*`.
     rest: Vec<Box<str>>,
 }
 
@@ -44,8 +44,8 @@ impl Wildcard {
         Ok(Self { first, rest: parts.collect() })
     }
 
-    /// Returns the fixed cost of matching an input of `bytes` bytes: two steps for each `*` in the
-    /// pattern, and at most two per byte.
+    /// Returns the part of the matching cost that is due to wildcards: two steps per `*`, capped at
+    /// twice the input length `bytes`.
     pub(crate) fn segment_steps(&self, bytes: usize) -> usize {
         self.rest.len().min(bytes).saturating_mul(2)
     }

@@ -17,14 +17,15 @@ use crate::wire::frame::FrameKind;
 
 /// Deliveries pause while this many bytes of deliveries are unwritten.
 const DELIVERY_BYTES_MAX: usize = 512 << 10;
-/// Method processing pauses while this many bytes of responses are unwritten.
+/// The connection stops processing AMQP methods while this many bytes of responses wait to be
+/// written to the socket.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
-/// Heartbeats are aligned to multiples of this period, which divides the shortest heartbeat
-/// interval.
+/// Heartbeat timers fire at multiples of this period, so that connections share wakeups. It must
+/// divide the shortest heartbeat interval evenly.
 const HEARTBEAT_GRID_MS: u32 = 250;
 
-/// Frames waiting to be written. Deliveries and responses have separate limits, so that a client
-/// that does not read its deliveries can still publish and acknowledge.
+/// The frames that wait to be written to a connection's socket. Deliveries and responses have
+/// separate size limits, so unread deliveries do not block publishes or acknowledgements.
 pub(crate) struct Output {
     pub(crate) deliveries: Arc<Gauge>,
     pub(crate) responses: Arc<Gauge>,
@@ -39,13 +40,13 @@ pub(crate) struct Output {
 pub(crate) struct HeartbeatSchedule {
     /// Maximum idle time before a heartbeat is sent.
     pub(crate) interval: Duration,
-    /// The instant from which heartbeat times are rounded, shared by all connections.
+    /// A reference instant shared by all connections, so that their heartbeat timers fire together.
     pub(crate) epoch: Instant,
 }
 
 impl HeartbeatSchedule {
-    /// Returns the idle time until the next heartbeat. The deadline is rounded down to a multiple
-    /// of `HEARTBEAT_GRID_MS`, so that many connections share one wakeup.
+    /// Returns how long the connection may stay idle before a heartbeat is sent. It is shortened so
+    /// that timers fire at multiples of `HEARTBEAT_GRID_MS`, and connections share wakeups.
     fn idle_timeout(self) -> Duration {
         let late_ms = self.epoch.elapsed().subsec_millis() % HEARTBEAT_GRID_MS;
         self.interval.saturating_sub(Duration::from_millis(late_ms.into()))

@@ -8,9 +8,11 @@ use kafka_protocol::messages::RequestHeader;
 use kafka_protocol::protocol::Decodable;
 use kafka_protocol::protocol::buf::ByteBuf;
 
-/// Array lengths up to this value are always accepted: the allocation is small and short-lived.
+/// Array lengths up to this value are not checked against the request size, because preallocating
+/// so few elements is harmless.
 const UNCHECKED_LENGTH_MAX: usize = 4_096;
-/// Maximum number of fields per request. Even an almost empty field takes memory when decoded.
+/// Maximum number of fields in one request. This bounds memory, because a field can be much larger
+/// decoded than on the wire.
 const READS_MAX: u32 = 1_000_000;
 
 /// Decodes a request body. `compact`: whether `version` is a flexible version, with varint lengths.
@@ -27,8 +29,9 @@ pub(crate) fn message<T: Decodable>(
     if !guarded.substituted {
         return decoded;
     }
-    // The first pass replaced each integer that could be an oversized array length with an invalid
-    // length. If it succeeded, none was a length, so decode again with the real values.
+    // Some integers were too large to be array lengths, so the first pass replaced them with an
+    // invalid length. If decoding still succeeded, they were ordinary fields: decode again with
+    // their real values.
     decoded.map_err(|reason| format!("array length exceeds the request size ({reason})"))?;
     guarded = GuardedBuf { unchecked: true, ..GuardedBuf::new(bytes.clone(), compact) };
     T::decode(&mut guarded, version).map_err(|error| error.to_string())
@@ -39,7 +42,7 @@ pub(crate) fn message<T: Decodable>(
 /// # Errors
 /// The reason why the bytes are not a valid header.
 pub(crate) fn header(bytes: Bytes, version: i16) -> Result<(RequestHeader, Bytes), String> {
-    // The header contains no arrays.
+    // A request header contains no arrays, so there are no array lengths to check.
     let mut guarded = GuardedBuf { unchecked: true, ..GuardedBuf::new(bytes, version >= 2) };
     let header = RequestHeader::decode(&mut guarded, version).map_err(|error| error.to_string())?;
     Ok((header, guarded.bytes))
@@ -49,11 +52,12 @@ pub(crate) fn header(bytes: Bytes, version: i16) -> Result<(RequestHeader, Bytes
 struct GuardedBuf {
     bytes: Bytes,
     compact: bool,
-    /// Whether 32-bit integers are returned unchecked.
+    /// Whether to skip the check for oversized array lengths when reading an `i32`.
     unchecked: bool,
-    /// Whether an integer was replaced because it could be an oversized array length.
+    /// Whether the decoder was given an invalid value in place of an integer that could be an
+    /// oversized array length.
     substituted: bool,
-    /// The value and bit count of the partially read varint.
+    /// The varint that is being read: its value so far, and the number of bits read.
     varint: (u64, u32),
     reads_left: u32,
 }
@@ -84,7 +88,8 @@ impl Buf for GuardedBuf {
         self.bytes.advance(count);
     }
 
-    /// The codec reads single bytes only for varints and flags.
+    /// Reads a byte and guards against oversized array lengths in varints. The Kafka decoder reads
+    /// single bytes only for varints and flags.
     fn try_get_u8(&mut self) -> Result<u8, TryGetError> {
         let (requested, available) = (1, self.remaining());
         if available == 0 {
@@ -103,7 +108,8 @@ impl Buf for GuardedBuf {
         Ok(byte)
     }
 
-    /// In non-flexible versions, an `i32` may be an array length or any other field.
+    /// Reads an `i32` and guards against oversized array lengths. Non-flexible Kafka versions
+    /// encode lengths as `i32`, so any such value could be one.
     fn try_get_i32(&mut self) -> Result<i32, TryGetError> {
         let available = self.remaining();
         let first = self.bytes.first_chunk().copied().filter(|_| available > 0);
@@ -153,7 +159,7 @@ mod tests {
         for (version, compact) in [(4, false), (12, true)] {
             assert_eq!(message(&encoded(&request, version), version, compact), Ok(request.clone()));
         }
-        // An integer that far exceeds the request size but is not a length.
+        // A huge integer is accepted in a field that is not an array length.
         let request = ProduceRequest::default().with_timeout_ms(i32::MAX);
         for (version, compact) in [(7, false), (9, true)] {
             assert_eq!(message(&encoded(&request, version), version, compact), Ok(request.clone()));
@@ -179,7 +185,7 @@ mod tests {
     fn the_field_count_of_a_request_is_limited() {
         let mut bytes = BytesMut::new();
         bytes.put_i32(3_000_000);
-        // Empty topic names.
+        // Add three million empty topic names, of two bytes each.
         bytes.resize(4 + 6_000_000, 0);
         assert!(message::<MetadataRequest>(&bytes.freeze(), 4, false).is_err());
     }

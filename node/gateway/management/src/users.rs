@@ -36,8 +36,8 @@ pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Resu
     }
     check_hash(hash)?;
     if !hash.is_empty() {
-        // Check the permission first; otherwise the user would be created before its password hash
-        // is rejected.
+        // Check up front that the caller may set a password hash. A later failure would leave a
+        // newly created user without its password.
         let permitted = call.session.client().may_create_credentials(name);
         permitted.inspect_err(|_| call.session.audit_denial("alter_user", "user", name))?;
     }

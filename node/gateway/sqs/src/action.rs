@@ -73,7 +73,8 @@ actions! { Sns:
 }
 
 impl Sqs {
-    /// Returns the action's name in policies. A batch action uses the name of its single form.
+    /// Returns the name under which access policies refer to this action. For example,
+    /// `SendMessageBatch` is authorized as `SendMessage`.
     pub(crate) fn permission(self) -> &'static str {
         self.row().0.trim_end_matches("Batch")
     }

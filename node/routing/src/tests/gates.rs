@@ -1,4 +1,5 @@
-//! Tests of conditions on exchange-to-exchange bindings, which are called gates.
+//! Tests of conditional bindings between exchanges. The routing table calls such a condition a
+//! gate.
 
 use super::{bind, table};
 use crate::{
@@ -17,8 +18,8 @@ fn gate(table: &mut Table, source: &str, gate: u64, destination: &str, key: &str
     assert!(table.bind(&Binding::to_gate(source, GateId(gate), destination, key)).unwrap());
 }
 
-/// Routes a message that passes only the gates (binding conditions) in `open`. Returns the sorted
-/// IDs of the queues reached and of the gates evaluated.
+/// Routes a message for which only the binding conditions listed in `open` are true. Returns the
+/// sorted IDs of the queues reached and of the conditions evaluated.
 fn route(table: &Table, exchange: &str, keys: &[&str], open: &[u64]) -> (Vec<u64>, Vec<u64>) {
     let mut output = RouteOutput::new();
     let mut evaluated = Vec::new();
@@ -50,8 +51,7 @@ fn gate_forwards_only_accepted_messages() {
     // If a binding condition fails, the conditions further along that route are not evaluated.
     assert_eq!(route(&table, "f", &["a.b"], &[11]), (vec![1], vec![10]));
     assert_eq!(route(&table, "f", &["a.c"], &[10, 11]), (vec![1, 2], vec![10]));
-    // One routing key matches the conditional binding between the exchanges, and another matches a
-    // binding of the second exchange.
+    // A message with several routing keys can use a different key at each exchange on its route.
     assert_eq!(route(&table, "t", &["x.b", "a.b", "y"], &[11]), (vec![2, 3], vec![11]));
 }
 
@@ -104,8 +104,8 @@ fn consistent_hash_does_not_fall_back_from_a_closed_gate() {
         assert_eq!(queues, if evaluated == [1] { vec![1] } else { vec![] });
         owners.extend(evaluated);
     }
-    // The expected values are fixed: if they change, an upgrade would route keys to different
-    // destinations.
+    // Consistent hashing must give the same results in every release, or an upgrade would route
+    // keys to different destinations.
     assert_eq!(owners, FROZEN);
 }
 

@@ -22,10 +22,10 @@ pub struct ListenOptions {
     pub protocol: ListenProtocol,
     /// Listen address, `host:port`.
     pub address: String,
-    /// Address of this node, `host:port`, advertised to clients that connect to a listener with
-    /// this name on any node. A node without such a listener advertises its `node.client_advertise`
-    /// or `node.kafka_advertise` instead. Applies only to gRPC and Kafka. Default: `address`; if
-    /// that is a wildcard (0.0.0.0), the host of the peer address with the port of `address`.
+    /// The address, `host:port`, that this node advertises for this listener (gRPC and Kafka only).
+    /// Clients get it when they connect to the listener of the same name on any node. A node that
+    /// lacks this listener advertises its `node.client_advertise` or `node.kafka_advertise`.
+    /// Default: `address`, with a wildcard host (0.0.0.0) replaced by the host of the peer address.
     pub advertise: Option<String>,
     /// Certificate that this listener presents instead of `tls.certificate_file`, for example one
     /// for the node's public host name.
@@ -52,8 +52,8 @@ pub enum ListenProtocol {
 }
 
 impl ListenProtocol {
-    /// Returns the TLS purpose, which selects the ALPN protocols: HTTP/1.1 clients fail a handshake
-    /// that offers only HTTP/2.
+    /// Returns the kind of TLS listener, which determines the ALPN protocols that it offers.
+    /// HTTP/1.1 clients cannot connect to a listener that offers only HTTP/2.
     #[must_use]
     pub fn purpose(self) -> ListenerKind {
         match self {
@@ -123,7 +123,8 @@ pub fn validate(
         for (key, address) in [("address", &listener.address), ("advertise", &advertised)] {
             split(address).map_err(|reason| (format!("{name}.{key}"), reason))?;
         }
-        // Without a node id this is a shared template, and the peer address may be set later.
+        // A config without a node id is a template for several nodes, so allow a wildcard address
+        // in it.
         if is_wildcard(&advertised) && node.id != 0 {
             let reason = format!(
                 "is not set, and clients cannot connect to {advertised}: set it to this machine's \

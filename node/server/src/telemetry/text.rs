@@ -23,8 +23,8 @@ pub(super) fn json_layer<S, W: io::Write + 'static>(
     layer.json().flatten_event(true)
 }
 
-/// A writer that escapes the control characters that JSON permits in strings. Each write must be
-/// complete UTF-8, as a log line is.
+/// A writer for JSON log lines that also escapes the control characters that JSON leaves unescaped.
+/// Each write must be valid UTF-8 on its own.
 pub(super) struct EscapedJson<W>(W);
 
 impl<W: io::Write> io::Write for EscapedJson<W> {
@@ -38,7 +38,8 @@ impl<W: io::Write> io::Write for EscapedJson<W> {
     }
 }
 
-/// The default field format, escaped. The default alone writes `%value` fields unchanged.
+/// Formats log fields like `tracing`'s default formatter, but escapes control characters. The
+/// default leaves them unescaped in `%value` fields.
 pub(super) struct EscapedFields;
 
 impl<'writer> FormatFields<'writer> for EscapedFields {

@@ -127,7 +127,7 @@ async fn send_rows(
         let is_single_threaded = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
         let read =
             if is_single_threaded { Ok(read()) } else { tokio::task::spawn_blocking(read).await };
-        // The runtime is shutting down.
+        // The blocking task is canceled if the runtime shuts down; just stop then.
         let Ok((part, rest)) = read else { return Ok(()) };
         rows = rest;
         let mut part = part?;

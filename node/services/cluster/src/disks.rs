@@ -1,10 +1,10 @@
 //! Transfers leaderships away from nodes with low disk space, to nodes that have space.
 //!
-//! A node with low disk space reports it to the others in each check round, and they respond with
-//! their own state. While all nodes have space, nothing is sent.
+//! At each periodic check, a node that is low on disk space tells the other nodes, and they reply
+//! with their own disk state. While all nodes have space, nothing is sent.
 //!
-//! A node with a stalled disk reports in the same way. From the responses, its Raft layer learns
-//! which nodes can take over as leaders.
+//! A node whose disk has stalled also tells the other nodes. Their replies show which of them have
+//! working disks and can take over as leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::Cluster;
 use super::leader::{CAUGHT_UP_LAG_MAX, lag};
 
-/// The number of disk check intervals for which a node's report of its disk state stays valid.
+/// A peer's report of its disk state expires after this many disk check intervals.
 const VALID_ROUNDS: u32 = 5;
 
 /// The longest interval at which a node tells its peers that its disk is stalled.
@@ -84,8 +84,8 @@ impl Cluster {
             let is_stalled = self.0.raft.is_disk_stalled();
             if is_stalled || was_stalled {
                 let responsive = self.report_disk_state(self.own_disk_state()).await;
-                // Forget the responsive peers when the stall ends. Otherwise, at the next stall,
-                // this node would give up its leaderships even if their disks had stalled too.
+                // A node with a stalled disk hands its leaderships to these peers. Clear them when
+                // the stall ends, because their disks may be stalled too next time.
                 let peers = if is_stalled { responsive } else { BTreeSet::new() };
                 self.0.raft.set_responsive_peers(peers);
             }
@@ -99,8 +99,8 @@ impl Cluster {
         self.has_low_disk(node) == Some(true)
     }
 
-    /// Checks disk space once. Tells peers if it is low, moves leaderships to nodes with space, and
-    /// stops writes to shards whose followers are out of space.
+    /// Runs one disk space check. If space is low, tells the peers and hands off this node's
+    /// leaderships. Also stops writes to shards where too few replicas have space for a quorum.
     pub(super) async fn check_disks(&self) {
         let own = self.own_disk_state();
         if own.low || self.0.disks.reported_low.load(Ordering::Relaxed) {
@@ -170,8 +170,8 @@ impl Cluster {
     }
 }
 
-/// Picks the next leader: a voter with disk space and an almost complete log. Consecutive shards go
-/// to different nodes.
+/// Picks a new leader among the voters that have disk space and are nearly caught up. The choice
+/// depends on the shard id, to spread leaderships over the nodes.
 fn transfer_target(status: &Status, has_space: impl Fn(&ReplicaId) -> bool) -> Option<ReplicaId> {
     let others = status.voters.iter().copied().filter(|replica| *replica != status.replica);
     let eligible: Vec<ReplicaId> = others
@@ -191,7 +191,7 @@ mod tests {
         ReplicaId::new(NodeId(node), 1)
     }
 
-    /// Node 1 leads; node 4 is far behind.
+    /// Returns the Raft status of a shard that node 1 leads and in which node 4 lags far behind.
     fn status(shard: u32) -> Status {
         Status {
             shard: ShardId(shard),

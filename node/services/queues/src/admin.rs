@@ -75,7 +75,7 @@ pub struct Description {
     pub bytes: u64,
     /// When the oldest message was stored, in milliseconds since 1970, if there is one.
     pub oldest_ms: Option<i64>,
-    /// Cumulative counters.
+    /// Message counters since the queue was created.
     pub totals: Totals,
     /// Consumers known to the leader: those with a pending or recent receive.
     pub consumers: u32,
@@ -92,11 +92,12 @@ struct CatalogQueue {
 }
 
 impl Queues {
-    /// Creates a queue; on return, every node accepts sends to it. Returns its id (0 with
-    /// `validate_only`) and its name. `permit` authorizes the settings.
+    /// Creates a queue and returns its id (0 with `validate_only`) and name. Once this returns,
+    /// every node accepts sends to the queue. `permit` is called to authorize the settings.
     ///
     /// # Errors
-    /// The queue exists, invalid name or setting, a limit is reached, or catalog unavailable.
+    /// Fails if the queue exists, its name or a setting is invalid, a limit is reached, or the
+    /// catalog is unavailable.
     pub async fn create_queue(
         self: &Arc<Self>,
         create: Create,
@@ -134,12 +135,13 @@ impl Queues {
         Ok((id, name))
     }
 
-    /// Changes a queue's settings and returns all of them. A setting in both `set` and `reset` is
-    /// set. `permit` authorizes the change; it gets the old and new settings, so that a concurrent
-    /// change cannot bypass it.
+    /// Changes a queue's settings and returns all its settings. If a name is in both `set` and
+    /// `reset`, `set` wins. `permit` is called with the old and new settings to authorize the
+    /// change.
     ///
     /// # Errors
-    /// Unknown queue, invalid setting, concurrent change, or catalog unavailable.
+    /// Fails if the queue is unknown, a setting is invalid, the settings were changed concurrently,
+    /// or the catalog is unavailable.
     pub async fn alter_queue(
         self: &Arc<Self>,
         name: &str,
@@ -177,7 +179,8 @@ impl Queues {
             topic: topic.topic,
             set: kontiki_topics::settings::parse(&others)?,
             reset: kontiki_topics::settings::parse_names(&reset_others)?,
-            // The command replaces all queue settings, so require the version that was read.
+            // The command overwrites all queue settings, so make it fail if they have changed since
+            // they were read.
             settings_version: Some(topic.settings_version),
             validate_only,
             queue: Some(changed.clone()),
@@ -200,8 +203,8 @@ impl Queues {
         let number = known.as_ref().map_or(0, |known| known.breaker);
         let mut breaker = BreakerState::from_number(number);
         if breaker == BreakerState::Off && queue.breaker().is_some() {
-            // The leader tracks the circuit breaker only from the first receive of its term; until
-            // then, report it as closed.
+            // A new leader creates the circuit breaker at the first receive. Until then, report it
+            // as closed.
             breaker = BreakerState::Closed;
         }
         Ok(Description {
@@ -292,7 +295,7 @@ impl Queues {
         let topic = known.map_err(|error| queue_error(name, error))?;
         match topic.queue.clone() {
             Some(queue) => Ok(CatalogQueue { topic, queue }),
-            // If the name belongs to a topic, the queue lookup returns the "not a queue" error.
+            // The name belongs to a topic. Call `queue` to get the "not a queue" error for it.
             None => Err(self.queue(name).err().unwrap_or_else(|| unknown_queue(name))),
         }
     }

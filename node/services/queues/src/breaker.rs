@@ -11,8 +11,8 @@ use std::time::Duration;
 use kontiki_state::queue::{self, Totals};
 use tokio::time::Instant;
 
-/// Number of counter samples per failure-rate window. A delivery counts for one window plus at most
-/// one sample interval.
+/// How often the circuit breaker samples the delivery counters during one failure-rate window. A
+/// delivery can therefore count for up to one sample interval longer than the window.
 const SAMPLES: usize = 16;
 
 /// The state of a circuit breaker.
@@ -25,7 +25,7 @@ pub enum BreakerState {
     Closed,
     /// Nothing is delivered.
     Open,
-    /// A few probe messages are delivered to test whether consumers have recovered.
+    /// A few trial messages are delivered to test whether consumers have recovered.
     HalfOpen,
 }
 
@@ -145,7 +145,8 @@ impl Breaker {
         let queue::Breaker { window_ms, failure_milli, min_attempts, .. } = self.settings;
         let window = millis(window_ms);
         let interval = window / u32::try_from(SAMPLES).expect("SAMPLES fits in u32");
-        // Keep one sample from before the time window: the window's counts are measured from it.
+        // Drop samples older than the failure-rate window, but keep the newest of them as the
+        // baseline for the counters.
         while self.samples.get(1).is_some_and(|(at, ..)| now.duration_since(*at) >= window) {
             self.samples.pop_front();
         }
@@ -189,7 +190,8 @@ mod tests {
         let begin = Instant::now();
         let at = |ms| begin + Duration::from_millis(ms);
         assert_eq!(breaker.update(at(0), &totals(100, 50, 0)), (None, None));
-        // The breaker stays closed: first there are too few deliveries, then too few failures.
+        // The breaker stays closed in the next two updates: the first has too few deliveries, and
+        // the second too low a failure rate.
         assert_eq!(breaker.update(at(1), &totals(100, 53, 0)), (None, None));
         assert_eq!(breaker.update(at(2), &totals(104, 53, 0)), (None, None));
         assert_eq!(breaker.update(at(3), &totals(104, 54, 0)).0, Some(0));
@@ -199,8 +201,8 @@ mod tests {
         assert_eq!(breaker.update(at(1_003), &totals(104, 54, 0)).0, Some(2));
         assert_eq!(breaker.update(at(1_004), &totals(104, 54, 2)).0, Some(0));
         assert_eq!(breaker.update(at(1_005), &totals(105, 54, 1)).0, Some(0));
-        // A trial message that is released without a failure proves nothing, so the half-open
-        // breaker allows another one.
+        // The half-open breaker delivers trial messages. If one is released, it has neither
+        // succeeded nor failed, so another trial is allowed.
         let released = Totals { released: 1, ..totals(105, 54, 1) };
         assert_eq!(breaker.update(at(1_006), &released).0, Some(1));
         assert_eq!(breaker.update(at(1_007), &totals(106, 54, 0)), (None, None));
@@ -229,8 +231,8 @@ mod tests {
         for failed in 0..100 {
             assert_eq!(breaker.update(now, &totals(0, failed, 0)).0, None, "{failed}");
             assert!(breaker.samples.len() <= SAMPLES + 2);
-            // At this pace, each window has three deliveries, fewer than the `min_attempts` needed
-            // to open the breaker.
+            // These failures are so far apart that no time window has the `min_attempts` deliveries
+            // needed to open the breaker.
             now += Duration::from_millis(800);
         }
     }

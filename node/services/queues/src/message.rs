@@ -4,15 +4,15 @@ use bytes::Bytes;
 use kontiki_records::{BatchBuilder, Header};
 use sha2::{Digest as _, Sha256};
 
-/// Header with a message's group. It and the following headers store the message's delivery
-/// options.
+/// Name of the record header that stores a message's group. The constants below name the headers
+/// for its other delivery options.
 pub(crate) const GROUP: &str = "kontiki.group";
 pub(crate) const DEDUPLICATION: &str = "kontiki.dedup-id";
 pub(crate) const PRIORITY: &str = "kontiki.priority";
 pub(crate) const DELIVER_AT: &str = "kontiki.deliver-at";
 pub(crate) const EXPIRES_AT: &str = "kontiki.expires-at";
-/// Header with the wall-clock time of a send, set only if that is ahead of the cluster's time.
-/// Consumers see it as `sent_ms`.
+/// Header with the wall-clock time at which a message was sent; consumers see it as `sent_ms`. Set
+/// only if the wall clocks are ahead of the cluster's monotonic clock.
 pub(crate) const SENT_AT: &str = "kontiki.sent-at";
 
 /// Upper bound on the size of a batch without its records.
@@ -42,7 +42,8 @@ pub struct NewMessage {
     pub group: String,
     /// The deduplication id; empty: none.
     pub deduplication_id: String,
-    /// Only messages with the same namespace deduplicate each other. SNS topics have their own.
+    /// The scope of the deduplication id: ids are compared only within one namespace. Each SNS
+    /// topic has its own.
     pub deduplication_namespace: Option<[u8; 16]>,
 }
 
@@ -70,8 +71,8 @@ pub(crate) fn digest(kind: &[u8], bytes: &[u8]) -> [u8; 16] {
     sha.finalize()[..16].try_into().expect("SHA-256 has 32 bytes")
 }
 
-/// Hashes a message group name. A collision is harmless: the two groups are then ordered and
-/// scheduled as one.
+/// Hashes a message group name. A collision is harmless: the two groups are then treated as one
+/// group.
 pub(crate) fn group_hash(name: &str) -> u64 {
     let digest = digest(b"group", name.as_bytes());
     u64::from_be_bytes(digest[..8].try_into().expect("the slice has 8 bytes"))

@@ -11,11 +11,11 @@ use kontiki_storage::id::{Offset, PartitionId};
 
 use crate::state::Queues;
 
-/// Format version and length (without checksum) of a receipt for a message that was stored before
-/// any restore from a backup.
+/// Version byte and length (excluding the checksum) of the basic receipt format. Used for messages
+/// that were not stored after a backup restore.
 const PLAIN: (u8, usize) = (1, 25);
-/// Format version and length (without checksum) of a receipt for a message that was stored after a
-/// restore. It ends with an id of that restore.
+/// Version byte and length (excluding the checksum) of the longer receipt format, which also
+/// identifies a backup restore. Used for messages stored after that restore.
 const WITH_ERA: (u8, usize) = (2, 33);
 const CHECKSUM_BYTES: usize = 4;
 
@@ -24,7 +24,8 @@ pub(super) struct Receipt {
     pub queue: PartitionId,
     pub offset: Offset,
     pub lease: u64,
-    /// Identifies the period between two restores from a backup in which the message was stored.
+    /// Identifies the last backup restore before the message was stored. Offsets are reused after a
+    /// restore, so the offset alone is ambiguous.
     pub era: Era,
 }
 
@@ -43,7 +44,7 @@ impl Receipt {
     }
 
     /// # Errors
-    /// The text is truncated, modified or not a receipt at all.
+    /// Fails if `text` is not a valid receipt, for example because it was truncated or modified.
     pub(super) fn decode(text: &str) -> Result<Self, Error> {
         let decoded = BASE64.decode(text).unwrap_or_default();
         let checked = decoded.split_last_chunk::<CHECKSUM_BYTES>().filter(|(bytes, sum)| {
@@ -64,16 +65,16 @@ impl Receipt {
     }
 }
 
-/// Builds the message ids and receipts of one queue. Offsets are reused after a restore from a
-/// backup, so ids and receipts also identify the last restore before the message was stored.
+/// Builds the message ids and receipts of one queue. A restore from a backup causes offsets to be
+/// reused, so both also identify the last restore before the message was stored.
 pub(crate) struct Ids {
     queue: PartitionId,
     eras: Option<Arc<EraStarts>>,
 }
 
 impl Queues {
-    /// Returns the builder of a queue's message ids and receipts. It locks the catalog, so call it
-    /// once per batch.
+    /// Returns the builder of a queue's message ids and receipts. This call locks the catalog, so
+    /// make it once per batch, not per message.
     pub(crate) fn ids(&self, queue: PartitionId) -> Ids {
         let eras = self
             .node
@@ -84,7 +85,8 @@ impl Queues {
 }
 
 impl Ids {
-    /// Creates the id builder for a stream, whose records are identified by their offsets alone.
+    /// Creates the message id builder for an AMQP stream. Unlike a queue's ids, a stream's ids do
+    /// not identify backup restores.
     pub(crate) fn without_eras(queue: PartitionId) -> Self {
         Self { queue, eras: None }
     }
@@ -112,8 +114,8 @@ pub fn offset_of(message_id: &str) -> Option<Offset> {
     u64::from_str_radix(offset, 16).ok().map(Offset)
 }
 
-/// Returns the sequence number in a message id. It increases within a queue and, unlike the offset,
-/// is not reused after a restore from a backup.
+/// Returns a sequence number derived from a message id. It increases within a queue, even across a
+/// restore from a backup, which reuses offsets.
 pub fn sequence_of(message_id: &str) -> Option<u64> {
     let (queue, _) = message_id.split_once('-')?;
     let era = match queue.split_once('.') {

@@ -54,8 +54,7 @@ pub(crate) async fn advance(
         return Ok(Some(Duration::from_millis(left_ms.unsigned_abs())));
     }
     let step = match task.status {
-        // The state machine ends a canceled redrive at its next step, so propose a step that moves
-        // nothing.
+        // To finish canceling a redrive, propose one more step that moves no messages.
         RedriveStatus::Cancelling => empty_step(number, &task),
         RedriveStatus::Running
         | RedriveStatus::Completed
@@ -122,8 +121,8 @@ async fn next_step(
     let to = selector.select(task, page).await;
     let MessageSelector { mut counted, moves, .. } = selector;
     if !task.spec.dry_run {
-        // The state machine counts the moved messages itself, because some may be gone when it
-        // applies this command.
+        // Leave the moved count to the state machine: some of the selected messages may have left
+        // the queue before this step is applied.
         counted.moved = 0;
     }
     let to = Offset(to.max(task.position.0.saturating_add(1)));
@@ -141,22 +140,22 @@ struct MessageSelector<'a> {
     moves: BTreeMap<String, Vec<Offset>>,
 }
 
-/// The filter that selects the messages to redrive, and how much work it may do before yielding to
-/// other tasks.
+/// The filter that selects the messages to redrive, with a work budget after which evaluation
+/// yields to other async tasks.
 struct RedriveFilter {
     filter: Option<Filter>,
     turn: YieldBudget,
 }
 
 impl MessageSelector<'_> {
-    /// Selects the messages to move from a page, within the redrive's message limit and rate.
-    /// Returns the next offset.
+    /// Selects the messages in `page` that the redrive moves, within its count and rate limits.
+    /// Returns the offset at which the next step continues.
     async fn select(&mut self, task: &RedriveTask, page: PeekPage) -> u64 {
         let left = match self.spec.max {
             0 => u64::MAX,
             max => max.saturating_sub(task.progress.moved),
         };
-        // Move at most one second's quota per step.
+        // With a rate limit, one step moves at most one second's worth of messages.
         let quota = match self.spec.per_second {
             0 => u64::MAX,
             per_second => per_second.into(),
@@ -187,8 +186,8 @@ impl MessageSelector<'_> {
         next.map_or(task.end.0, |next| next.min(task.end.0))
     }
 
-    /// Returns the queue to move a message to. Counts the message as moved, or as stranded if it
-    /// cannot be moved.
+    /// Returns the queue to which a redrive should move a message. Counts the message as `moved`,
+    /// or as `stranded` if it cannot be moved.
     fn target_of(&mut self, message: &Message) -> Option<String> {
         // Skip a request/reply message whose sender has timed out: the reply would be discarded.
         if caller_deadline(&message.headers)
@@ -206,8 +205,9 @@ impl MessageSelector<'_> {
         target
     }
 
-    /// Whether the queue `target` exists, is not the source, and accepts the message's size. The
-    /// size includes the headers that the redrive sets, but not the broker's own.
+    /// Whether a redrive can move `message` to the queue `target`: it must exist, differ from the
+    /// source and allow the message's size. The size includes headers that the redrive adds, but
+    /// not the broker's reserved headers.
     fn accepts(&self, target: &str, message: &Message) -> bool {
         if target == self.name {
             return false;
@@ -292,7 +292,7 @@ mod tests {
         let filter = "body.l.all(x, body.l.all(y, x + y > 0))";
         let body = |count: usize| format!("{{\"l\": [{}]}}", vec!["1"; count].join(","));
         assert_eq!(evaluate_many(filter, &body(80), 20).await, (vec![Ok(true); 20], 20));
-        // Evaluation fails if it exceeds the cost limit.
+        // With a larger body, the filter exceeds its cost limit and fails.
         assert_eq!(evaluate_many(filter, &body(800), 3).await, (vec![Err(()); 3], 3));
         assert_eq!(evaluate_many(filter, &body(2), 20).await, (vec![Ok(true); 20], 0));
     }

@@ -1,9 +1,9 @@
 //! Sweeps the partitions that this node leads: deletes records beyond their retention, and expires
 //! idle producers.
 //!
-//! A sweep takes at most [`SWEEP_DURATION_MAX`] regardless of the number of partitions, and
-//! checking a partition takes two short row reads. It iterates over the catalog, so deleted
-//! partitions cost nothing. Memory: about 40 bytes per partition that this node leads.
+//! Every partition is checked at least once per [`SWEEP_DURATION_MAX`], at the cost of two small
+//! row reads. Deleted partitions are not checked. Memory: about 40 bytes per partition that this
+//! node leads.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use kontiki_shards::{Node, check_corruption, is_ready_leader};
 
 use crate::CONCURRENT_PROPOSALS;
 
-/// Maximum time in which retention is checked once for all partitions that this node leads.
+/// Every partition that this node leads has its retention checked at least this often.
 const SWEEP_DURATION_MAX: Duration = Duration::from_secs(60);
-/// Interval between cleanups of old rows that mark partitions as deleted. Used only below
-/// [`FeatureLevel::DELETED_CLEANUP`].
+/// Interval between cleanups of old rows that mark partitions as deleted. Used only until the
+/// cluster reaches [`FeatureLevel::DELETED_CLEANUP`].
 const MARKER_CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
 
 pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
@@ -35,15 +35,16 @@ pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
     let mut expire_at = Instant::now() + expiry;
     let mut markers_at = Instant::now() + MARKER_CLEANUP_INTERVAL;
     loop {
-        // Wake at the shorter of the two intervals, because the retention check also finds idle
-        // producers to expire.
+        // One scan serves both retention and producer expiry, so run it at the shorter of their
+        // intervals.
         tokio::time::sleep(tick.min(expiry)).await;
         let shards = node.led_shards();
         sweep.producers.retain(|id, _| shards.iter().any(|shard| shard.id() == *id));
         let hosted = |shard: &Shard| node.catalog.read(|c| c.partitions_on(shard.id())) as usize;
         let all: usize = shards.iter().map(hosted).sum();
         let mut quota = partitions_per_tick(all, options.partitions_at_once, tick.min(expiry));
-        // Scan to the last partition, and wrap around at most once.
+        // Continue from where the last scan stopped, and wrap around to the first partition at most
+        // once.
         let mut ends_left: u8 = if sweep.next == PartitionId(0) { 1 } else { 2 };
         while quota > 0 && ends_left > 0 && !shards.is_empty() {
             let page = quota.min(options.partitions_at_once);
@@ -70,7 +71,8 @@ pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
     }
 }
 
-/// Returns up to `limit` partitions of active topics on `shards`, starting at `first`.
+/// Returns up to `limit` partitions that are hosted on `shards`, starting at id `first`. Skips
+/// deleted topics.
 fn active(
     catalog: &Catalog,
     shards: &[Shard],
@@ -93,12 +95,12 @@ fn partitions_per_tick(partitions: usize, batch_size: usize, tick: Duration) -> 
     partitions.div_ceil(ticks).max(batch_size).max(1)
 }
 
-/// Maximum time by which a shard's clock may be ahead of the cluster time before retention treats
-/// it as wrong.
+/// If a shard's clock is ahead of the cluster's clock by more than this, retention does not trust
+/// it.
 const CLOCK_AHEAD_MS_MAX: i64 = 60_000;
 
-/// The earliest time at which an idle producer of a partition can expire, and the version of the
-/// topic settings used to compute it.
+/// A cached time before which no producer of a partition can expire. It is valid only for the given
+/// version of the topic's settings.
 #[derive(Debug, Clone, Copy)]
 struct ProducerExpiry {
     settings_version: u64,
@@ -109,7 +111,7 @@ struct ProducerExpiry {
 struct Sweep {
     /// Number of batches deleted by retention.
     retained: Counter,
-    /// The partition at which the sweep continues.
+    /// The partition at which the next retention check starts.
     next: PartitionId,
     producers: HashMap<ShardId, HashMap<PartitionId, ProducerExpiry>>,
 }
@@ -131,7 +133,7 @@ impl Sweep {
         tokio::task::yield_now().await;
     }
 
-    /// Returns whether retention would remove something.
+    /// Returns whether the partition has records that are beyond its retention limits.
     fn inspect(
         &mut self,
         node: &Node,
@@ -157,7 +159,7 @@ impl Sweep {
     ) -> Result<(), kontiki_storage::Error> {
         let expiries = self.producers.entry(shard.id()).or_default();
         let settings_version = state.settings_version;
-        // Later appends only postpone expiry, so a cached future time is still a valid lower bound.
+        // New appends can only delay a producer's expiry, so the cached time is still safe to use.
         let is_valid =
             |due: &ProducerExpiry| due.settings_version == settings_version && due.at_ms > now_ms;
         if expiries.get(&id).is_some_and(is_valid) {
@@ -173,14 +175,14 @@ impl Sweep {
         Ok(())
     }
 
-    /// Forgets the producer expiry times that have passed or belong to deleted partitions. Returns
-    /// whether any had passed.
+    /// Returns whether an idle producer on this shard may be due to expire. Also drops the cached
+    /// expiry times that have passed or belong to deleted partitions.
     fn take_due(&mut self, node: &Node, shard: &Shard) -> bool {
         let now_ms = shard.time_ms();
         let Some(expiries) = self.producers.get_mut(&shard.id()) else { return false };
         node.catalog.read(|catalog| expiries.retain(|id, _| !catalog.is_purged(*id)));
         let before = expiries.len();
-        // The next pass over the partitions recomputes the expiry times removed here.
+        // Drop the times that have passed. The next retention check computes new ones.
         expiries.retain(|_, due| due.at_ms > now_ms);
         expiries.len() < before
     }
@@ -236,16 +238,16 @@ async fn apply_retention(
     }
 }
 
-/// Returns a corrected time for retention if the shard's clock is ahead and would delete recent
-/// records. This happens after the wall clocks step back, or if an earlier release took the time
-/// from a fast clock.
+/// Returns the time that retention should use instead of the shard's clock, if that clock is too
+/// far ahead and would expire records early. This can happen after the wall clocks were set back,
+/// or with a time stored by an earlier release.
 fn earlier_time_ms(shard_ms: i64, cluster_ms: i64, skew_ms: i64) -> Option<i64> {
     let is_ahead = skew_ms < 0 || shard_ms > cluster_ms.saturating_add(CLOCK_AHEAD_MS_MAX);
     is_ahead.then_some(cluster_ms.saturating_add(skew_ms.min(0)))
 }
 
-/// Returns the command that deletes a partition's expired records. If the shard's clock is ahead,
-/// the command names an offset, so that it does not depend on that clock.
+/// Returns the command that deletes a partition's expired records. If the shard's clock is too far
+/// ahead, the command deletes up to an explicit offset instead of by age.
 fn retention_command(
     node: &Node,
     shard: &Shard,

@@ -44,7 +44,7 @@ impl Error {
         Self { retry_after_ms: 500, ..error }
     }
 
-    /// This node's copy of the catalog may lack an acknowledged change.
+    /// Returns the error for a node whose copy of the catalog may be out of date.
     #[must_use]
     pub fn not_caught_up() -> Self {
         let detail = "this node's copy of the catalog may be out of date, because the node has \

@@ -18,9 +18,9 @@ pub struct GroupOptions {
     /// Session timeout for members that do not request one: a member is removed after this long
     /// without a heartbeat. At least 1,000; default 45,000.
     pub session_ms: u32,
-    /// Maximum number of this node's group members that long-poll a coordinator on another node.
-    /// Long polling shows changes at once; further members poll every 0.5 to 5 s. 0 ..= 10,000;
-    /// default 512.
+    /// Maximum number of group members connected to this node that use long polling to reach a
+    /// coordinator on another node. These see group changes at once; any others poll every 0.5 to 5
+    /// s. 0 ..= 10,000; default 512.
     pub held_max: usize,
     /// Time that the first members of a group wait for more members before partitions are assigned.
     /// 0 ..= 60,000; default 100.
@@ -28,9 +28,8 @@ pub struct GroupOptions {
     /// Time after its last commit at which a group without members is deleted, with its offsets. At
     /// least 1,000; default 604,800,000 (7 days).
     pub retention_ms: i64,
-    /// Maximum number of groups with their own series in `/metrics`. Of the groups that this node
-    /// coordinates, those with members come first, then the most recently used. 0 ..= 10,000;
-    /// default 100.
+    /// Maximum number of consumer groups for which this node exports per-group metrics. Groups with
+    /// members are preferred, then the most recently used. 0 ..= 10,000; default 100.
     pub gauges_max: usize,
 }
 

@@ -71,8 +71,8 @@ pub struct Topic {
     /// Set if the topic is a queue, which has exactly one partition.
     #[cbor(n(8), with = "crate::codec::shared", has_nil)]
     pub queue: Option<Arc<QueueSettings>>,
-    /// The first offset stored after each restore from a backup. Set only for queues in a restored
-    /// cluster.
+    /// For each restore from a backup, the offset of the first message stored after it. Set only
+    /// for queues in a restored cluster.
     #[cbor(n(9), with = "crate::codec::shared", has_nil)]
     pub eras: Option<Arc<EraStarts>>,
 }
@@ -92,8 +92,8 @@ impl Topic {
     }
 }
 
-/// Returns `name` with `.` replaced by `_`. Metrics systems cannot distinguish the two, so names
-/// with the same key are rejected, as in Kafka.
+/// Returns `name` with `.` replaced by `_`. As in Kafka, two topic names must not differ only in
+/// these characters, because their metric names would collide.
 pub fn collision_key(name: &str) -> String {
     name.replace('.', "_")
 }

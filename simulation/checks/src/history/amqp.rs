@@ -12,7 +12,7 @@ pub enum AmqpCall {
     Publish(RecordName),
     /// Receives a delivery.
     Deliver {
-        /// The message's name; `None` if the body is not from this workload.
+        /// The identifier that the test publisher wrote into the body; `None` if the body has none.
         message: Option<RecordName>,
         /// The `redelivered` flag: the message may have been delivered before.
         redelivered: bool,

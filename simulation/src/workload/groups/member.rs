@@ -38,7 +38,8 @@ pub(super) struct MemberConfig {
     /// Whether to use the range assignor, which assigns adjacent partitions to the same member.
     pub(super) range: bool,
     pub(super) session_ms: u32,
-    /// Whether the member keeps reading revoked partitions until the coordinator evicts it.
+    /// Whether to simulate a faulty member that keeps reading revoked partitions until the
+    /// coordinator evicts it.
     pub(super) ignores_revokes: bool,
 }
 
@@ -97,8 +98,8 @@ fn to_proto(part: &PartitionName) -> TopicPartition {
 impl Member {
     /// Joins the group. Returns `None` if the request fails or its outcome is unknown.
     pub(super) async fn join(context: &mut Context, config: MemberConfig) -> Option<Self> {
-        // Record a session timeout of 0 (no guarantee) for a member that ignores revocations: its
-        // short rebalance timeout can get it evicted at any time.
+        // A member that ignores revocations can be evicted at any time. Record its session timeout
+        // as 0, so that the checks do not expect it to stay a member.
         let session_ms = if config.ignores_revokes { 0 } else { config.session_ms.into() };
         let mut member = Self {
             id: String::new(),
@@ -372,7 +373,8 @@ impl Member {
         JoinGroupRequest { commit, commit_id, ..Default::default() }
     }
 
-    /// Releases the revoked partitions, after a final commit if `commits` is set.
+    /// Tells the coordinator that the member has given up its revoked partitions. If `commits` is
+    /// set, also commits their offsets.
     pub(super) fn release(&mut self, context: &Context, commits: bool) {
         let revoked = self.owned.iter().filter(|(_, slot)| slot.is_revoked);
         let revoked: Vec<PartitionName> = revoked.map(|(part, _)| part.clone()).collect();
@@ -399,8 +401,8 @@ impl Member {
         }
     }
 
-    /// Sends a request even if it is empty. If the buffer is full, the connection is broken and the
-    /// request gets no response.
+    /// Sends a request, even an empty one. If the send buffer is full, the request is dropped, as
+    /// on a broken connection.
     fn send_always(&mut self, request: JoinGroupRequest) {
         if let Some(stream) = &self.stream
             && stream.requests.try_send(request).is_ok()

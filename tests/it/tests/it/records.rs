@@ -357,7 +357,8 @@ async fn weaker_acks_report_their_durability() {
         nodes[0].log().produce(request(v1::Acks::None)).await.expect("the call succeeds");
     let result = response.into_inner().results.remove(0);
     assert_eq!(result.durability(), v1::Durability::None);
-    // Without failures, both records are committed shortly afterwards.
+    // Neither produce waited for a quorum, but both records are committed soon, because no node
+    // fails.
     wait::until_within(Duration::from_secs(30), "two records", || async {
         match nodes[1].offsets(TOPIC, 0).await {
             Ok((_, 2)) => Ok(()),

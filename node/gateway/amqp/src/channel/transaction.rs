@@ -25,8 +25,8 @@ enum Phase {
     Settling,
 }
 
-/// The buffered publishes of a transaction. Its acknowledgements are buffered with the
-/// unacknowledged deliveries.
+/// The publishes of an AMQP transaction, buffered until `tx.commit`. The transaction's
+/// acknowledgements are tracked separately.
 #[derive(Default)]
 pub(super) struct Transaction {
     entries: Vec<PendingPublish>,
@@ -41,8 +41,8 @@ impl Channel {
             self.publishing.add([entry]);
             return Ok(());
         };
-        // Do not count the message as unprocessed input: that could pause reading from the socket,
-        // and `tx.commit` would never arrive.
+        // A publish waits here until `tx.commit`, so exclude it from the connection's backlog. A
+        // large backlog pauses socket reads, and the commit would never be read.
         entry.cost.backlog = None;
         transaction.bytes += entry.cost.memory.bytes();
         transaction.entries.push(entry);

@@ -1,8 +1,8 @@
 //! Virtual hosts, queues, streams, exchanges and bindings, with RabbitMQ's rules and reply texts.
 //! Used by both channels and the management API.
 //!
-//! Names are AMQP names, local to a virtual host, unless they are called native. A native name is
-//! the broker's cluster-wide name.
+//! In this module, a plain "name" is an AMQP name, local to a virtual host. A "native name" is the
+//! cluster-wide name that the broker uses.
 //!
 //! | module | contents |
 //! |---|---|

@@ -9,10 +9,10 @@ use serde_json::Value;
 use super::settings::arguments_of;
 use super::{AmqpError, Arguments, VirtualHost};
 
-/// Key of the label (free-form metadata) in which a queue, exchange or binding stores its AMQP
-/// declaration.
+/// The metadata key under which a queue, exchange or binding stores the properties that an AMQP
+/// client declared it with.
 pub(super) const DECLARATION_LABEL: &str = "amqp.declared";
-/// Page size for listing the catalog.
+/// Number of entries to request at a time when listing resources from the catalog.
 pub(super) const PAGE_SIZE: u32 = 1_000;
 
 /// The value of `x-queue-type`. All types are replicated.
@@ -55,16 +55,17 @@ pub(super) struct Declaration {
     /// For an exclusive queue: the node id and connection id of its owner.
     pub(super) owner: Option<(u32, String)>,
     pub(super) arguments: Arguments,
-    /// The policy definition last applied to the queue's settings.
+    /// The definition of the RabbitMQ policy that was last applied to this queue.
     pub(super) policy: Arguments,
-    /// Whether this quorum queue has priorities without `x-max-priority`. False for queues declared
-    /// before the cluster reached the required feature level.
+    /// Whether this quorum queue supports message priorities even without `x-max-priority`. False
+    /// if it was declared before the cluster's feature level allowed that.
     pub(super) default_priorities: bool,
-    /// Whether the queue's length and size limits count only ready messages, as in RabbitMQ. Older
-    /// queues switch to this once the cluster's feature level allows it.
+    /// Whether the queue's length and size limits ignore unacknowledged deliveries, as in RabbitMQ.
+    /// Existing queues switch to this once the cluster's feature level allows it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) limits_ready: bool,
-    /// Whether the queue was created through another protocol and has no stored declaration.
+    /// Whether the queue was created through a protocol other than AMQP, and so has no stored AMQP
+    /// declaration.
     #[serde(skip)]
     pub(super) foreign: bool,
 }
@@ -84,7 +85,7 @@ impl Declaration {
 pub struct Queue {
     /// The queue's name in the virtual host.
     pub name: String,
-    /// The broker-internal name of the queue, or of the topic that stores a stream.
+    /// The cluster-wide name of the Kontiki queue or topic that backs this AMQP queue or stream.
     pub native: String,
     /// Unique id, never reused even for the same name.
     pub id: u64,

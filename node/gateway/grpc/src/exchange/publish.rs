@@ -11,7 +11,8 @@ use crate::deadline::Deadline;
 use crate::queue::message_from_wire;
 use crate::{Service, fields};
 
-/// A response omits message IDs if the request produced more than this many copies in total.
+/// Maximum number of message IDs in a publish response, one per message and destination queue.
+/// Above this number, the response omits the IDs.
 const IDS_MAX: usize = 1_000;
 
 type PublishedResult = v1::publish_response::Result;

@@ -231,7 +231,7 @@ async fn an_unread_response_is_evicted_when_memory_is_needed() {
     tokio::time::sleep(Duration::from_secs(11)).await;
     let other =
         fixture.memory.try_reserve(2 * MIB, Purpose::Read).expect("the response was evicted");
-    // A client that eventually reads receives an error status.
+    // If the client later reads the evicted response, it gets an error status.
     let end = next(response.body_mut()).await.expect("trailers").expect("no error");
     let trailers = end.into_trailers().expect("trailers");
     let status = Status::from_header_map(&trailers).expect("a status");

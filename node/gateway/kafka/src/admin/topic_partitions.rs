@@ -85,8 +85,8 @@ impl Api for DescribeTopicPartitions {
     }
 }
 
-/// Returns topics in name order, starting at `from`: all of `names` or, if `names` is empty, enough
-/// topics to fill a page and find the next cursor.
+/// Returns the topics in `names` in name order, starting at `from`. If `names` is empty, lists
+/// enough of the cluster's topics to fill one page and start the next.
 fn find(
     session: &Session,
     names: BTreeSet<String>,
@@ -109,8 +109,8 @@ fn find(
         let last = topics.as_slice().last().map(|topic| topic.topic.clone());
         found.topics.extend(topics.filter(|topic| !topic.is_queue));
         let of = |topic: &TopicInfo| topic.outcome.as_ref().map_or(0, |(_, all)| all.len());
-        // Do not count the first topic: the previous page may already have returned some of its
-        // partitions.
+        // Leave out the first topic when counting partitions: the previous page may already have
+        // returned some of them.
         let collected: usize = found.topics.iter().skip(1).map(of).sum();
         remaining = partitions_max.saturating_sub(collected);
         match last {

@@ -134,8 +134,8 @@ async fn a_move_task_returns_nothing_to_a_queue_whose_policy_denies_sending() {
     for (queue, settings) in [
         ("dead", vec![]),
         ("jobs", vec![("time_to_live_ms", "20"), ("dead_letter", "dead")]),
-        // This invalid policy denies everyone. It must not block the move task, because no dead
-        // letter came from this queue.
+        // An unrelated queue whose invalid policy denies everyone. It must not affect the move
+        // task, which returns no message to it.
         ("other", vec![("label.sqs.Policy", "{")]),
     ] {
         let settings = settings.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned()));
@@ -159,7 +159,8 @@ async fn a_long_poll_delivers_nothing_after_its_policy_has_changed() {
     assert_eq!(root.call("CreateQueue", json!({"QueueName": "jobs"})).await, OK);
     root.set_policy("Allow", "user/ann", "sqs:ReceiveMessage").await;
     let revoke = async {
-        // Let the poll start first. If it starts later, it is denied as well.
+        // Let the long poll start before the policy changes. The test also passes if it starts
+        // later.
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
         root.set_policy("Allow", "user/bob", "sqs:ReceiveMessage").await;
         assert_eq!(root.send().await, OK);

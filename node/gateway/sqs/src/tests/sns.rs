@@ -1,4 +1,5 @@
-//! Tests of per-topic deduplication, and of subscriptions that outlive their queues.
+//! SNS tests: each topic deduplicates its messages separately, and a subscription survives the
+//! deletion of its queue.
 
 use kontiki_broker::exchanges::sns::{NEEDS_POLICY_LABEL, RAW};
 use kontiki_broker::exchanges::{BindingQuery, Publication, Publish};
@@ -128,7 +129,7 @@ async fn the_policy_of_the_new_queue_decides_whether_a_subscription_resumes() {
     node.publish("a", "allowed").await;
     node.expect_bodies(&["allowed"]).await;
 
-    // Simulate a subscriber that was authorized only by the queue's policy.
+    // Mark the subscription as authorized only by the queue's SQS policy, not by access rules.
     let mut bound =
         node.session().list_bindings(&BindingQuery::default()).unwrap().0.remove(0).spec;
     bound.labels.insert(NEEDS_POLICY_LABEL.to_owned(), true.to_string());

@@ -23,7 +23,8 @@ impl fmt::Debug for HealthMetrics {
 
 type ShardGauge = (&'static str, &'static str, fn(&ShardDescription) -> bool);
 
-/// Gauges that count shards by condition. There is no label per shard: there may be thousands.
+/// Gauges that count the shards in a given condition, such as having no leader. They have no
+/// per-shard label, because there may be thousands of shards.
 const SHARDS: [ShardGauge; 6] = [
     ("cluster_shards", "Number of shards, including the catalog", |_| true),
     ("cluster_shards_without_quorum", "Shards without a quorum, as seen by this node", |shard| {

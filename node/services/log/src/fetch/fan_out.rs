@@ -1,7 +1,8 @@
 //! Fans a fetch of several partitions out to the leaders of their shards, concurrently.
 //!
-//! If all partitions are on one shard, its leader waits for `min_bytes`. Otherwise all shards are
-//! first read without waiting, and then long-polled until the total reaches `min_bytes`.
+//! If all partitions are on one shard, its leader long-polls for `min_bytes`. Otherwise each shard
+//! is first read once without waiting. If that yields less than `min_bytes` in total, the shards
+//! are then long-polled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,7 +66,7 @@ struct FanOut<'a> {
 /// The part of a fetch that belongs to one shard.
 struct ShardFetch {
     shard: ShardId,
-    /// Indexes of these partitions in the request.
+    /// For each partition fetched from this shard, its index in the client's request.
     indexes: Vec<usize>,
     parts: Vec<FetchPart>,
     max_bytes: u32,
@@ -120,8 +121,8 @@ impl<'a> FanOut<'a> {
         Duration::from_millis(self.log.node.options.route.timeout_ms)
     }
 
-    /// Fetches from one shard. If `wait` is set, the leader waits for `min_bytes` until the fetch's
-    /// maximum wait has elapsed.
+    /// Fetches from one shard. If `wait` is set, the shard's leader long-polls until it has
+    /// `min_bytes` or the request's wait time is over.
     fn fetch_shard(
         &self,
         at: usize,
@@ -156,7 +157,7 @@ impl<'a> FanOut<'a> {
             }
             Err(error) => {
                 for index in indexes {
-                    // Keep the result of an earlier response, which is still valid.
+                    // If the shard responded successfully earlier in this fetch, keep that result.
                     self.outcomes[*index].get_or_insert_with(|| Err(error.clone()));
                 }
             }
@@ -205,8 +206,8 @@ impl<'a> FanOut<'a> {
                     if failed {
                         return;
                     }
-                    // Poll the shard again only if it returned new records. An early response
-                    // without any means that it is shutting down.
+                    // Poll the shard again only if it returned new records. A shard ends a long
+                    // poll early without records only when it is shutting down.
                     let buffered = self.buffered_bytes(at);
                     let full = buffered >= u64::from(self.shard_fetches[at].max_bytes);
                     if buffered > before && !full && self.should_wait() {
@@ -284,8 +285,8 @@ fn validated_limits(request: &Request) -> Result<(u32, u32), Error> {
     Ok((request.min_bytes.clamp(1, max_bytes), max_bytes))
 }
 
-/// Trims the combined responses of several shards to `max_bytes`. The next fetch returns the
-/// removed batches.
+/// Drops batches from the combined responses of several shards until they fit in `max_bytes`. The
+/// client gets the dropped batches with its next fetch.
 fn trim_to_limit(
     outcomes: &mut [Result<FetchedRecords, Error>],
     offsets: &[u64],

@@ -1,12 +1,12 @@
-//! Coalesces receives: on the leader, one task per queue leases messages for all pending receives
-//! in one command. While the queue is empty, that command is stored in
-//! [`prepared`](super::prepared) and proposed together with the next message.
+//! Serves receive requests in batches. On the leader, one task per queue leases messages for all
+//! waiting requests in a single Raft command. While the queue is empty, that command is kept in
+//! [`prepared`](super::prepared) and proposed together with the next send.
 //!
 //! Receives are served by consumer priority, and in arrival order within a priority. The
 //! `consumers` module decides which consumers the queue's settings allow to be served.
 //!
-//! Memory: about 300 bytes per pending receive, at most `broker.fetch.waiting_max` per node.
-//! Receives that do not wait are limited only per queue.
+//! Memory: about 300 bytes per waiting receive request. A node allows at most
+//! `broker.fetch.waiting_max` long polls; requests without a wait time have only a per-queue limit.
 
 mod demand;
 mod idle;
@@ -37,13 +37,14 @@ use crate::prepared::PreparedSlot;
 use crate::state::Queues;
 use crate::waiter::ReceiveWaiter;
 
-/// Maximum number of receive requests in transit to the task that leases a queue's messages.
+/// Capacity of the channel that carries receive requests to the task that serves them for one
+/// queue.
 const QUEUED_MAX: usize = 32_768;
 /// Maximum number of receive requests that one lease command serves.
 const RECEIVES_PER_COMMAND: usize = 256;
 /// Maximum number of messages that one command leases.
 const LEASES_PER_COMMAND: u32 = 4_096;
-/// How long an idle dispatcher waits for another receive before it exits.
+/// The task that serves a queue's receive requests exits after this long without one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for a queue that is in the catalog but not yet on its shard.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -116,26 +117,28 @@ struct Dispatcher {
     waiters: mpsc::Receiver<ReceiveWaiter>,
     waiting: VecDeque<ReceiveWaiter>,
     schedule: SweepSchedule,
-    /// The queue's state before the last attempt to lease that found no message. The next attempt
-    /// waits until the state differs.
+    /// The queue's state when it was last found to have no message to lease. Leasing is tried again
+    /// only after the state changes.
     empty_at: Option<QueueState>,
     /// Whether all pending receive requests must wait, because none of their consumers may be
     /// served now.
     blocked: bool,
-    /// Whether any receive has had a nonzero consumer priority.
+    /// Whether any receive request so far has set a consumer priority other than 0.
     prioritized: bool,
-    /// The highest consumer priority in the last delivery, and the time until which lower-priority
-    /// consumers must wait.
+    /// The highest priority among the consumers that were served last, and the time until which
+    /// consumers with a lower priority must wait.
     served: Option<(i32, Instant)>,
     credits: Credits,
     consumers: Arc<ConsumerTracker>,
-    /// Holds the next lease command until another command makes messages available.
+    /// While the queue is empty, holds a ready-made lease command. It is proposed together with the
+    /// next command that makes messages available.
     slot: PreparedSlot,
     term: u64,
     opened: Instant,
 }
 
-/// A planned lease command, with the indexes in `waiting` of the receives that it serves.
+/// The contents of one command that leases messages for several receive requests. `indexes` are the
+/// positions of those requests in the waiting list.
 struct LeaseBatch {
     indexes: Vec<usize>,
     wanted: Vec<Acquire>,
@@ -161,8 +164,8 @@ impl Dispatcher {
             if !role.leads {
                 let leader = role.leader.map(|replica| replica.node());
                 let resource = format!("shard {}", self.replica.id());
-                // Exit, because this task is bound to the current replica, which may be replaced
-                // before this node leads again.
+                // This node is no longer the leader. Exit instead of waiting, because this task's
+                // replica may be replaced before the node leads again.
                 self.close();
                 self.fail_all(&Error::not_leader(&resource, leader));
                 return;
@@ -183,8 +186,8 @@ impl Dispatcher {
                     }
                     if snapshot.state.counts().available == 0 || same || self.blocked {
                         if !self.blocked {
-                            // Record the empty queue's state, so that no lease is attempted until
-                            // the state changes.
+                            // Remember that the queue is empty, and try to lease again only once it
+                            // changes.
                             self.empty_at = Some(snapshot.state.clone());
                         }
                         self.idle(&watch, &plan, snapshot).await;
@@ -193,7 +196,7 @@ impl Dispatcher {
                     }
                 }
                 Ok(None) => {
-                    // The shard has not created the queue yet: keep all receives pending.
+                    // The queue's creation has not been applied on its shard yet, so keep waiting.
                     let until = Instant::now() + POLL_INTERVAL;
                     if let WakeEvent::Receiver(Some(waiter)) = self.wait(&watch, None, until).await
                     {
@@ -205,7 +208,8 @@ impl Dispatcher {
         }
     }
 
-    /// Waits while the shard has no quorum. Receives time out with an error, not an empty result.
+    /// Waits while the shard has no quorum. Receive requests that time out meanwhile fail with an
+    /// error instead of returning no messages.
     async fn wait_for_quorum(&mut self, watch: &PartitionWatch, missing: &QuorumShortfall) {
         self.empty_at = None;
         self.blocked = false;
@@ -242,8 +246,8 @@ impl Dispatcher {
                     self.report_idle().await;
                     let mut dispatchers =
                         self.queues.dispatchers.0.lock().expect("nothing panics under this lock");
-                    // No receive request can arrive after this check, because senders need the lock
-                    // held here.
+                    // Hold the lock until this task is unregistered. Senders need it too, so no
+                    // receive request can slip in after this check.
                     if self.waiters.is_empty() {
                         dispatchers.remove(&self.queue);
                         return false;
@@ -253,7 +257,8 @@ impl Dispatcher {
         }
     }
 
-    /// Unregisters the dispatcher, then closes and drains its channel.
+    /// Stops accepting receive requests for this task, and moves those left in its channel to the
+    /// waiting list.
     fn close(&mut self) {
         let mut dispatchers =
             self.queues.dispatchers.0.lock().expect("nothing panics under this lock");
@@ -298,7 +303,8 @@ impl Dispatcher {
         }
     }
 
-    /// Responds to a receive request. If its caller has gone, the messages become available again.
+    /// Responds to a receive request. If the caller has stopped waiting, the leased messages are
+    /// released.
     fn result(&mut self, waiter: ReceiveWaiter, result: Result<Vec<Grant>, Error>) {
         let mut registry = self.consumers.lock_term(self.term);
         let grants = result.as_deref().unwrap_or(&[]);
@@ -312,12 +318,12 @@ impl Dispatcher {
         let shard = self.replica.id();
         let leased =
             result.map(|grants| LeaseGuard::new(&self.queues.node, shard, self.queue, grants));
-        // If the send fails, dropping the guard releases the leases.
+        // If the caller has gone, the `LeaseGuard` is dropped here, which releases the messages.
         drop(waiter.responder.send(leased));
     }
 
-    /// If the Raft term has changed, which resets the consumer state, registers the pending receive
-    /// requests again.
+    /// Handles a change of the Raft term. The known consumers are forgotten in a new term, so the
+    /// waiting receive requests are registered again.
     fn set_term(&mut self, term: u64) {
         if self.term != term {
             self.term = term;
@@ -327,12 +333,13 @@ impl Dispatcher {
         }
     }
 
-    /// Decides which consumers may be served next, from the queue's settings and the consumer
-    /// priority served last.
+    /// Decides which consumers may receive messages next, based on the queue's settings and on
+    /// consumer priorities.
     fn plan(&mut self, settings: Option<&QueueSettings>, state: &QueueState) -> DeliveryPlan {
         let now = Instant::now();
         let (view, space) = self.replica.view();
-        // Treat an unreadable lease as live, so that a read error evicts no consumer.
+        // If a lease cannot be read, assume that it is still held, so that a storage error does not
+        // evict its consumer.
         let is_live = |offset, lease| {
             rows::lease(view.as_ref(), space, self.queue, offset)
                 .map_or(true, |held| held == Some(lease))
@@ -341,8 +348,8 @@ impl Dispatcher {
         if let Some(settings) = settings {
             self.consumers.apply_settings(&mut registry, settings);
             if settings.exclusive {
-                // These receive requests may have arrived before the queue was known to be
-                // exclusive, so check their consumers now.
+                // An exclusive queue has only one consumer. Reject waiting receive requests of
+                // other consumers, which may have arrived before this setting was known.
                 for waiter in std::mem::take(&mut self.waiting) {
                     match registry.claim_ownership(&waiter.consumer) {
                         Ok(()) => self.waiting.push_back(waiter),
@@ -405,16 +412,16 @@ impl Dispatcher {
         }
     }
 
-    /// Returns the most messages to lease for one receive request: twice the number of
-    /// average-sized messages that fit in a response. This avoids leasing many messages only to
-    /// release them.
+    /// Returns the maximum number of messages to lease for one receive request: twice as many as
+    /// fit in a response, by average size. Messages that do not fit must be released again.
     fn lease_limit(&self, snapshot: &QueueSnapshot) -> u32 {
         let average = snapshot.bytes / snapshot.state.unsettled.max(1);
         let most = self.queues.node.options.queues.receive_bytes_max as u64;
         u32::try_from(2 * most / average.max(1)).unwrap_or(u32::MAX).max(1)
     }
 
-    /// Builds one command that leases messages for the pending receive requests that `plan` allows.
+    /// Chooses the pending receive requests that the next lease command serves, within the limits
+    /// of `plan`.
     fn lease_batch(&self, plan: &DeliveryPlan, snapshot: &QueueSnapshot) -> LeaseBatch {
         let fitting = self.lease_limit(snapshot);
         let mut left = plan.at_most.map_or(LEASES_PER_COMMAND, |most| most.min(LEASES_PER_COMMAND));
@@ -443,8 +450,7 @@ impl Dispatcher {
     /// Removes and returns the receive requests that a lease command serves; the others keep their
     /// order.
     fn take_batched(&mut self, order: &LeaseBatch) -> Vec<ReceiveWaiter> {
-        // Remove the highest index first, so that the other indexes stay valid. Removal is cheap,
-        // because the indexes are usually near the front.
+        // Remove the highest index first, so that the other indexes stay valid.
         let indexes = order.indexes.iter().rev();
         let mut batched: Vec<_> = indexes.filter_map(|index| self.waiting.remove(*index)).collect();
         batched.reverse();
@@ -491,19 +497,19 @@ impl Dispatcher {
         }
     }
 
-    /// Requeues receives at the front.
+    /// Puts receive requests back at the front of the waiting list.
     fn requeue(&mut self, batched: Vec<ReceiveWaiter>) {
         for waiter in batched.into_iter().rev() {
             self.waiting.push_front(waiter);
         }
         if self.prioritized {
-            // The command may have skipped receives between these, so restore the priority order.
+            // Requests that stayed in the list may have a higher priority than the requeued ones.
             self.waiting.make_contiguous().sort_by_key(|waiter| std::cmp::Reverse(waiter.priority));
         }
     }
 
-    /// Sends the granted leases to the waiting receive requests. If there are none, the dispatcher
-    /// waits until the queue's state differs from `before`.
+    /// Hands the newly leased messages to the waiting receive requests. If nothing was leased, the
+    /// next attempt waits until the queue's state differs from `before`.
     fn distribute(
         &mut self,
         batched: Vec<ReceiveWaiter>,

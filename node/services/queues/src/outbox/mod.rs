@@ -1,12 +1,14 @@
-//! Moves messages from a queue to other queues, for dead-lettering and redrives. Outgoing messages
-//! wait in the queue's outbox, or are parked (set aside) while their target does not accept them.
+//! Moves messages from a queue to other queues, for dead-lettering and redrives. Messages to move
+//! wait in a per-queue list, the outbox. If a target does not accept them, they are "parked": kept
+//! in a separate list and retried later.
 //!
 //! * `plan`: loads the records and resolves their targets
 //! * `transfer`: sends them to the targets and removes them from the source
 //! * `parked`: retries the messages parked for one target
 //!
-//! The outbox is processed in order and never blocks for long: messages that cannot be transferred
-//! are parked, as are later ones for the same target. Each target thus gets messages in order.
+//! Messages to move are processed in order. If one cannot be moved, it is parked for a later retry,
+//! as are later messages for the same target. So each target gets its messages in order, and a
+//! failing target does not block the others.
 
 mod parked;
 mod plan;
@@ -42,8 +44,8 @@ struct Source<'a> {
     topic: TopicId,
     name: String,
     settings: Arc<QueueSettings>,
-    /// Whether the queue is deleted and only kept to move its remaining outgoing messages. A new
-    /// queue may have its name.
+    /// Whether the queue has been deleted, but is kept until its pending moves to other queues
+    /// finish. Its name may already belong to a new queue.
     is_deleted: bool,
 }
 
@@ -55,16 +57,16 @@ enum TransferGoal {
         name: String,
         key: Option<String>,
     },
-    /// The source queue itself, as a last resort. If that queue is deleted, the messages are
-    /// dropped.
+    /// The message goes back to the queue that it came from, as a last resort. If that queue is
+    /// deleted, the message is dropped.
     Back,
 }
 
 /// A message to move to another queue, with its failure history if one was recorded.
 #[derive(Debug, Clone)]
 struct OutboxMessage {
-    /// The message's sequence number among the queue's outgoing messages or, if it was set aside,
-    /// among the set-aside ones.
+    /// The message's sequence number in the list where it waits: the source queue's list of
+    /// messages to move, or of messages that their target did not accept.
     number: u64,
     /// The sequence number by which the target queue deduplicates the message.
     dedup_number: u64,
@@ -75,19 +77,22 @@ struct OutboxMessage {
 /// The destination and options shared by messages that are moved together.
 struct TransferRoute {
     goal: TransferGoal,
-    /// The target queue for which the messages were set aside; `None` if they were not set aside.
+    /// If this is a retry of messages that a target queue did not accept earlier, the id of that
+    /// queue.
     parked: Option<PartitionId>,
-    /// Whether targets deduplicate the messages by the number they got when set aside, instead of
-    /// by their original sequence number.
+    /// Whether these messages got new sequence numbers when they were kept for a later retry. If
+    /// so, the target queues detect duplicates by the new numbers.
     renumbered: bool,
-    /// Whether the messages were also routed to other queues. If so, they cannot be rerouted to a
-    /// new target.
+    /// Whether an exchange also routed these messages to other queues. If so, they cannot be sent
+    /// to a different destination instead.
     shared: bool,
-    /// The header edits of redrives, by redrive number.
+    /// The definitions of the redrives (bulk moves) that move these messages, by redrive number.
+    /// They specify which headers to change.
     edits: BTreeMap<u64, RedriveSpec>,
 }
 
-/// Consecutive messages with the same destination and the same `kind`.
+/// Consecutive messages that can be moved to another queue in one batch: they have the same
+/// destination and the same caller-defined `kind`.
 struct MessageGroup<K> {
     goal: TransferGoal,
     edits: BTreeMap<u64, RedriveSpec>,
@@ -95,12 +100,12 @@ struct MessageGroup<K> {
     kind: K,
 }
 
-/// The outcome of one attempt to move a queue's outgoing messages to their target.
+/// The outcome of one attempt to move messages, such as dead letters, from a queue to their target.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Step {
-    /// Whether the step made progress, so more work may remain.
+    /// Whether this attempt made progress, so that the caller should try to move more messages.
     pub(super) more: bool,
-    /// Whether messages were set aside until their target, possibly a new one, accepts them.
+    /// Whether a target did not accept some messages, so that they were kept for a later retry.
     pub(super) parked: bool,
 }
 
@@ -110,8 +115,8 @@ impl Step {
     }
 }
 
-/// Moves a queue's oldest outgoing messages to their target, or sets them aside if the target does
-/// not accept them.
+/// Moves the oldest messages that are waiting to leave a queue, such as dead letters, to their
+/// target. If the target does not accept them, keeps them for a later retry.
 pub(super) async fn transfer_head(
     queues: &Arc<Queues>,
     shard: &Shard,
@@ -150,7 +155,7 @@ pub(super) async fn transfer_head(
             );
             source.park(queues, &route, &messages, vec![MISSING_TARGET], None).await
         }
-        // Retry without dead-letter headers: the record is then no larger than when it was sent.
+        // The dead-letter headers may have made the record too large, so retry without them.
         _ if error.kind == Kind::Invalid => {
             plan::transfer_batch(queues, &source, &route, vec![head], DeadLetterHeaders::Omit).await
         }
@@ -178,8 +183,8 @@ async fn is_gone(queues: &Queues, name: &str, error: &Error) -> Result<bool, Err
 }
 
 impl<'a> Source<'a> {
-    /// Looks up the source queue. `None` if this node is not its leader, or if it is not in this
-    /// node's catalog.
+    /// Looks up the queue from which messages are moved. Returns `None` if this node does not lead
+    /// the queue's shard, or if its catalog lacks the queue.
     fn of(queues: &Queues, shard: &'a Shard, queue: PartitionId) -> Option<Self> {
         if !is_ready_leader(shard) {
             return None;
@@ -209,16 +214,16 @@ impl<'a> Source<'a> {
         }))
     }
 
-    /// Returns the first run of messages with the same destination and the same `K` value, with the
-    /// failure histories and header edits needed to build their records.
+    /// Takes messages from the front of `messages` while they have the same destination and `K`
+    /// value. Also loads their failure histories and any header changes from redrives.
     fn leading_group<K: PartialEq + Copy>(
         &self,
         messages: Vec<(OutboxMessage, K)>,
     ) -> Result<Option<MessageGroup<K>>, Error> {
         let (queue, (view, space)) = (self.queue, self.shard.view());
         let Some((head, kind)) = messages.first() else { return Ok(None) };
-        // Messages without a destination are not moved. The queue's timer drops them, unless they
-        // were set aside.
+        // A message without a destination cannot be moved. A periodic cleanup drops it, unless it
+        // is being kept for a later retry.
         let Some(goal) = self.goal(&head.outgoing) else { return Ok(None) };
         let kind = *kind;
         let mut edits = BTreeMap::new();
@@ -261,8 +266,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Returns the target of these messages if earlier messages are still set aside for it. To keep
-    /// the order, these must then be set aside too.
+    /// Returns the target queue of these messages if earlier messages are still waiting for it to
+    /// accept them. These messages must then wait too, to preserve the order.
     fn blocked_by(
         &self,
         queues: &Queues,
@@ -287,8 +292,8 @@ impl<'a> Source<'a> {
         Ok(!first.is_empty())
     }
 
-    /// Sets messages aside until the given target queues accept them. `shared` is set if other
-    /// targets already have them.
+    /// Keeps messages for a later retry, because the queues in `targets` do not accept them now.
+    /// `shared` is set if other queues have already received them.
     async fn park(
         &self,
         queues: &Arc<Queues>,

@@ -1,5 +1,5 @@
-//! Property tests over random command sequences: a catalog that is reloaded from its rows after
-//! each command behaves like one that is never reloaded, and placement plans converge.
+//! Property tests over random catalog commands. They check that reloading the catalog from storage
+//! changes nothing, and that repeated rebalancing eventually stops moving shards.
 
 use std::collections::BTreeMap;
 
@@ -164,13 +164,14 @@ proptest! {
         prop_assert_eq!(one.hash(), other.hash());
     }
 
-    /// Every planned move is accepted, and eventually no moves remain.
+    /// The catalog accepts every shard move that the planner proposes, and the planner eventually
+    /// proposes no more.
     #[test]
     fn placement_plans_converge(commands in prop::collection::vec(command(), 1..60)) {
         let (mut shard, _) = run(&[init()], |_| {});
         for command in &commands {
-            // Apply only operator commands. `settle` simulates the commands that Raft groups would
-            // send.
+            // Skip the commands that Raft groups send about their own replicas. `settle` simulates
+            // their progress instead.
             let commit = matches!(command, Command::CommitPlacement { .. });
             if !commit && !matches!(command, Command::MarkReplicaLost { .. }) {
                 let _ = shard.apply(command);
@@ -191,7 +192,8 @@ proptest! {
     }
 }
 
-/// Returns one move per shard. Repairs take precedence over drains, and drains over rebalancing.
+/// Plans at most one move per shard. In order of preference, a move repairs the shard, takes it off
+/// a node that is being removed, or rebalances the cluster.
 fn planned_commands(shard: &Shard) -> Vec<Command> {
     let catalog = &shard.catalog;
     let mut moves = BTreeMap::new();
@@ -209,7 +211,8 @@ fn planned_commands(shard: &Shard) -> Vec<Command> {
     moves.into_values().map(plan::Move::command).collect()
 }
 
-/// Reports every Raft group as having reached its target voters.
+/// Simulates the completion of all shard moves: tells the catalog that each shard now has its
+/// desired voters.
 fn settle(shard: &mut Shard) {
     let placements: Vec<_> = shard.catalog.placements().cloned().collect();
     for at in placements {

@@ -2,8 +2,8 @@
 //! one.
 //!
 //! Local failures are [`kontiki_storage::Error`]s instead, and leadership errors belong to the Raft
-//! layer. A variant's number is its error code: a `u16`, append-only, and the same in the log, in
-//! replies and in the documentation. Each message names the resource, the limit and the remedy.
+//! layer. Each variant has a `u16` number that never changes; it is also the error code that
+//! clients see. Each error message names the resource, the limit and the remedy.
 
 mod access;
 mod cluster;

@@ -24,10 +24,11 @@ pub enum BatchFault {
         #[n(1)]
         last_offset_delta: u32,
     },
-    /// The command refers to a payload that its log entry does not have.
+    /// The command refers to a payload (the bytes of a record batch) that is missing from its Raft
+    /// log entry.
     #[n(2)]
     PayloadMissing {
-        /// The payload index in the command.
+        /// The index of the missing payload, as given in the command.
         #[n(0)]
         payload: u16,
         /// Number of payloads that the Raft log entry has.
@@ -50,7 +51,8 @@ pub enum BatchFault {
     /// The batch is a control batch, which only the broker may write.
     #[n(5)]
     Control,
-    /// A timestamp is negative, other than -1.
+    /// A timestamp is less than -1 (which means "no timestamp"), or the highest timestamp is less
+    /// than the first.
     #[n(6)]
     Timestamps {
         /// The timestamp of the first record.

@@ -20,8 +20,8 @@ use crate::{
 /// The highest offset. Kafka's offsets are signed 64-bit integers.
 const OFFSET_MAX: u64 = i64::MAX.cast_unsigned();
 
-/// Maximum number of producers that one append evicts. This bounds the cost of an append after
-/// `producers_max` was lowered.
+/// Maximum number of producer states that one append evicts from a partition. Without it, the first
+/// append after lowering `producers_max` could be very slow.
 const EVICTIONS_PER_APPEND_MAX: usize = 8;
 
 pub(super) fn apply(
@@ -48,12 +48,12 @@ pub(super) fn apply(
 /// The source of an append, which determines how the batch is validated.
 #[derive(Debug, Clone, Copy)]
 pub enum AppendSource {
-    /// A producer: the partition's settings apply.
+    /// The batch comes from a client, and is validated against the partition's settings.
     Producer,
-    /// A producer, with the wall time of the append in milliseconds since 1970.
+    /// Like `Producer`, but with the wall-clock time of the append, in milliseconds since 1970.
     ProducerAt(i64),
-    /// Messages moved from another queue, which already accepted them. Their producer can no longer
-    /// correct and resend them, so only a fixed size limit applies, not the partition's settings.
+    /// The batch holds messages moved from another queue. Their sender can no longer react to a
+    /// rejection, so only a fixed size limit applies, not the partition's settings.
     Queue,
 }
 
@@ -70,8 +70,8 @@ pub struct ValidAppend<'a> {
     payload: &'a PayloadRef,
     next_offset: Offset,
     producer: Option<ProducerState>,
-    /// The append time that clients see. It is never earlier than the timestamp of the Raft
-    /// command, so that retention does not remove the batch too early.
+    /// The append time that clients see. It is at least the Raft command's time, because an earlier
+    /// time would make retention delete the batch too soon.
     timestamp_ms: i64,
     /// The size of each message. Only queues set it.
     pub sizes: Sizes,
@@ -122,7 +122,7 @@ pub fn check<'a>(
     Ok(AppendCheck::New(ValidAppend { payload, next_offset, producer: known, timestamp_ms, sizes }))
 }
 
-/// Stores a validated batch. The caller writes the partition's row.
+/// Stores a validated batch. The caller must then persist the partition's updated metadata.
 pub fn perform(
     machine: &mut Partitions,
     mut context: Context<'_>,
@@ -162,7 +162,8 @@ fn check_header(header: &BatchHeader) -> Result<(), BatchFault> {
     if last_offset_delta != record_count - 1 {
         return Err(BatchFault::CountMismatch { record_count, last_offset_delta });
     }
-    // Kafka counts records in an i32, and a larger batch would repeat sequence numbers.
+    // Kafka's record counts and sequence numbers are `i32`s, so a batch cannot have more records
+    // than this.
     if record_count > i32::MAX.cast_unsigned() {
         return Err(BatchFault::CountMismatch { record_count, last_offset_delta });
     }

@@ -7,8 +7,8 @@ use super::{ApplyError, Context, check_limit};
 use crate::effect::Effect;
 use crate::{Partitions, Phase, QueueHooks, Reply, retention};
 
-/// Deletes a partition. If it is a queue that is still moving messages to other queues, it is only
-/// closed until they have been moved.
+/// Deletes a partition. A queue that is still moving messages to other queues is only closed to
+/// clients until those moves finish.
 pub(super) fn drain(
     machine: &mut Partitions,
     queues: &mut dyn QueueHooks,
@@ -47,8 +47,8 @@ pub(super) fn apply(
     let Context { view, stamp, batch, effects, .. } = context;
     let now_ms = stamp.time_ms;
     let Some(state) = machine.rows.get_mut(&partition) else {
-        // The partition's create command may still be in flight. Store a deletion marker to reject
-        // it, unless the id is below `floor`, where creation is rejected anyway.
+        // The command that creates this partition may still arrive, so mark the id as deleted. Ids
+        // below `floor` need no marker, because they can no longer be created.
         if partition >= machine.floor {
             machine.rows.insert(partition, Box::new(Partitions::never_created(now_ms)));
             machine.put(partition, batch);

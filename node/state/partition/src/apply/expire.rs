@@ -1,4 +1,4 @@
-//! Expires idle producers and old deletion markers of partitions.
+//! Removes the state of idle producers, and old rows that mark partitions as deleted.
 
 use kontiki_storage::Family;
 use kontiki_storage::id::PartitionId;

@@ -33,8 +33,8 @@ pub(super) fn apply(
     let id = enqueue.queue;
     let state = machine.partitions.live(id)?;
     let settings = state.kind.queue().cloned().ok_or(Rejection::NotAQueue(id))?;
-    // Accept a transferred message even if it would expire before delivery. Rejecting it would
-    // block it in its source queue forever.
+    // Accept a message moved from another queue even if it would expire before its delay ends. If
+    // rejected, it would be stuck in its source queue forever.
     let is_transfer =
         enqueue.origin.is_some() && machine.partitions.level() >= FeatureLevel::QUEUE_SETTINGS;
     check_attributes(&settings, enqueue, context.stamp.time_ms, is_transfer)?;
@@ -57,8 +57,8 @@ pub(super) fn apply(
     let mut duplicates = find_duplicates(machine, &mut context, enqueue)?;
     let new = match checked {
         AppendCheck::Duplicate(original) => {
-            // This is a retry of a stored batch. Ignore messages whose deduplication id only
-            // matches their own stored copy.
+            // This batch was already stored, so each deduplication id finds the message's own
+            // stored copy. Do not report those matches as duplicates.
             duplicates
                 .retain(|number, offset| offset.0 != original.base_offset.0 + u64::from(*number));
             return Ok(enqueued_reply(original.base_offset, original.append_time_ms, &duplicates));
@@ -83,8 +83,8 @@ fn store(
     let fresh = u64::from(enqueue.header.record_count) - duplicates.len() as u64;
     let alone = enqueue.origin.is_some() && enqueue.header.record_count == 1;
     let load = SendSize { messages: fresh, bytes: enqueue.header.bytes, is_single_transfer: alone };
-    // Messages that a queue moves to itself already count toward its limits, so they are not
-    // rejected.
+    // If a queue moves messages to itself, skip the overflow check: they already count toward its
+    // limits.
     let is_self_transfer = enqueue.origin.is_some_and(|origin| origin.queue == id);
     let has_sizes = machine.partitions.level() >= FeatureLevel::MESSAGE_LIMITS;
     let mut dropped_left = overflow::dropped_max(load);
@@ -205,7 +205,8 @@ fn check_delay(
     Ok(())
 }
 
-/// Whether these messages, moved from another queue, were already stored by an earlier attempt.
+/// Whether messages that another queue is moving here have already been stored by an earlier
+/// attempt.
 fn is_already_transferred(
     machine: &mut Machine<'_>,
     context: &mut Context<'_>,
@@ -229,8 +230,8 @@ fn is_already_transferred(
     Err(Rejection::TransferOverlaps(TransferOverlap { queue, from, first, next }).into())
 }
 
-/// Returns the key of the row that deduplicates messages moved from one source queue. It holds the
-/// next expected sequence number.
+/// Returns the key of the row that holds the next sequence number expected from the source queue
+/// `origin`. That row detects repeated moves of the same messages.
 fn origin_key(update: &QueueUpdate<'_>, origin: Origin) -> Bytes {
     let (space, id) = (update.ctx.space, update.ctx.id);
     match origin.gapped {
@@ -239,8 +240,8 @@ fn origin_key(update: &QueueUpdate<'_>, origin: Origin) -> Bytes {
     }
 }
 
-/// If the messages were moved from a queue on the same shard, removes them from that queue in the
-/// same command.
+/// Finishes a move between two queues on the same shard: removes the messages from the source queue
+/// in the same command that stores them.
 fn complete_local_transfer(
     machine: &mut Machine<'_>,
     context: Context<'_>,
@@ -260,8 +261,8 @@ fn complete_local_transfer(
     Ok(())
 }
 
-/// Finds duplicates by deduplication id. Maps each one's index in the batch to the offset of the
-/// original.
+/// Finds the messages whose deduplication id has been seen before. Returns a map from each one's
+/// index in the batch to the offset of the original message.
 fn find_duplicates(
     machine: &mut Machine<'_>,
     context: &mut Context<'_>,
@@ -333,8 +334,8 @@ fn admit(
             update.settle_in_batch(base, 1)?;
             continue;
         }
-        // Temporarily end the log before this message, so that the rest of its batch cannot be
-        // chosen for dropping on overflow.
+        // If the queue is full, old messages may be dropped to make room. Temporarily lower the end
+        // offset, so that the rest of the new batch is not dropped instead.
         update.partition.log_end_offset = offset;
         if let Some(admission) = &mut admission {
             admission.before(update, &incoming)?;
@@ -354,8 +355,8 @@ fn admit(
     update.flush_settlements()
 }
 
-/// Adds a new message to the queue's counters. Writes a row for it only if it has attributes such
-/// as a delay or priority.
+/// Adds a new message to the queue's counters. The message gets its own row in storage only if it
+/// has attributes such as a delay or priority.
 fn add_message(
     update: &mut QueueUpdate<'_>,
     incoming: &IncomingMessage,

@@ -15,8 +15,8 @@ fn delete(fixture: &mut Fixture, partition: PartitionId) {
     fixture.shard.apply(Command::DeletePartition { partition, limit: 1_000 }, &[]).unwrap();
 }
 
-/// Removes the tombstone rows of deleted queues with ids below `below`. Returns whether more
-/// remain.
+/// Removes the rows that mark queues as deleted, for queue ids less than `below`. Returns whether
+/// more remain.
 fn remove_markers(fixture: &mut Fixture, below: u64, limit: u32) -> bool {
     let command = Command::RemoveMarkers { below: PartitionId(below), limit };
     let reply = fixture.shard.apply(command, &[]).unwrap();

@@ -49,7 +49,8 @@ impl Scenario {
         }
     }
 
-    /// Leaves exactly one unleased message in the queue, queued as this scenario describes.
+    /// Sets up the queue so that exactly one message is waiting, in the state that this scenario
+    /// names.
     fn set_up(self, fixture: &mut Fixture) {
         let attributes = Attributes { group: Some(1), ..Attributes::default() };
         let attributes = match self {
@@ -96,8 +97,8 @@ fn tick_all(fixture: &mut Fixture) {
     panic!("ticks do not terminate: {:?}", fixture.state());
 }
 
-/// Also covers queues from earlier releases, which stored the queue's TTL in each message. That
-/// copy is ignored once the shard's feature level is raised.
+/// This test also covers messages from earlier releases, which each store a copy of the queue's
+/// TTL. That copy is ignored once the feature level is raised.
 #[test]
 fn the_current_ttl_applies_to_messages_in_every_state() {
     let none = QueueSettings::default();
@@ -200,7 +201,8 @@ fn a_released_message_expires_by_the_current_settings() {
     }
 }
 
-/// Removing the head of a message group promotes the next message within the same command.
+/// When a command removes the first message of a FIFO group, the next one becomes the first. The
+/// same command must remove that one too if it qualifies.
 #[test]
 fn newly_promoted_group_heads_are_removed_by_the_same_command() {
     let slow = QueueSettings { fifo: true, delay_ms: 1_000, ..QueueSettings::default() };
@@ -305,7 +307,7 @@ fn running_leases_and_backoffs_keep_their_deadlines() {
     assert_eq!((counts.leased, counts.scheduled), (1, 1));
     fixture.advance(1);
     tick_all(&mut fixture);
-    // The expired lease counts as a failure, and its backoff uses the new setting.
+    // The lease expired, which counts as a failed delivery. The retry delay uses the new setting.
     let again = fixture.receive(2);
     assert_eq!((again.len(), again[0].offset), (1, grants[0].offset));
     assert_eq!(again[0].until_ms, fixture.now() + 100);
@@ -325,8 +327,8 @@ fn an_available_message_is_delivered_even_above_a_lowered_attempt_limit() {
             let grants = fixture.receive(1);
             fixture.settle(&grants[0], FAIL);
         }
-        // Lower the attempt limit below the message's attempt count. The limit is checked only when
-        // the next delivery ends.
+        // Lower the attempt limit below the attempts that the message has already used. It is still
+        // delivered, because the limit is checked only after a delivery.
         fixture.alter(set(2));
         assert_eq!(fixture.state().counts().available, 1);
         let grants = fixture.receive(1);
@@ -349,8 +351,7 @@ fn a_message_released_after_its_last_attempt_is_dead_lettered() {
     assert_eq!(fixture.settle(&grants[0], RELEASE), SettleOutcome::Done);
     let counts = fixture.state().counts();
     assert_eq!((counts.available, counts.moving), (0, 1));
-    // If only failed deliveries count as attempts, releasing a message without a failure uses no
-    // attempt.
+    // With `AttemptCounter::Failed`, a plain release does not count toward the attempt limit.
     let settings = QueueSettings { attempts_counted: AttemptCounter::Failed, ..settings };
     let mut fixture = Fixture::new(settings);
     fixture.send(1);
@@ -429,7 +430,7 @@ fn a_shorter_delay_of_a_fifo_queue_lets_other_groups_go_first() {
         fixture.advance(1);
         tick_all(&mut fixture);
         assert_eq!(fixture.offsets(1), [0]);
-        // Group 1 is blocked by its leased message; group 2 is not.
+        // Only the second message group is delivered: the first still has a leased message.
         assert_eq!(fixture.offsets(9), [1]);
         assert_eq!(fixture.state().unordered, None);
     }
@@ -463,8 +464,8 @@ fn a_group_stays_ordered_when_its_delays_differ() {
     assert_eq!((fixture.state().unsettled, fixture.batches()), (0, 0));
 }
 
-/// Any number of FIFO groups can be skipped while their first message is delayed, and all are
-/// delivered once it is due.
+/// Receives skip FIFO groups whose first message is delayed, however many there are. Every skipped
+/// group is delivered once its delay ends.
 #[test]
 fn skipped_groups_resume_when_they_are_due() {
     let slow = QueueSettings { fifo: true, delay_ms: 1_000, ..QueueSettings::default() };
@@ -483,8 +484,8 @@ fn skipped_groups_resume_when_they_are_due() {
     fixture.send_to(QUEUE, 1, groups(9_000)[..1].to_vec()).unwrap();
     let mut free = fixture.offsets(1);
     if free.is_empty() {
-        // One receive skips only a limited number of undeliverable messages; the next receive
-        // continues from there.
+        // A receive skips only a limited number of delayed messages, so it may return nothing. The
+        // next receive continues where it stopped.
         assert!(
             fixture.state().due_ms.is_some_and(|due| due <= fixture.now()),
             "no retry is scheduled"

@@ -24,7 +24,8 @@ impl Api for ListConfigResources {
         let response =
             ListConfigResourcesResponse::default().with_throttle_time_ms(call.throttle_ms);
         if call.version == 0 {
-            // Version 0 lists only client metrics resources, and there are none.
+            // In version 0, this API lists only client metrics subscriptions, which Kontiki does
+            // not have.
             return response;
         }
         let found = call.session.metadata(TopicSelector::All).map_err(AdminError::of_cluster);
