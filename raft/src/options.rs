@@ -24,13 +24,14 @@ pub struct Options {
     /// Maximum time that a leader delays a commit index update to send it with the next entries. 0:
     /// no delay. The catalog shard never delays it, because every node waits for catalog changes.
     pub commit_gather_ms: u64,
-    /// Minimum election timeout: a follower starts an election after the leader lease plus at least
-    /// this time without contact. After responding to its leader, a follower also votes for no
-    /// other candidate for this long, even across a restart.
+    /// Minimum election timeout. A follower starts an election after hearing nothing from the
+    /// leader for `election_timeout_ms_max` (the leader lease) plus at least this time. It also
+    /// votes for no other candidate for this long after responding to its leader, even across a
+    /// restart.
     pub election_timeout_ms_min: u64,
-    /// Maximum election timeout, and the duration of the leader lease: followers vote for no other
-    /// candidate for this long after contact with the leader. If the connection to the leader's
-    /// node is also lost, they start an election as soon as the lease expires.
+    /// Maximum election timeout. Also the leader lease: for this long after hearing from the
+    /// leader, followers vote for no other candidate. Followers that have lost their connection to
+    /// the leader start an election as soon as the lease expires.
     pub election_timeout_ms_max: u64,
     /// Payloads smaller than this are stored inline in the log and state rows; larger ones are
     /// stored once, in segment files.
@@ -75,21 +76,21 @@ pub struct Options {
     pub committer_queue_max: usize,
     /// Maximum bytes written per disk sync; further writes wait for the next sync.
     pub commit_bytes_max: usize,
-    /// A disk sync that takes longer than this is a stall, which health checks report. If the other
-    /// nodes' disks are responsive, the node also stops taking part in its shards until a sync is
-    /// fast enough again.
+    /// A disk sync that takes longer than this is reported as a stall by health checks. If the
+    /// other nodes' disks work, this node also leaves its shards to them until its syncs are fast
+    /// again.
     pub sync_stall_ms: u64,
     /// Bytes of rows and payloads per snapshot chunk.
     pub snapshot_part_bytes: usize,
     /// Free disk space below which the node rejects new records and transfers leadership to nodes
     /// that have space.
     pub free_bytes_propose_min: u64,
-    /// Free disk space below which the node also rejects records as a follower. Commands without
-    /// records (acknowledgments, deletions) are rejected below half of this value.
+    /// Free disk space below which the node rejects new records even as a follower. Below half of
+    /// this value, it also rejects commands without records, such as acknowledgments and deletions.
     pub free_bytes_append_min: u64,
-    /// Maximum difference between node clocks that still count as agreeing. The cluster time, which
-    /// drives record expiry, delays, and leases, comes from a quorum of agreeing clocks. Other
-    /// clocks are ignored and reported in the log.
+    /// Maximum difference between two nodes' clocks for them to count as agreeing. Record expiry,
+    /// delays and leases use the time on which a quorum of clocks agrees. Other clocks are ignored
+    /// and logged.
     pub clocks_apart_ms_max: u64,
     /// Settings for compaction, which moves live payloads out of mostly dead segments.
     pub compaction: kontiki_storage::compaction::Options,
@@ -218,22 +219,22 @@ impl Options {
         )
     }
 
-    /// Returns `count` times `round_trip_ms_max`, as a lower bound for a peer timeout.
+    /// Returns the duration of `count` round trips between nodes, based on `round_trip_ms_max`.
     #[must_use]
     pub fn round_trips_ms(&self, count: u64) -> u64 {
         self.round_trip_ms_max.saturating_mul(count)
     }
 
-    /// Returns the settings with timeouts raised to fit the round-trip time and each other. Leader
-    /// leases are computed from the result, so they stay safe if nodes have different settings.
+    /// Returns the settings with their timeouts raised to fit the round-trip time. Leader leases
+    /// use the raised values, so they stay safe if nodes have different settings.
     pub(crate) fn effective(mut self) -> Self {
         self.election_timeout_ms_min = self.election_timeout_ms_min.max(self.round_trips_ms(5));
-        // Candidates must start more than a round trip apart, or they split the vote.
+        // Spread election timeouts over more than a round trip, to avoid split votes.
         self.election_timeout_ms_max = self.election_timeout_ms_max.max(self.round_trips_ms(7));
         self.append_timeout_ms = self.append_timeout_ms.max(self.round_trips_ms(10));
         if !mutant::is(Mutant::ShortHeartbeatTimeout) {
-            // openraft discards heartbeat responses that take longer than the heartbeat interval.
-            // Without responses the leader rejects writes, so the interval must cover a round trip.
+            // openraft also uses the heartbeat interval as the response timeout. It must exceed a
+            // round trip, or the leader gets no responses and rejects writes.
             let floor = self.round_trips_ms(2).max(self.election_timeout_ms_min / 3);
             self.heartbeat_ms = self.heartbeat_ms.max(floor);
         }
@@ -245,10 +246,11 @@ impl Options {
         self.heartbeat_gather_ms.min(self.heartbeat_ms / 3)
     }
 
-    /// Returns the longest round-trip time at which heartbeats succeed in time to renew the leader
+    /// Returns the longest network round-trip time at which heartbeats can still renew the leader
     /// lease.
     pub(crate) fn round_trip_limit_ms(&self) -> u64 {
-        // A heartbeat is sent at openraft's next tick, up to 13/64 of the interval late.
+        // Longest gap between heartbeats: the interval, plus up to 13/64 of it for openraft's timer
+        // tick.
         let gap = self.heartbeat_ms.saturating_mul(77) / 64;
         let limit = self.heartbeat_ms.min(self.election_timeout_ms_max.saturating_sub(gap));
         limit.saturating_sub(self.heartbeat_linger_ms())
@@ -260,13 +262,14 @@ impl Options {
         self.free_bytes_append_min / 2
     }
 
-    /// Returns the vote promise duration: the minimum time after responding to its leader during
-    /// which a follower votes for no other candidate.
+    /// Returns how long a follower refuses to vote for other candidates after responding to its
+    /// leader.
     pub(crate) fn promise_ms(&self) -> u64 {
         self.election_timeout_ms_min
     }
 
-    /// Returns the time that a shard's commit index update waits to be sent with new entries.
+    /// Returns how long a leader may delay announcing a new commit index, to send it with new
+    /// entries.
     pub(crate) fn commit_linger(&self, shard: ShardId) -> Duration {
         let immediate = shard == ShardId::CATALOG;
         Duration::from_millis(if immediate { 0 } else { self.commit_gather_ms })
@@ -280,8 +283,8 @@ impl Options {
             election_timeout_min: self.election_timeout_ms_min,
             election_timeout_max: self.election_timeout_ms_max,
             max_payload_entries: 1024,
-            // A snapshot is only a view of the engine, so taking one is free. The maintenance task
-            // decides what to purge, based on follower progress.
+            // Snapshots copy no data, so they can be taken often. Log purging is not left to
+            // openraft: a separate task does it, based on follower progress.
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(4096),
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.log_entries_keep.max(1),
@@ -290,8 +293,8 @@ impl Options {
             notification_channel_size: Some(4096),
             broadcast_submitted_on_append: Some(true),
             enable_pre_vote: Some(true),
-            // A leader replicates entries before they are on its own disk, so it can lose them in a
-            // restart. If it stayed leader in the same term, it would reuse their log ids.
+            // A restarted leader must win a new election. It may have lost entries that it had
+            // replicated but not yet synced, and in the same term it would reuse their log ids.
             enable_leader_restore: Some(false),
             backoff: "100ms".to_owned(),
             ..openraft::Config::default()

@@ -6,8 +6,8 @@ use rustix::io::Errno;
 
 use crate::id::{SegmentId, ShardId};
 
-/// Read errors caused by the device or the file, as opposed to the process (such as running out of
-/// memory). The last four come from SCSI, NVMe and NFS.
+/// Error numbers of failed reads that indicate a faulty device or file, not a problem of the
+/// process. The last four come from SCSI, NVMe and NFS.
 pub const UNREADABLE_ERRNOS: [Errno; 8] = [
     Errno::IO,
     Errno::UCLEAN,

@@ -16,7 +16,8 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming};
 use v1::pub_sub_server::{PubSub, PubSubServer};
 
-/// The script of one stream: it reports its start positions, then delivers three records of `t`.
+/// The behavior of one mock stream: it reports its start positions, then delivers three records of
+/// topic `t`.
 #[derive(Debug, Clone)]
 struct Script {
     start_positions: Vec<(&'static str, u64)>,
@@ -148,9 +149,8 @@ impl PubSub for Node {
     }
 }
 
-/// Returns a subscription that has reconnected once. Its first stream broke when three records of
-/// topic `t` were acknowledged. Its second stream started at `start_positions` and delivered three
-/// more.
+/// Returns a subscription that has reconnected once, after its first stream broke on an
+/// acknowledgment. The second stream starts at `start_positions`.
 async fn resumed_subscription(
     start_positions: &[(&'static str, u64)],
 ) -> (FakeServer, Subscription) {

@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{section}.{field} = {value}: must be {expected}")]
 pub struct InvalidOption {
-    /// The gateway's section of the configuration.
+    /// Name of the configuration section that contains the setting.
     pub section: &'static str,
     /// Name of the setting.
     pub field: &'static str,
@@ -14,7 +14,7 @@ pub struct InvalidOption {
     pub expected: String,
 }
 
-/// Checks settings against their ranges. Each row is name, value, minimum and maximum.
+/// Checks that settings are within their ranges. Each entry is (name, value, minimum, maximum).
 ///
 /// # Errors
 /// Names the first setting that is out of range.

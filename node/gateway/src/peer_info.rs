@@ -44,8 +44,8 @@ impl PeerInfo {
         self.0.certificate.as_deref()
     }
 
-    /// Charges the connection and its traffic to the quota of an authenticated client. Only the
-    /// first client on a connection is charged.
+    /// Counts the connection and its traffic against the client's quota. If several clients
+    /// authenticate on one connection, only the first is charged.
     ///
     /// # Errors
     /// The client has reached its connection limit.
@@ -58,7 +58,8 @@ impl PeerInfo {
 
     pub(crate) fn set_owner(&self, usage: Arc<Usage>) -> Result<(), Error> {
         let slot = usage.connect()?;
-        // If two first calls race, only one of them is charged.
+        // If two calls race here, the first one wins, so the connection counts against only one
+        // quota.
         let _ = self.0.owner.set(Owner { usage, _slot: slot });
         Ok(())
     }

@@ -5,9 +5,9 @@ use crate::headers::HeaderScratch;
 use crate::trie::TrieScratch;
 use crate::visited::VisitedSet;
 
-/// The destination queues of one message. Reuse it for the next message: after warm-up, routing
-/// does not allocate. It grows with the table (4 bytes per queue and exchange, and 4 per pattern
-/// word of the largest topic exchange), so keep one per thread rather than one per client.
+/// The destination queues of one routed message. Reuse it for the next message to avoid
+/// allocations. Keep one per thread, not per client: it takes 4 bytes per queue and exchange in the
+/// routing table, and 4 per pattern word of the largest topic exchange.
 ///
 /// One instance can be used with different routing tables.
 #[derive(Debug, Clone, Default)]
@@ -23,8 +23,8 @@ impl RouteOutput {
         Self::default()
     }
 
-    /// Sets the seed with which random exchanges select a destination for the next message. A
-    /// counter is sufficient.
+    /// Sets the seed that exchanges of the random type use to route the next message. An
+    /// incrementing counter is good enough.
     pub fn set_random_seed(&mut self, seed: u64) {
         self.scratch.random_seed = seed;
     }
@@ -54,7 +54,7 @@ pub(crate) struct Traversal {
     pub(crate) pending: Vec<u32>,
 }
 
-/// Scratch buffers that the exchange indexes use while matching.
+/// Buffers that are reused while a message is matched against an exchange's bindings.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Scratch {
     pub(crate) trie: TrieScratch,

@@ -22,7 +22,7 @@ fn requests() -> [(Request, &'static str); 3] {
 }
 
 fn responses() -> [(Response, &'static str); 3] {
-    // The frozen bytes include this text, which is data and may differ between releases.
+    // The expected bytes contain this exact text, so it is spelled out in case the wording changes.
     let detail = "this node doesn't lead it: ask node 3".to_owned();
     let error = Error { detail, ..Error::not_leader("it", Some(NodeId(3))) };
     let fetched = Fetched {
@@ -72,7 +72,8 @@ fn redrive_encodings_are_frozen() {
     let request = Request::Redrives(7);
     assert_eq!(hex(&request.encode()), "01820b8107");
     assert_eq!(Request::decode(&request.encode()), Ok(request));
-    // The encoding of a redrive task is frozen by the tests of the crate that defines it.
+    // An empty list suffices: the encoding of a redrive itself is tested in the crate that defines
+    // it.
     let response = Response::Redrives(Vec::new());
     assert_eq!(hex(&response.encode()), "01820b8180");
     assert_eq!(Response::decode(&response.encode()), Ok(response));
@@ -137,7 +138,7 @@ fn selections() -> (Vec<Request>, Vec<Response>) {
         unmatched: 4,
         failed: 5,
     };
-    // The frozen bytes include this text, which is data and may differ between releases.
+    // The expected bytes contain this exact text, so it is spelled out in case the wording changes.
     let detail = "this node is stopping; nothing was done: ask another node".to_owned();
     let error = Error { detail, ..Error::stopping() };
     let failed = SelectedPart::Failed { partition: 1, failed: error.into() };

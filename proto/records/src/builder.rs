@@ -253,8 +253,8 @@ impl BatchBuilder {
         Ok(Batch::seal(header, buffer))
     }
 
-    /// Returns the codec used and the output buffer: space for the header, followed by the records
-    /// in their wire form.
+    /// Compresses the records if that makes them smaller. Returns the codec used, and a buffer with
+    /// space for the batch header followed by the records.
     fn take_buffer(&mut self, compression: Compression) -> Result<(Compression, BytesMut), Error> {
         self.reserve_bytes = self.buffer.len();
         if compression != Compression::None {

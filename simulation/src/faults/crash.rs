@@ -67,8 +67,8 @@ struct Crash {
 }
 
 impl Crash {
-    /// Whether the condition for this crash holds: unsynced writes exist, or a snapshot was just
-    /// installed. A plain kill has no condition.
+    /// Whether it is time to crash the node. Depending on the fault, that is at once, when it has
+    /// unsynced writes, or right after it installed a snapshot.
     fn is_triggered(&mut self, cluster: &Cluster) -> bool {
         match self.trigger {
             CrashTrigger::Kill => true,

@@ -27,7 +27,7 @@ const LEADER_MS_MAX: u64 = 8_000;
 struct DiskFull {
     rng: SmallRng,
     node: u32,
-    /// Time for which the node with the full disk has led a shard although other nodes could take
+    /// How long the node with the full disk has remained a shard leader while others could take
     /// over.
     leader_ms: u64,
 }

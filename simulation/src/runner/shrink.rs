@@ -6,21 +6,22 @@
 
 use std::collections::BTreeSet;
 
-/// The result of shrinking.
+/// The result of reducing a failed simulation run to the faults that cause the failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShrinkResult {
-    /// Numbers of the faults that the failure needs.
+    /// The faults that are needed to reproduce the failure, by their number in the fault plan.
     pub kept: Vec<usize>,
     /// Number of trials that were run.
     pub trials: usize,
-    /// Whether no single remaining fault can be dropped; false if the trial budget ran out first.
+    /// Whether every remaining fault is needed for the failure. False if the limit on trial runs
+    /// was reached first.
     pub is_minimal: bool,
 }
 
 /// Finds a short list of faults that still fails.
 ///
-/// `guesses` are tried first. `fails` receives at most `concurrency` lists per call, and returns
-/// for each whether it reproduces the original failure. It receives at most `budget` lists in
+/// The fault lists in `guesses` are tried first. The callback `fails` runs up to `concurrency`
+/// lists at a time, and reports which reproduce the failure. At most `budget` lists are run in
 /// total.
 pub fn shrink(
     all: &[usize],

@@ -26,8 +26,8 @@ struct CrashFixture {
     engine: Arc<RocksEngine>,
     options: Options,
     dir: PathBuf,
-    /// Contents of the file that records how far writes are synced, as of the first commit. Later
-    /// updates count as unsynced.
+    /// A copy, taken after the first commit, of the file that holds the last synced sequence
+    /// number. A simulated power cut loses the file's later updates.
     mark: Vec<u8>,
     /// The length of the WAL after each commit.
     ends: Vec<usize>,
@@ -68,7 +68,7 @@ impl CrashFixture {
     }
 }
 
-/// Returns the number of commits recovered, or `None` if two attempts to open report corruption.
+/// Opens the store and returns the number of commits recovered, or `None` if it is corrupt.
 fn recovered(dir: &Path) -> Option<u32> {
     let open = || RocksEngine::open(dir, Options { journal_bytes: 0, ..test_options() });
     let engine = match open() {
@@ -99,8 +99,7 @@ fn manifest(dir: &Path) -> PathBuf {
 fn a_journal_bit_flip_before_the_last_commit_is_detected() {
     let (fixture, mut random) = (CrashFixture::new(64), SmallRng::seed_from_u64(1));
     assert_eq!(recovered(&fixture.power_cut()), Some(COMMITS));
-    // The first commit synced the WAL directly, so the journal has one frame fewer than there are
-    // commits.
+    // The first commit bypasses the journal, so the journal has `COMMITS - 1` frames.
     let last_frame = COMMITS as usize - 2;
     for byte in (0..40).chain((40..1000).step_by(97)) {
         let frame = [0, last_frame - 1, random.random_range(0..last_frame)][byte % 3];
@@ -166,7 +165,8 @@ fn loss_of_the_last_commit_is_detected_after_a_kill() {
 fn a_missing_or_truncated_older_wal_is_detected() {
     let fixture = CrashFixture::new(0);
     let older = newest_file(&fixture.dir, "log").file_name().unwrap().to_owned();
-    // The state family's rows still exist only in the older WAL file.
+    // Flush only the Raft log column family, so that the state rows still depend on the older WAL
+    // file.
     flush(&fixture.engine, Family::Log);
     put(&fixture.engine, COMMITS);
     sync(&fixture.engine);
@@ -196,8 +196,7 @@ fn a_truncated_older_wal_is_detected_before_a_torn_newer_one() {
 fn recovery_stops_at_a_gap_between_wal_files() {
     let fixture = CrashFixture::new(0);
     let older = newest_file(&fixture.dir, "log");
-    // Copy the files now, to simulate a power cut before the MANIFEST records the older WAL file's
-    // length.
+    // Copy the files now, while the MANIFEST does not yet record the length of the older WAL file.
     let before = fixture.kill();
     put(&fixture.engine, COMMITS);
     flush(&fixture.engine, Family::Log);
@@ -248,8 +247,8 @@ fn a_corrupt_manifest_or_current_file_is_detected() {
 #[test]
 fn a_torn_commit_is_never_reported_as_corruption() {
     let mut random = SmallRng::seed_from_u64(3);
-    // The journal is a circular copy of the WAL's tail. With 39 blocks, the torn commit fills it
-    // and syncs the WAL; with 38, the commit starts again at its beginning.
+    // The journal is a ring buffer of recent WAL writes. With 39 blocks, the torn commit fills it,
+    // which forces a WAL sync. With 38 blocks, the commit is written at the journal's start.
     for (journal_blocks, writes) in [(0, 50), (64, 9), (64, 50), (39, 3), (38, 9)] {
         let fixture = CrashFixture::new(journal_blocks);
         let before = fixture.kill();
@@ -352,7 +351,7 @@ fn wal_and_journal_links_remain_only_in_a_corrupt_store() {
         assert_eq!(recovered(&corrupt), None);
         assert!(kept(&corrupt) == before, "{} files are kept", kept(&corrupt).len());
     }
-    // Simulates a crash during recovery.
+    // Leave links to the WAL files behind, as a crash during recovery would.
     crate::wal_links::link(&intact);
     assert_eq!(recovered(&intact), Some(COMMITS));
     assert!(kept(&intact).is_empty());

@@ -8,9 +8,9 @@
 //! they share a power supply.
 //!
 //! That recovery mode would also silently drop synced writes that were corrupted later. To detect
-//! this, each write records the sequence number that was durable before it, and a [separate
-//! file](mark) holds the newest such number. A store that recovers fewer writes is reported as
-//! corrupt, as is one whose journal or MANIFEST doesn't match the recorded list of its files.
+//! this, each write, and a [separate file](mark), record the last synced sequence number. A store
+//! that recovers less than that is reported as corrupt. So is a store whose journal or MANIFEST
+//! doesn't match the recorded list of its files.
 //!
 //! A small sync copies the new WAL bytes to a [journal](Options::journal_bytes) and syncs that file
 //! instead of the WAL. The journal is written back into the WAL before RocksDB opens it.

@@ -179,7 +179,7 @@ fn store_with_large_files(dir: &Path, count: u32) -> Arc<RocksEngine> {
 fn a_compaction_waits_for_space_for_the_live_rows_that_it_rewrites() {
     let dir = tempfile::tempdir().unwrap();
     let engine = store_with_large_files(dir.path(), 3);
-    // The SST file with these two changes overlaps all others, so compaction rewrites them too.
+    // This write spans the whole key range, so compacting it rewrites all other SST files too.
     write(&engine, |batch| {
         batch.delete_range(Family::State, range(0, ROWS));
         batch.put(Family::State, key(3 * ROWS), "");

@@ -36,7 +36,7 @@ pub(super) struct Settler {
 /// The result of a settle or extend request.
 enum CallResult {
     Settled(SettleAction, Result<v1::SettleResponse, Error>),
-    /// The receipts, the time at which the request was sent, and its result.
+    /// A lease extension finished: the receipts of its messages, when it was sent, and its result.
     Extended(Vec<String>, Instant, Result<v1::SettleResponse, Error>),
 }
 
@@ -73,7 +73,8 @@ impl Settler {
                 }
                 count = verdicts.recv_many(&mut batch, VERDICTS_MAX), if has_capacity => {
                     ended = count == 0;
-                    // Register new receipts first, so that none is added after it is settled.
+                    // Record new leases before settling, so that a settled message is never tracked
+                    // for lease extension.
                     while let Ok(receipt) = leased.try_recv() {
                         self.extend_at.insert(receipt, Instant::now() + half_lease);
                     }
@@ -152,7 +153,7 @@ impl Settler {
                 let held = extended.iter().map(|result| &result.receipt);
                 self.leases
                     .renew(held.filter(|receipt| self.extend_at.contains_key(*receipt)), since);
-                // More leases may be due than fit in one request.
+                // Extend again, because one request may not have covered all leases that are due.
                 self.extend();
             }
             CallResult::Extended(receipts, _, Err(error)) => {
@@ -161,7 +162,8 @@ impl Settler {
                 tracing::warn!(%queue, %error, "failed to extend leases; retrying");
                 let now = Instant::now();
                 for receipt in receipts {
-                    // Retry at the next tick, unless the message was settled meanwhile.
+                    // Make the lease due for extension again, unless the message was settled
+                    // meanwhile.
                     self.extend_at.entry(receipt).and_modify(|at| *at = now);
                 }
             }

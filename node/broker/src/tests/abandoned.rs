@@ -1,4 +1,5 @@
-//! Abandoned groups, subscriptions and queues don't push active ones out of the metrics.
+//! Tests that the size-limited metrics list active groups, subscriptions and queues before
+//! abandoned ones.
 
 use kontiki_state::settings::Overrides;
 

@@ -34,7 +34,7 @@ pub(super) struct TestCluster {
     links: BTreeMap<u32, watch::Sender<LinkState>>,
 }
 
-/// Dials each peer through the proxy for that pair of nodes. Maps peer to proxy address.
+/// Connects to other nodes through test proxies. Maps each node's address to its proxy's address.
 struct ProxyDialer(HashMap<String, String>);
 
 impl Dialer for ProxyDialer {

@@ -188,7 +188,6 @@ async fn a_dispatcher_with_nothing_to_deliver_goes_idle() {
         assert!(none.is_empty());
         let commands = node.commands() - before;
         assert!(commands < 8, "{commands} useless commands: {settings:?}");
-        // The dispatcher wakes up when a message becomes deliverable.
         let (next, released) = tokio::join!(node.receive_q(1, 1_500), async {
             tokio::time::sleep(Duration::from_millis(200)).await;
             node.release(&first[0]).await

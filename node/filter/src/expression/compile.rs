@@ -19,8 +19,8 @@ pub(crate) fn compile(text: &str) -> Result<Expression, FilterError> {
 
 struct Compiler<'t> {
     text: &'t str,
-    /// The variables of the enclosing CEL comprehensions (such as `all` or `map`), indexed by their
-    /// slot number. Unnamed accumulator variables are `None`.
+    /// The variables of the enclosing CEL comprehensions (such as `all` or `map`). `None` stands
+    /// for a comprehension's unnamed accumulator.
     scope: Vec<Option<&'t str>>,
     slots: usize,
     /// Number of enclosing comprehensions.

@@ -192,7 +192,7 @@ impl<'a> Dictionary<'a> {
     pub(crate) fn charge_keys(&self, budget: &mut Budget) -> Result<(), EvaluationError> {
         match self {
             Self::Json(_) | Self::Built(_) | Self::Meta(_) => budget.charge(self.len()),
-            // Header names may repeat, so they must also be deduplicated.
+            // Header names may repeat, so also charge for removing duplicates.
             Self::Headers(message) => {
                 let (count, bytes) = message.header_stats();
                 budget.charge(count)?;

@@ -23,7 +23,8 @@ use crate::{Gateway, health, listing, routes};
 
 /// Approximate ratio of the memory of parsed JSON to the size of its text.
 const PARSED_FACTOR: usize = 12;
-/// Memory reserved before a request is processed, so that unread responses apply backpressure.
+/// Memory reserved for a response before its request is processed. This slows down clients that do
+/// not read their responses.
 const RESPONSE_BYTES: usize = 16 << 10;
 
 impl Handler for Gateway {

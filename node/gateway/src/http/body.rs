@@ -86,8 +86,8 @@ pub fn counted(bytes: Vec<u8>, memory: &Arc<Memory>) -> Bytes {
     Bytes::from_owner(Counted { _reservation: memory.force_reserve(bytes.len()), bytes })
 }
 
-/// Like [`counted`], but closes the connection if the body stays unread while memory is low.
-/// Bodies that fit into the socket buffer are not counted.
+/// Returns a response body that counts against `memory`, unless it fits into the socket buffer. If
+/// the client leaves it unread while memory is low, the connection is closed.
 #[must_use]
 pub fn evictable(bytes: Vec<u8>, memory: &Arc<Memory>, peer: &Peer) -> Bytes {
     if bytes.len() <= BUFFERED_BYTES {

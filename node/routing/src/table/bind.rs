@@ -138,8 +138,7 @@ impl Table {
     /// Removes all bindings to a queue and returns their number.
     pub fn remove_queue(&mut self, queue: QueueId) -> usize {
         let before = self.bindings.len();
-        // The queue's entry is removed with its last binding. Removing from the end avoids moving
-        // list entries.
+        // Removing the last binding also removes the queue from `self.queues`, which ends the loop.
         while let Some(target) = self.queues.get(&queue) {
             let last = self.targets.get(*target).incoming.last();
             self.remove_binding(*last.expect("a queue in the table has at least one binding"));
@@ -200,8 +199,7 @@ impl Table {
         }
     }
 
-    /// Returns the ID of a binding destination, allocating one for a new queue or a new conditional
-    /// route to an exchange.
+    /// Returns the internal ID of a binding's destination, and allocates one on first use.
     fn find_or_create_target(&mut self, destination: Destination<'_>) -> u32 {
         match (self.find_target(destination), destination) {
             (Some(target), _) => target,

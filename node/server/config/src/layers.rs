@@ -47,7 +47,7 @@ impl Layer {
             reason: error.to_string(),
         };
         let text = without_units(text).map_err(file_error)?;
-        // Deserialized only to get errors with line and key. The values come from the table.
+        // Parse as `Config` only to get errors that name the line and key. The result is not used.
         toml::from_str::<Config>(&text).map_err(file_error)?;
         let table = text.parse::<Table>().map_err(file_error)?;
         Ok(Self { origin: path.display().to_string(), table })

@@ -68,7 +68,8 @@ impl Default for Options {
     }
 }
 
-/// The lowest allowed byte rate limit: a connection reads this many bytes at a time.
+/// The lowest allowed value for a bytes-per-second quota. It equals the size of one read from a
+/// connection.
 pub const BYTES_PER_S_MIN: u64 = 64 << 10;
 
 impl Options {

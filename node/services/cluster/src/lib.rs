@@ -1,9 +1,9 @@
 //! Cluster membership: bootstrap, adding and removing nodes, and giving every shard the replicas
 //! that the catalog assigns to it.
 //!
-//! The catalog decides and stores placements, and this crate carries them out: every node follows
-//! its own copy of the catalog, and each shard's leader changes its Raft group. Nothing here is on
-//! the data path.
+//! The catalog decides which nodes hold each shard, and this crate carries that out. Every node
+//! creates and drops its own replicas, and each shard's leader changes the members of its Raft
+//! group. Client requests do not pass through this crate.
 //!
 //! * `identity`: the node's identity on disk
 //! * `bootstrap`: bootstraps or joins a cluster
@@ -75,9 +75,9 @@ pub struct Options {
     /// Maximum number of leadership transfers that a node starts in one balancing round. At least
     /// 1; default 4.
     pub leader_moves_max: usize,
-    /// Whether a node that finds at startup that it was removed deletes its data (other nodes have
-    /// it) and joins again. If false, it stays out until it is added with `kontiki cluster
-    /// add-node`. For platforms that reuse the ids and disks of removed nodes. Default false.
+    /// Whether a node that was removed from the cluster deletes its data at startup and joins
+    /// again. For platforms that reuse the ids and disks of removed nodes. If false, the node stays
+    /// out until `kontiki cluster add-node` adds it. Default false.
     pub rejoin: bool,
     /// Time that an empty node waits before it bootstraps a cluster. If a node of an existing
     /// cluster contacts it meanwhile, it joins that cluster instead. At most 600,000; default
@@ -134,8 +134,8 @@ impl Options {
 
 /// The parameters of [`Cluster::new`].
 pub struct Start {
-    /// This node's description for the catalog. Its data directory id is ignored: that comes from
-    /// `identity`.
+    /// This node's details, to be registered in the catalog. The data directory id in them is
+    /// replaced by the one in `identity`.
     pub spec: NodeSpec,
     /// The node's identity, read from its data directory.
     pub identity: Identity,
@@ -162,8 +162,8 @@ pub struct Cluster(Arc<Inner>);
 
 struct Inner {
     node: NodeId,
-    /// This node's description, without the current id of its data directory. [`Cluster::spec`]
-    /// includes it.
+    /// This node's details for the catalog. Use [`Cluster::spec`] to get them with the current data
+    /// directory id.
     spec: NodeSpec,
     initial_members: BTreeMap<NodeId, String>,
     options: Options,
@@ -173,15 +173,14 @@ struct Inner {
     random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
     identity: Mutex<Identity>,
     join: Mutex<Vec<String>>,
-    /// The cluster to which an operator has added this node.
+    /// The id of the cluster that an operator has invited this node to join, if any.
     invited_to: Mutex<Option<String>>,
     shards: Arc<Node>,
     /// Wakes the loop that compares the node's replicas with the catalog, before its next interval.
     wake: Notify,
     /// Raft groups with a running membership change task.
     busy: Mutex<std::collections::BTreeSet<ShardId>>,
-    /// Shards whose local replica was stopped after a fault, and which a task is now trying to
-    /// restart.
+    /// Shards whose local replica has failed and is being restarted.
     resuming: Mutex<std::collections::BTreeSet<ShardId>>,
     disks: disks::Disks,
     health: health::Health,
@@ -228,8 +227,8 @@ impl Cluster {
     /// groups that it leads in line with the catalog. Runs until the process exits.
     ///
     /// # Errors
-    /// Storage fails before any replica exists that could report it; or this node has bootstrapped
-    /// a second cluster next to the one that it belongs to.
+    /// Storage fails before the node has any replica, or this node has bootstrapped a second
+    /// cluster although it already belongs to one.
     pub async fn run(&self) -> Result<(), Error> {
         let membership = async {
             while self.run_as_member().await? {
@@ -243,8 +242,8 @@ impl Cluster {
         }
     }
 
-    /// Bootstraps or joins the cluster, then keeps this node in line with the catalog. Returns
-    /// `true` if the node has to rejoin without its data.
+    /// Bootstraps or joins the cluster, then keeps applying the catalog's decisions to this node.
+    /// Returns `true` if the node must delete its data and join again.
     async fn run_as_member(&self) -> Result<bool, Error> {
         self.bootstrap_or_join().await?;
         let mut version = self.0.shards.catalog.watch();
@@ -273,8 +272,8 @@ impl Cluster {
         }
     }
 
-    /// Brings peers, local replicas, and the Raft groups that this node leads in line with the
-    /// catalog, once.
+    /// Runs one reconciliation with the catalog: updates peers, local replicas, and the Raft groups
+    /// that this node leads.
     async fn check(&self, peers: &mut peers::PeerTracker) {
         if self.0.shards.supports(FeatureLevel::JOURNAL) {
             self.0.engine.allow_journal();
@@ -285,8 +284,8 @@ impl Cluster {
         self.check_catalog_replica().await;
         Box::pin(self.check_suspended()).await;
         self.check_replicas().await;
-        // Treat nodes with a stalled disk as unreachable, so that they regain leaderships only
-        // after the same delay as a restarted node.
+        // Treat a node with a stalled disk as unreachable. After it recovers, it then waits as long
+        // as a restarted node before it leads shards again.
         let mut nodes = self.known_nodes();
         nodes.retain(|node, _| !self.is_known_stalled(*node));
         peers.update(&self.0.raft, &nodes);

@@ -22,9 +22,9 @@ pub(super) struct PeerTracker {
 }
 
 impl PeerTracker {
-    /// Replaces peer addresses that may be stale: if all addresses changed while the cluster was
-    /// down, no node can update the catalog. An unreachable node is dialed alternately at its
-    /// catalog address and at the one it advertised (or else its initially configured one).
+    /// Tries other addresses for unreachable nodes, because the catalog's may be outdated. Dialing
+    /// alternates between the catalog's address and the one that the node advertised or, failing
+    /// that, the one in `initial`.
     pub(super) fn override_addresses(
         &mut self,
         raft: &RaftNode,
@@ -91,9 +91,9 @@ impl Cluster {
         PeerClient::new(self.0.dialer.dial(address))
     }
 
-    /// If this node has swapped addresses with another, returns its catalog record with placeholder
-    /// addresses, to be stored first. Otherwise both would wait forever, because the catalog
-    /// rejects an address that it lists for another node.
+    /// Resolves an address swap between two nodes, which the catalog would reject because each new
+    /// address is still taken. Returns this node's catalog entry with placeholder addresses, to be
+    /// stored before the real ones.
     pub(super) async fn release_addresses(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
         match self.release_peer_address(recorded).await {
             Some(spec) => Some(spec),
@@ -106,9 +106,9 @@ impl Cluster {
         format!("node-{}.moving.invalid:{port}", self.0.node)
     }
 
-    /// Returns this node's catalog record with a placeholder client address, if the member listed
-    /// with its new address no longer uses it. A node configured with a duplicate by mistake thus
-    /// keeps its old address.
+    /// Frees this node's old client address by returning its catalog entry with a placeholder
+    /// instead. Does so only if the member that is listed with this node's new address has stopped
+    /// using it, so a duplicate configured by mistake changes nothing.
     async fn release_client_address(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
         let (wanted, placeholder) = (&self.0.spec.client_address, self.placeholder(2));
         if recorded.client_address == *wanted || recorded.client_address == placeholder {
@@ -127,8 +127,8 @@ impl Cluster {
         has_left.then(|| NodeSpec { client_address: placeholder, ..recorded.clone() })
     }
 
-    /// If another member now responds at this node's old peer address, returns this node's catalog
-    /// record with placeholders for its changed addresses.
+    /// Frees this node's old peer address if another member now responds there. Returns this node's
+    /// catalog entry, with placeholders instead of the addresses that changed.
     async fn release_peer_address(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
         let mut spec = self.spec();
         let wanted = [&spec.peer_address, &spec.client_address];
@@ -154,7 +154,7 @@ impl Cluster {
         Some(spec)
     }
 
-    /// Wraps a message in a gRPC request with the call timeout.
+    /// Wraps a message in a gRPC request that times out after `call_timeout_ms`.
     pub(super) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(self.0.options.call_timeout());

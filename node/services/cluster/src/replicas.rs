@@ -1,10 +1,10 @@
 //! Reconciles this node's replicas with its copy of the catalog.
 //!
 //! A replica is dropped when the catalog no longer lists it or lists it as lost, unless too few
-//! others remain to rebuild it. A listed replica that is missing locally is created empty. That is
-//! safe because replica ids are never reused, and a replica is synced to disk before it takes part
-//! in Raft. If the missing replica is known to have been a voter, the node has started from an
-//! older disk, and reports it as lost instead.
+//! others remain to rebuild it. A listed replica that is missing locally is created empty, unless
+//! it is known to have been a voter: then its data is gone, and it is reported as lost. Creating it
+//! is safe because replica ids are never reused, and a replica is synced to disk before it takes
+//! part in Raft.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +19,10 @@ use super::peers::PeerTracker;
 use super::suspended::works_without;
 use super::{Cluster, is_follower, new_follower};
 
-/// The version of a shard's replica placement after its Raft group is bootstrapped and before any
-/// change.
+/// The version of a shard's replica list right after its Raft group was bootstrapped.
 const BOOTSTRAPPED: PlacementVersion = PlacementVersion(2);
 
-/// The next reconciliation step for one data shard.
+/// An action that makes this node's replica of a data shard match the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Step {
     /// Create the replica and, if voters are given, bootstrap its Raft group with them.
@@ -36,7 +35,8 @@ enum Step {
     Report(ReplicaId),
 }
 
-/// Returns the next step for a shard. `here` is the local replica, and whether it has failed.
+/// Decides whether this node must create, bootstrap or drop its replica of a shard, or report it as
+/// lost. `here` holds the local replica's id and a flag that is set if it has failed.
 fn step(
     placement: Option<&Placement>,
     node: NodeId,
@@ -59,8 +59,8 @@ fn step(
             (!placement.initialized).then(|| Step::Initialize(placement.voters.clone()))
         }
         (Some((here, false)), Some(wanted)) if is_later(here, wanted) => None,
-        // Keep the replica even if it looks healthy: after a restart, corruption is not detected at
-        // once.
+        // The shard has lost its quorum, so keep this replica for recovery, whether or not it has
+        // failed.
         (Some((here, _)), None) if placement.is_some_and(|it| is_needed_for_recovery(it, here)) => {
             None
         }
@@ -73,25 +73,25 @@ fn is_presumed_lost(placement: &Placement, replica: ReplicaId) -> bool {
     if !placement.initialized || !placement.voters.contains(&replica) {
         return false;
     }
-    // A later voter (incarnation > 1) had to catch up first, so it existed here. An initial voter
-    // may only be late in starting. After a membership change the two can look alike, so presume a
-    // loss if the other voters form a majority.
+    // A replica added after bootstrap (incarnation > 1) became a voter only after catching up, so
+    // it once existed here and is lost. An original voter may just not have started yet. It counts
+    // as lost only if the membership has changed and the other voters form a majority.
     let healthy =
         placement.voters.iter().filter(|it| **it != replica && !placement.lost.contains(it));
     let is_dispensable = healthy.count() * 2 > placement.voters.len();
     replica.incarnation() > 1 || (placement.version > BOOTSTRAPPED && is_dispensable)
 }
 
-/// Whether this replica is a voter of a shard that has lost too many voters to have a quorum. Its
-/// remaining data may be the only copy, so it is kept for manual recovery.
+/// Whether this replica is a voter of a shard that has lost its quorum for good. It may hold the
+/// only copy of the data, so it is kept for manual recovery.
 fn is_needed_for_recovery(placement: &Placement, here: ReplicaId) -> bool {
     let voters = &placement.voters;
     let lost = voters.iter().filter(|voter| placement.lost.contains(voter)).count();
     voters.contains(&here) && (voters.len() - lost) * 2 <= voters.len()
 }
 
-/// Whether a step drops a replica that may be needed to recover a shard without a quorum. False if
-/// the reports in `others` show that the shard works without it.
+/// Whether `step` would drop a replica that may be needed to recover a shard without a quorum.
+/// `others` is the replica status of other nodes, which can show that the shard still works.
 fn drops_needed_replica(
     placement: &Placement,
     step: &Step,
@@ -101,8 +101,8 @@ fn drops_needed_replica(
         && !works_without(placement.shard, &placement.lost, others)
 }
 
-/// Whether the local replica is newer than the `wanted` one. If so, the wanted id is obsolete and
-/// must never be reused.
+/// Whether the local replica is newer than `wanted`, the one that the catalog lists for this node.
+/// If so, `wanted` is obsolete and must not be created again.
 fn is_later(here: ReplicaId, wanted: ReplicaId) -> bool {
     !is_follower(here) && here.incarnation() > wanted.incarnation()
 }
@@ -123,8 +123,8 @@ impl Cluster {
         members.map(|(node, address)| (NodeId(node), address)).collect()
     }
 
-    /// Updates Raft's peers: all members, plus removed nodes that still replicate the catalog, so
-    /// that they learn of their removal.
+    /// Updates the nodes that Raft connects to. Removed nodes stay included while they replicate
+    /// the catalog, so that they learn of their removal.
     pub(super) fn update_peers(&self, reachable: &mut PeerTracker) {
         let mut nodes = self.known_nodes();
         let members: Vec<NodeId> = nodes.keys().copied().collect();
@@ -140,7 +140,8 @@ impl Cluster {
             });
         }
         reachable.override_addresses(&self.0.raft, &self.0.initial_members, &mut nodes);
-        // Connections advertise this address to peers; it may be newer than the catalog's.
+        // Advertise this node's configured address to its peers, because the catalog's may be
+        // outdated.
         nodes.entry(self.0.node).and_modify(|own| own.clone_from(&self.0.spec.peer_address));
         self.0.raft.set_peers(&nodes);
         if self.catalog_is_current() {
@@ -183,8 +184,8 @@ impl Cluster {
         let Some(placement) = placement.filter(|_| self.catalog_is_current()) else { return };
         let version = self.with_catalog(|catalog| catalog.version().0);
         let wanted = placement.replica_on(node);
-        // A stale catalog copy may not list a replica as a voter yet, so also consult the leader
-        // and this node's identity.
+        // Check whether a replica has been in use. This node's catalog may be stale, so also ask
+        // the leader and check which replica this node last dropped.
         let dropped = self.identity().membership.and_then(|it| it.dropped_replica);
         let is_used = |replica: ReplicaId| {
             dropped == Some(replica.0)
@@ -193,12 +194,13 @@ impl Cluster {
         };
         let replaced = match wanted {
             Some(wanted) if wanted == here || is_later(here, wanted) => return,
-            // The replica that the catalog lists existed here and is lost.
+            // The catalog replica assigned to this node once existed here but is gone, so report it
+            // as lost.
             Some(wanted) if is_follower(here) && is_used(wanted) => {
                 let (shard, replica) = (ShardId::CATALOG, wanted);
                 let _ = self.propose(Command::MarkReplicaLost { shard, replica }).await;
-                // Register as a follower again: until the loss is recorded, the catalog's leader
-                // may remove this follower without telling it.
+                // Ask again to replicate the catalog as a non-voter. Until the loss is recorded,
+                // the catalog's leader may silently remove this node's replica.
                 let _ = self.request_follow(here).await;
                 return;
             }
@@ -217,9 +219,8 @@ impl Cluster {
         }
     }
 
-    /// Whether the catalog's Raft group has replaced this replica with another on this node, as
-    /// when the node starts from an old disk. This needs the leader's report, because a replaced
-    /// replica gets no more entries.
+    /// Whether the catalog's leader reports that a newer replica on this node has replaced this
+    /// one. That happens when the node starts from an outdated disk.
     fn is_superseded(&self, own: &Status) -> bool {
         let here = own.replica;
         let was_member = own.voters.contains(&here) || own.learners.contains(&here);
@@ -233,8 +234,8 @@ impl Cluster {
             })
     }
 
-    /// Replaces a corrupt catalog replica, but only after the other nodes have committed the
-    /// replacement. If they cannot, its remaining data may be the only copy.
+    /// Replaces this node's corrupt catalog replica once the catalog's leader has accepted a new
+    /// one. Until then the old data is kept, because it may be the only copy.
     async fn replace_corrupt_catalog(&self, corrupt: ReplicaId) {
         let new = new_follower(self.0.node, (self.0.random)());
         if !self.request_follow(new).await {
@@ -247,7 +248,7 @@ impl Cluster {
         }
     }
 
-    /// Requests that the catalog's leader add `replica` as a follower. Returns whether it did.
+    /// Asks the catalog's leader to add `replica` as a non-voting member. Returns whether it did.
     async fn request_follow(&self, replica: ReplicaId) -> bool {
         for (node, address) in self.known_nodes() {
             if node == self.0.node {
@@ -276,22 +277,23 @@ impl Cluster {
         false
     }
 
-    /// Returns the steps for all data shards, and the catalog version that they are based on.
+    /// Returns the action that each of this node's data replicas needs (such as create or drop),
+    /// and the catalog version on which those actions are based.
     fn steps(&self) -> (Vec<(ShardId, Step)>, u64) {
         let node = self.0.node;
         if !self.catalog_is_current() {
             return (Vec::new(), 0);
         }
         let raft = &self.0.raft;
-        // Read the resuming replicas before the failed ones, so that a replica that resumes in
-        // between is not reported as lost.
+        // List the restarting replicas before the failed ones. Otherwise a replica that recovers
+        // between the two reads would be reported as lost.
         let mut suspended = self.resuming().clone();
         let mut here: BTreeMap<ShardId, (ReplicaId, bool)> =
             raft.shards().iter().map(|shard| (shard.id(), (shard.replica(), false))).collect();
         here.extend(raft.failed().into_iter().map(|(shard, replica)| (shard, (replica, true))));
         here.remove(&ShardId::CATALOG);
-        // Read the suspended replicas after the failed ones, so that a replica that fails in
-        // between is not missed.
+        // List the replicas that may still recover after listing the failed ones. Otherwise one
+        // that fails between the two reads would be reported as lost.
         suspended.extend(raft.suspended().iter().map(|it| it.shard));
         self.with_catalog(|catalog| {
             let mut steps = Vec::new();
@@ -312,8 +314,8 @@ impl Cluster {
         let is_creation = |(_, step): &(ShardId, Step)| matches!(step, Step::Create(..));
         let (mut steps, mut version) = self.steps();
         if steps.iter().any(is_creation) {
-            // Catch up on the catalog first: a stale copy may list a replica as new although it has
-            // since become a voter.
+            // Update the catalog before creating replicas. A stale copy may show a lost voter as a
+            // new replica, which would then be recreated empty.
             let deadline = Instant::now() + self.0.options.call_timeout();
             match self.0.shards.catalog_barrier(deadline).await {
                 Ok(()) => (steps, version) = self.steps(),
@@ -335,7 +337,8 @@ impl Cluster {
         }
     }
 
-    /// Removes the steps that would drop a replica without which its shard has no quorum.
+    /// Cancels the planned drop of any replica that may be needed to recover a shard without a
+    /// quorum.
     async fn keep_needed_replicas(&self, steps: &mut Vec<(ShardId, Step)>) {
         let is_unsafe = |(shard, step): &(ShardId, Step), others: &[status_response::Shard]| {
             self.with_catalog(|catalog| {

@@ -122,9 +122,8 @@ fn least_loaded(subscribers: &[usize], assignments: &[Partitions]) -> Option<usi
     subscribers.iter().copied().min_by_key(|subscriber| assignments[*subscriber].0.len())
 }
 
-/// Moves one partition from the most loaded member to a subscriber of its topic with at least two
-/// fewer partitions. Returns whether one moved. Each move reduces the imbalance, so repeated calls
-/// terminate.
+/// Moves one partition from a heavily loaded member to one that has at least two fewer and
+/// subscribes to the topic. Returns `false` if no such move is possible.
 fn move_one_partition(
     candidates: &BTreeMap<TopicId, Vec<usize>>,
     assignments: &mut [Partitions],

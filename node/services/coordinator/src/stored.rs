@@ -31,7 +31,7 @@ impl StoredMembers {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Undecodable> {
-        // Restoring a backup removes the members by storing empty bytes.
+        // Empty bytes mean no members. They are stored when a backup is restored.
         if bytes.is_empty() {
             return Ok(Self::Empty);
         }
@@ -39,7 +39,7 @@ impl StoredMembers {
     }
 }
 
-/// A classic group with the members of its last generation.
+/// The stored state of a group that uses Kafka's classic protocol, as of its last generation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct StoredClassic {
     #[n(0)]
@@ -70,7 +70,7 @@ pub(crate) struct StoredClassicMember {
     pub(crate) assignment: Vec<u8>,
 }
 
-/// A group with server-side assignment: its members and the topics of their last assignment.
+/// The stored state of a consumer group whose partitions the coordinator assigns.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct StoredConsumer {
     /// The subscribed topics and their partition counts.
@@ -113,7 +113,8 @@ pub(crate) struct StoredConsumerMember {
     /// Whether this is a static member that has left temporarily.
     #[n(11)]
     pub(crate) is_absent: bool,
-    /// Sequence number of the member's latest connection.
+    /// Numbers the member's latest connection, so that requests from earlier connections can be
+    /// fenced.
     #[n(12)]
     pub(crate) connection: u32,
 }

@@ -130,8 +130,8 @@ impl Groups {
         wanted: Option<Vec<(String, u32)>>,
         routing: Routing,
     ) -> Result<Vec<Position>, Error> {
-        // A stale catalog would hide the offsets of new topics, and the consumer would skip
-        // records.
+        // Update this node's catalog first. Otherwise the committed offsets of new topics would be
+        // missing, and the consumer would skip records.
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
         let Some(wanted) = wanted else {
             let found = self.read_committed(group, None, routing).await?;
@@ -214,8 +214,8 @@ impl Groups {
     }
 
     /// Returns a page of a group's lag per partition, starting after `after`, and whether more
-    /// follow. Includes each partition of a `visible` topic that has a committed offset or a
-    /// subscribed member.
+    /// follow. A partition is listed if its topic passes `visible`, and the group has committed an
+    /// offset in it or subscribes to it.
     ///
     /// # Errors
     /// The group's coordinator is unavailable.
@@ -231,7 +231,8 @@ impl Groups {
             Err(error) if error.code == Code::UNKNOWN_GROUP => {}
             Err(error) => return Err(error),
         }
-        // Filter before paging: an empty page would give the client no partition to continue after.
+        // Remove hidden topics before cutting the page. Otherwise a page could be empty, and the
+        // client would not know where to continue.
         positions.retain(|one| visible.allows(&one.topic));
         positions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         if let Some((topic, partition)) = after {

@@ -25,7 +25,7 @@ pub enum DeliveryState {
 }
 
 impl DeliveryState {
-    /// Returns the state's number in messages between nodes.
+    /// Returns the number that encodes this state in messages between nodes.
     pub(crate) fn number(self) -> u8 {
         match self {
             Self::Available => 1,

@@ -8,7 +8,7 @@ use std::fmt;
 pub struct Code(pub u32);
 
 impl Code {
-    /// Whether this is the code of a state machine rejection.
+    /// Whether the code means that a shard's state machine rejected the command.
     pub fn is_state_machine_code(self) -> bool {
         self < Self::INVALID_FIELD
     }
@@ -39,7 +39,7 @@ impl Code {
     pub const UNKNOWN_QUEUE: Self = Self(1016);
     /// The request needs a queue, but names a topic.
     pub const NOT_A_QUEUE: Self = Self(1017);
-    /// The receipt was not issued by any receive.
+    /// The receipt, which identifies a leased message, is not one that the broker issued.
     pub const INVALID_RECEIPT: Self = Self(1018);
     /// The receipt's lease has ended.
     pub const LEASE_ENDED: Self = Self(1019);

@@ -12,8 +12,8 @@ impl From<Rejection> for Error {
     }
 }
 
-/// Returns the error message for a rejection. State machines treat queues as topics, so messages
-/// that can concern either are reworded to mention both.
+/// Returns the error message for a rejected command. Errors that apply to both topics and queues
+/// are reworded, because the state machine's own text mentions only topics.
 fn detail(rejection: &Rejection) -> String {
     if let Rejection::TopicsLimit { topics, topics_max } = rejection {
         format!(

@@ -21,11 +21,11 @@ use crate::error::Error;
 
 type Responder = oneshot::Sender<Result<Bytes, Error>>;
 
-/// The time for which an idle pipeline keeps its watcher task, so that sparse proposals do not each
-/// spawn one.
+/// How long the task that watches for leader changes outlives the last proposal. This avoids
+/// spawning a task for each occasional proposal.
 const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The ordered proposals of one shard on this node.
+/// Sends this node's proposals for one shard to the shard's leader, in order.
 #[derive(Debug)]
 pub(super) struct Pipeline {
     shard: ShardId,
@@ -38,8 +38,8 @@ pub(super) struct Pipeline {
 struct State {
     /// The sequence number of the next proposal.
     next: u64,
-    /// Incremented when proposals start going to another leader, so that late responses from the
-    /// previous one do not change `in_flight`.
+    /// Counts leader changes, so that a late response from a previous leader is recognized and does
+    /// not change `in_flight`.
     round: u64,
     /// Number of proposals in flight to the current leader.
     in_flight: usize,
@@ -47,7 +47,7 @@ struct State {
     leader: Option<NodeId>,
     /// Proposals that wait for a leader, by sequence number.
     waiting: BTreeMap<u64, QueuedProposal>,
-    /// Whether a task is running to send the waiting proposals.
+    /// Whether a background task is sending the queued proposals to the leader.
     draining: bool,
     /// Whether a task is watching for leader changes.
     watched: bool,
@@ -70,7 +70,8 @@ enum DrainStep {
     Wait,
     /// Send the waiting proposals to this node.
     SendTo(NodeId),
-    /// Wait for the in-flight proposals first. Holds the former leader if the leader has changed.
+    /// Wait for the in-flight proposals to complete. The value is the previous leader, if it has
+    /// changed.
     WaitInFlight(Option<NodeId>),
 }
 
@@ -188,7 +189,7 @@ impl Pipeline {
         })
     }
 
-    /// Records that a proposal has received its response, or that its caller has dropped it.
+    /// Stops counting a proposal as in flight, because it was answered or its caller dropped it.
     pub(super) fn completed(&self, position: PipelinePosition) {
         let mut state = self.lock();
         if position.round == state.round {
@@ -199,7 +200,7 @@ impl Pipeline {
         }
     }
 
-    /// Queues a proposal that a leader has rejected, at its original position.
+    /// Puts a proposal that a leader has rejected back into the send queue, in its original order.
     pub(super) fn requeue(
         self: &Arc<Self>,
         router: &Router,
@@ -258,8 +259,8 @@ impl Pipeline {
     /// Waits for the in-flight proposals, then sends the waiting ones to the current leader.
     async fn drain(self: Arc<Self>, router: Router) {
         let mut attempt = 0;
-        // The prospective new leader, once the wait for proposals in flight to the old leader is
-        // over.
+        // The new leader for which this task has already waited out the old leader's in-flight
+        // proposals.
         let mut waited_for = None;
         loop {
             self.expire(&router);
@@ -308,12 +309,10 @@ impl Pipeline {
         DrainStep::SendTo(leader)
     }
 
-    /// Waits a limited time for responses to the in-flight proposals. If the leader has changed,
-    /// unanswered proposals are then queued again if idempotent, and otherwise fail with an unknown
-    /// outcome.
+    /// Waits a limited time for responses to the in-flight proposals, then gives up on the `former`
+    /// leader, if any. Its unanswered proposals are retried only if they are idempotent.
     async fn wait_for_former_leader(&self, router: &Router, former: Option<NodeId>) {
         let link = former.and_then(|former| router.known_link(former));
-        // Shorten the wait by the time for which the former leader has already been unresponsive.
         let unresponsive_for = link.as_ref().map_or(Duration::ZERO, |link| link.unresponsive_for());
         if self.wait_in_flight(router.failover_grace().saturating_sub(unresponsive_for)).await {
             return;

@@ -56,7 +56,7 @@ impl Router {
             let quorum_lost = async {
                 let shortfall = self.quorum_timeout(shard, options.quorum_deadline).await;
                 if options.retries == Retries::Unsafe {
-                    // Give the leader time to respond with a definite result.
+                    // The read is unsafe to retry, so give the leader more time to respond.
                     tokio::time::sleep(self.failover_grace()).await;
                 }
                 shortfall
@@ -87,14 +87,14 @@ impl Router {
                 self.record_rejection(shard, node, &error);
             }
             round += 1;
-            // Retry at once if another node now leads, but never twice in a row: two nodes may each
-            // name the other as leader.
+            // If the leader has changed, retry without backoff. Never do so twice in a row, because
+            // two nodes may each name the other as leader.
             let next = self.leader(shard);
             skip_backoff = !skip_backoff && tried.is_some() && next.is_some() && next != tried;
             if skip_backoff {
                 continue;
             }
-            // If the deadline passes between attempts, the request was definitely not served.
+            // No attempt is in flight here, so a timeout means that the read was not served.
             tokio::select! {
                 () = self.wait_for_leader(shard) => {}
                 () = tokio::time::sleep_until(options.deadline) => {}
@@ -128,8 +128,8 @@ impl Router {
         if options.routing == Routing::LeaderOnly {
             return Err(failed(Error::not_leader(&format!("shard {shard}"), Some(node))));
         }
-        // Do not send a non-idempotent read to an unreachable node while the shard has no quorum:
-        // its outcome would stay unknown.
+        // If the node is unreachable and the shard has no quorum, fail a non-idempotent read
+        // without sending it. The caller then knows that it had no effect.
         let is_unreachable = !self.0.raft.reachable(node) && self.shortfall(shard).is_some();
         if options.retries == Retries::Unsafe && is_unreachable {
             return Err(failed(Error::unreachable(node, "the connection is down")));

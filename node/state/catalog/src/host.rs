@@ -18,8 +18,8 @@ pub fn prefix(host: &str) -> String {
 /// Returns the broker-internal name of a queue or exchange in a virtual host. The empty name
 /// denotes the virtual host's default exchange.
 pub fn native<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
-    // The internal exchange "" routes to the queues of every virtual host. So the default exchange
-    // of `/` gets a prefixed name, to keep the two apart.
+    // The empty name is taken by the exchange that routes to queues of all virtual hosts, so even
+    // the default exchange of `/` gets a prefix.
     if host == DEFAULT && !name.is_empty() && !name.starts_with(NATIVE_PREFIX) {
         return Cow::Borrowed(name);
     }

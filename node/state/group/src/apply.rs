@@ -74,8 +74,8 @@ pub fn apply(
     Ok(Ok(Reply::Done { version }))
 }
 
-/// Deletes a group's committed offsets, row by row if possible: range tombstones slow down every
-/// later read, and abandoned groups expire by the thousand.
+/// Deletes a group's committed offsets. It deletes them one by one if there are few, because range
+/// tombstones slow down later reads, and thousands of groups may expire.
 fn delete_offsets(
     view: &dyn View,
     batch: &mut WriteBatch,

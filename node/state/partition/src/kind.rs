@@ -1,5 +1,5 @@
-//! The kind of a partition. It is stored as an optional value: the settings of a queue, or nothing
-//! for a log.
+//! Whether a partition belongs to a topic or is a queue. Only a queue stores a value for this: its
+//! settings.
 
 use std::sync::Arc;
 

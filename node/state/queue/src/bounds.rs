@@ -14,8 +14,8 @@ use kontiki_storage::id::Offset;
 
 use super::gaps::Gaps;
 
-/// Maximum number of message groups with a cached scan start, about 40 bytes each. One more group
-/// clears the cache.
+/// Maximum number of message groups whose scan start offset is cached (about 40 bytes each). The
+/// cache is cleared when this is exceeded.
 const GROUPS_MAX: usize = 1_024;
 
 /// A lower bound for a range of row keys: no row in the range has a smaller key.
@@ -45,24 +45,24 @@ pub(super) struct ScanBounds {
     pub messages: Bound<Offset>,
     pub due_times: Bound<(i64, Offset)>,
     pub expiries: Bound<(i64, Offset)>,
-    /// The expiry time at which scans for old deduplication ids start.
+    /// The expiry time at which the next scan for expired deduplication ids starts.
     pub deduplication: Bound<i64>,
     /// Offset ranges known to have no record batches. New batches are always appended after these
     /// ranges.
     pub batch_gaps: Gaps,
     /// Offset ranges known to have no message rows.
     pub message_gaps: Gaps,
-    /// Key ranges known to have no message expiry rows, by [`time_key`].
+    /// Ranges of the message expiry index that are known to be empty, as [`time_key`] values.
     pub expiry_gaps: Gaps,
-    /// Whether the cached scan starts of message groups were ever cleared for exceeding
-    /// [`GROUPS_MAX`]. If so, a group that is missing from the cache may still have rows.
+    /// Whether the per-group cache ever exceeded [`GROUPS_MAX`] and was cleared. If so, a message
+    /// group that is not in the cache may still have rows.
     pub has_evicted_groups: bool,
     ready: BTreeMap<u8, Bound<Offset>>,
     groups: BTreeMap<u64, Bound<Offset>>,
 }
 
-/// Packs a time and an offset into a number that sorts like their row key. Times before 1970 count
-/// as 1970.
+/// Packs a time and an offset into one number that sorts by time, then by offset. Negative times
+/// count as 0.
 pub(super) fn time_key((time_ms, offset): (i64, Offset)) -> u128 {
     (u128::try_from(time_ms).unwrap_or(0) << 64) | u128::from(offset.0)
 }
@@ -74,7 +74,7 @@ impl ScanBounds {
     }
 
     pub(super) fn put_expiry(&mut self, time_ms: i64, offset: Offset) {
-        // Times before 1970 are stored as 0, and sort by offset among themselves.
+        // Row keys store negative times as 0, so clamp the time in the same way.
         self.expiries.put((time_ms.max(0), offset));
         self.expiry_gaps.put(time_key((time_ms, offset)));
     }
@@ -114,8 +114,7 @@ impl ScanBounds {
     }
 }
 
-/// Always equal: scan start positions are only a cache, and must not affect comparisons of queue
-/// state.
+/// Any two values compare equal: they are only a cache, and must not make queue states differ.
 impl PartialEq for ScanBounds {
     fn eq(&self, _: &Self) -> bool {
         true

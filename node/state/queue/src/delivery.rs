@@ -16,7 +16,7 @@ pub enum DeliveryState {
     /// Leased to a consumer.
     #[n(0)]
     Leased {
-        /// The lease number.
+        /// The number that identifies this lease within its queue.
         #[n(0)]
         lease: u64,
         /// Lease expiry, in milliseconds since 1970.
@@ -50,7 +50,8 @@ pub(super) struct DeliveryRow {
 }
 
 impl DeliveryRow {
-    /// Returns the time of the next timer: lease expiry, redelivery or message expiry.
+    /// Returns when the message next needs attention: its lease ends, its redelivery is due, or it
+    /// expires.
     pub(super) fn deadline_ms(&self) -> Option<i64> {
         match self.state {
             DeliveryState::Leased { until_ms, .. } => Some(until_ms),

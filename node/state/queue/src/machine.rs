@@ -1,8 +1,8 @@
 //! The in-memory state of a shard's queues.
 //!
-//! Memory: about 600 bytes per queue and 200 per in-flight message. A group skipped for fair
-//! delivery takes about 150 bytes, and a group's scan bound about 40; a queue has at most 1,024 of
-//! each.
+//! Memory: about 600 bytes per queue and 200 per in-flight message. A queue also tracks up to 1,024
+//! skipped message groups (about 150 bytes each), and caches scan positions for up to 1,024 groups
+//! (about 40 bytes each).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,8 @@ pub(crate) struct Machine<'a> {
     pub queues: &'a mut Queues,
 }
 
-/// The changes in the write batch that are not yet in the engine.
+/// An index of the rows changed in the current write batch, so that reads see them before the batch
+/// is written.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PendingRows(pub(super) BatchIndex);
 
@@ -48,37 +49,37 @@ pub(crate) struct PendingRows(pub(super) BatchIndex);
 pub(super) struct Queue {
     pub state: QueueState,
     pub deliveries: BTreeMap<Offset, DeliveryRow>,
-    /// The next timer of each in-flight message, by time.
+    /// For each in-flight message, the time of its next lease expiry, redelivery or expiry.
     pub deadlines: BTreeSet<(i64, Offset)>,
     /// Messages that can be redelivered now, ordered by priority.
     pub returned: BTreeSet<(u8, Offset)>,
     /// Messages awaiting a delayed redelivery, ordered by due time.
     pub delayed: BTreeSet<(i64, Offset)>,
-    /// Leased messages by receive attempt id, for receives that had one.
+    /// Leased messages, keyed by the id that a client sent to make its receive request retryable.
     pub attempts: BTreeSet<(u64, Offset)>,
-    /// In-flight messages by group. In a FIFO queue, they block the group's later messages.
+    /// The offsets of in-flight messages, by message group. In a FIFO queue, they block the later
+    /// messages of their group.
     pub groups: BTreeMap<u64, BTreeSet<Offset>>,
-    /// The first in-flight message of each group, if it can be redelivered now.
+    /// The offset of each message group's first in-flight message, if that message can be
+    /// redelivered now.
     pub redeliverable_heads: BTreeSet<Offset>,
-    /// Message groups that delivery has skipped and can return to, keyed by the offset of their
-    /// next message.
+    /// Message groups with skipped messages that can now be delivered, keyed by the offset of the
+    /// first such message.
     pub resume_points: BTreeMap<Offset, u64>,
-    /// For each message group that delivery has skipped, the offset of its next message.
+    /// For each message group with skipped messages, the offset at which its delivery resumes.
     pub resume_by_group: BTreeMap<u64, Offset>,
-    /// With fair delivery: the message groups that were passed over, as (messages in flight, offset
-    /// of the next message).
+    /// The message groups whose messages were skipped so that other groups get a fair share. Each
+    /// entry is (the group's messages in flight, offset of its next message).
     pub skipped_groups: BTreeSet<(usize, Offset)>,
-    /// Cached keys at which scans of the queue's rows can start.
+    /// Cached start keys for scans of the queue's rows, so that scans skip ranges of deleted rows.
     pub bounds: ScanBounds,
-    /// The numbers of the redrives (moves of dead letters) in the queue's history. Old ones are
-    /// evicted.
+    /// The ids of the redrives (moves of dead letters) that the queue keeps in its history.
     pub redrives: BTreeSet<u64>,
-    /// The number of the running redrive (a move of dead letters out of this queue), if any.
+    /// The id of the redrive (a move of dead letters out of this queue) that is running, if any.
     pub active_redrive: Option<u64>,
 }
 
-/// The context for applying one queue command: its log index, term and time, the feature level,
-/// access to rows, and notifications for the node.
+/// The context in which one queue command is applied, such as its time and its access to rows.
 pub(super) struct QueueContext<'a> {
     pub space: Space,
     pub id: PartitionId,
@@ -92,14 +93,14 @@ pub(super) struct QueueContext<'a> {
 }
 
 impl QueueContext<'_> {
-    /// Whether the shard may still have replicas from before [`FeatureLevel::QUEUE_SETTINGS`]. If
-    /// so, the command must be applied exactly as they apply it.
+    /// Whether the shard's feature level is below [`FeatureLevel::QUEUE_SETTINGS`]. If so, commands
+    /// must behave exactly as in older releases, which other replicas may still run.
     pub(super) fn is_legacy(&self) -> bool {
         self.level < FeatureLevel::QUEUE_SETTINGS
     }
 
-    /// Whether the shard's feature level supports counting each message's own size against queue
-    /// limits.
+    /// Whether the shard's feature level is high enough for queue limits to use the sizes of
+    /// individual messages.
     pub(super) fn has_sizes(&self) -> bool {
         self.level >= FeatureLevel::MESSAGE_LIMITS
     }
@@ -211,8 +212,8 @@ impl Queue {
         delivery
     }
 
-    /// Records that a message group that delivery has skipped can continue with the message at
-    /// `offset`.
+    /// Records that delivery of a message group resumes at `offset`, a message that was skipped
+    /// earlier.
     pub(super) fn set_resume_point(
         &mut self,
         ctx: &mut QueueContext<'_>,
@@ -225,7 +226,7 @@ impl Queue {
         ctx.put(row, Bytes::copy_from_slice(&group.to_be_bytes()));
     }
 
-    /// Forgets that a skipped message group has its next message at `offset`.
+    /// Removes the record that delivery of a message group resumes at `offset`.
     pub(super) fn clear_resume_point(&mut self, ctx: &mut QueueContext<'_>, offset: Offset) {
         let group = self
             .resume_points
@@ -246,7 +247,8 @@ impl Queue {
         ctx.batch.put(Family::State, keys::queue(ctx.space, ctx.id), state.encode());
     }
 
-    /// Returns the key at which a scan for messages that are not yet due starts.
+    /// Returns the (due time, offset) at which to start scanning for messages that are still
+    /// delayed.
     pub(super) fn scheduled_from(&self) -> (i64, Offset) {
         let after_due = self.state.due_through.map(|(ms, offset)| (ms, Offset(offset + 1)));
         after_due.map_or(self.bounds.due_times.get(), |after_due| {
@@ -254,7 +256,7 @@ impl Queue {
         })
     }
 
-    /// Records that a scan found no scheduled message before `due`.
+    /// Lets later scans for delayed messages start at `due`, because a scan found none before it.
     pub(super) fn advance_scheduled(&mut self, due: (i64, Offset)) {
         if self.state.overdue == 0 {
             self.bounds.due_times.advance_to(due);
@@ -314,7 +316,7 @@ impl Queues {
         Ok(Self { space, queues, pending: PendingRows::default() })
     }
 
-    /// Checks that a queue row decodes. Other rows always pass.
+    /// Checks that a row can be decoded, if it belongs to a queue. Other rows are not checked.
     pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
         let shard = space.shard;
         if keys::queues(space).contains(row_key) {

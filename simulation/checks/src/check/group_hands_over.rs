@@ -15,8 +15,8 @@ pub const GROUP_HANDS_OVER: Check = Check {
     run,
 };
 
-/// An accepted commit proves that its sender is still a member. If one of its partitions had
-/// already been assigned to another member without being released, that partition had two owners.
+/// Checks that no partition was owned by two members of a consumer group at once. A member whose
+/// offset commit was accepted counts as still being in the group.
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     let all = memberships(evidence);
     let mut ownerships: BTreeMap<(&str, &PartitionName), Vec<(&Membership<'_>, &Ownership<'_>)>> =
@@ -53,8 +53,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Whether a partition had two owners: `next` went to another member, in a later epoch, before
-/// `previous` was released.
+/// Whether two members owned a partition at once: the `next` owner was assigned it before the
+/// `previous` owner released it.
 fn overlaps(previous: &Ownership<'_>, next: &Ownership<'_>) -> bool {
     next.member != previous.member
         && next.epoch > previous.epoch

@@ -26,7 +26,7 @@ pub(super) fn sent(evidence: &Evidence) -> impl Iterator<Item = SentRecord<'_>> 
 }
 
 impl SentRecord<'_> {
-    /// Returns the time and offset of the acknowledgement, if it had an offset.
+    /// Returns when the broker acknowledged the record and at which offset, if both are known.
     pub(super) fn acknowledged(&self) -> Option<(Ms, u64)> {
         let (when, OpResponse::Produced { offset: Some(offset) }) = self.op.response()? else {
             return None;
@@ -77,7 +77,7 @@ pub(super) fn logs(evidence: &Evidence) -> impl Iterator<Item = (PartitionName, 
     })
 }
 
-/// A partition's log start or high watermark, as reported to a client at time `returned`.
+/// A partition's log start offset or high watermark, as a client saw it at time `returned`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ReportedBounds<'e> {
     pub(super) op: &'e Op,
@@ -111,12 +111,12 @@ pub(super) fn bounds(evidence: &Evidence) -> impl Iterator<Item = ReportedBounds
 /// The running maximum of a value over time.
 #[derive(Debug, Default)]
 pub(super) struct RunningMax<'e> {
-    /// Time, value and reporting operation of each new maximum; times and values both increase.
+    /// Each time the maximum rose: when, the new value, and the operation that returned it.
     steps: Vec<(Ms, u64, &'e Op)>,
 }
 
 impl<'e> RunningMax<'e> {
-    /// Builds the running maximum from reports of time, value and operation.
+    /// Builds the running maximum from (time, value, operation) tuples, in any order.
     pub(super) fn new(mut known: Vec<(Ms, u64, &'e Op)>) -> Self {
         known.sort_by_key(|(at, value, _)| (*at, *value));
         let mut steps: Vec<(Ms, u64, &Op)> = Vec::new();
@@ -128,7 +128,8 @@ impl<'e> RunningMax<'e> {
         Self { steps }
     }
 
-    /// Returns the largest value reported strictly before `at`, with its operation.
+    /// Returns the largest value that a client saw before time `at`, and the operation that
+    /// returned it.
     pub(super) fn before(&self, at: Ms) -> Option<(u64, &'e Op)> {
         let later = self.steps.partition_point(|(known, _, _)| *known < at);
         let (_, value, op) = self.steps.get(later.checked_sub(1)?)?;

@@ -22,8 +22,7 @@ pub use self::recorder::Recorder;
 /// Simulated milliseconds since the start of the run.
 pub type Ms = u64;
 
-/// Identifies a client. A client has one session; its operations are sequential unless their times
-/// overlap.
+/// Identifies a test client. Its operations are ordered by time, unless they overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClientId(pub u32);
 
@@ -40,7 +39,7 @@ pub struct PartitionName {
     pub partition: u32,
 }
 
-/// Identifies a record within a run. A client's numbers increase in send order.
+/// Identifies a record in a simulation run, by its sender and that sender's sequence number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RecordName {
     /// The client that sent the record.
@@ -153,7 +152,7 @@ pub enum Call {
         queue: String,
         /// The message's id in the queue.
         message_id: String,
-        /// The delivery number of the lease.
+        /// The message's delivery count at the time when it was leased.
         delivery: u32,
         /// The settlement to apply.
         action: Action,
@@ -200,7 +199,7 @@ pub enum Call {
     Follow,
     /// Closes the open subscription.
     Unsubscribe {
-        /// The acknowledged positions: all records below these offsets.
+        /// For each partition, the offset below which the client has acknowledged all records.
         acknowledged: Vec<(PartitionName, u64)>,
     },
     /// Queries a queue's message counters.
@@ -221,7 +220,7 @@ pub enum Call {
     },
 }
 
-/// A temporary binding, created at most once per run.
+/// A binding of a queue to an exchange. A simulation run creates each one at most once.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BindingSpec {
     /// The exchange.
@@ -245,7 +244,8 @@ pub enum Action {
     Extend,
     /// Dead-letters the message.
     Reject,
-    /// The node closed the stream: the message is redelivered, and this delivery is not counted.
+    /// The node took the message back when it closed the consumer's stream. This does not count as
+    /// a delivery.
     Return,
 }
 
@@ -269,7 +269,7 @@ pub struct Delivery {
     pub number: u32,
     /// Time at which the message was stored, by the shard's clock.
     pub sent_ms: i64,
-    /// Start of the lease, by the shard's clock.
+    /// Start of the lease, by the clock of the queue's shard.
     pub granted_ms: i64,
     /// Expiry of the lease, by the shard's clock.
     pub until_ms: i64,
@@ -410,7 +410,7 @@ pub enum OpResponse {
     Counted(Counts),
     /// Response to [`Call::Group`].
     Group(GroupResponse),
-    /// Response to the [`Call::Ledger`] operations that list messages.
+    /// The messages that a [`Call::Ledger`] operation reports, for example those that it received.
     Messages(Vec<RecordName>),
 }
 
@@ -473,7 +473,7 @@ pub struct Op {
 }
 
 impl Op {
-    /// Returns the return time and response, if the operation succeeded.
+    /// Returns when the operation completed and its response, if it succeeded.
     #[must_use]
     pub fn response(&self) -> Option<(Ms, &OpResponse)> {
         match &self.returned {

@@ -92,8 +92,7 @@ pub fn run_on_small_disk(mount_point: &Path) {
         done.store(true, Ordering::Relaxed);
     });
     assert!(reserved() > 0, "the writes must not use up the whole reserve");
-    // How much reserved disk space is left depends on the timing of flushes, so refill it before
-    // the next step.
+    // The writes used an unpredictable part of the engine's spare disk space, so restore it.
     fs::remove_file(first).unwrap();
     engine.maintain_reserve();
     assert_eq!(reserved(), RESERVE);
@@ -104,7 +103,7 @@ pub fn run_on_small_disk(mount_point: &Path) {
     assert_eq!((count(&engine, Family::Log), count(&engine, Family::State)), (3_500, 3_500));
     put(&engine, 3_500..3_600);
 
-    // With the disk full and the engine's reserved space used up, opening fails. It succeeds once
+    // Opening must fail on a full disk once the engine's spare space is used up, and succeed after
     // space is freed.
     drop(engine);
     let third = fill(mount_point, "third");

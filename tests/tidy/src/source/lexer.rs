@@ -136,7 +136,8 @@ impl Lexer<'_> {
     }
 
     fn string(&mut self, character: char) {
-        // An escaped line break is left for the next step, which ends the line.
+        // A backslash escapes the next character. Leave a line break unconsumed, so that it still
+        // ends the line.
         let escaped = character == '\\' && self.peek(1) != Some('\n');
         self.consume(if escaped { 2 } else { 1 });
         if character == '"' {

@@ -122,7 +122,7 @@ impl QuotaArgs {
         (request.name, request.connections) = (name.to_owned(), connections);
         (request.requests_per_s, request.bytes_per_s) = (requests_per_s, bytes_per_s);
         match admin.alter_user_limits(request).await {
-            // An error without a code means that the node runs an older release without this RPC.
+            // This error means that the node is too old for this RPC, so use the older one below.
             Err(error) if error.kind == v1::ErrorKind::Invalid && error.code == 0 => {}
             done => return Ok(done.map(drop)?),
         }
@@ -257,8 +257,8 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
         disabled: (disable || enable).then_some(disable),
         quota: None,
     };
-    // Set quotas first: callers who disable themselves or drop their own role cannot make further
-    // changes.
+    // Set quotas first: a user who disables their own account or drops their own role could not set
+    // them afterward.
     quota.apply(admin, &name).await?;
     admin.alter_user(request).await?;
     print_result(json, &format!("Updated user {name}"), || json!({ "user": name }))

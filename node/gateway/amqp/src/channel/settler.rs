@@ -1,5 +1,5 @@
-//! Sends settlements (acknowledge, release, reject) to their queues. AMQP has no response to an
-//! acknowledgement, so a failed one is retried here for up to one lease duration.
+//! Sends acks, rejects and requeues to their queues. AMQP cannot tell the client that one failed,
+//! so failures are retried here for up to one lease duration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::context::ConnectionContext;
 
-/// Receiving pauses while this many settlements are in flight.
+/// A channel stops fetching messages while this many acks, rejects and requeues are in flight.
 const IN_FLIGHT_MAX: usize = 8_192;
 /// Backoff after a transient failure.
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(250);
-/// Maximum time that a channel's publishes wait for an earlier requeue. It is limited because the
-/// requeue may go to a shard that is down.
+/// Maximum time that a publish waits for an earlier requeue on its channel to be stored. Without a
+/// limit, a shard that is down would block the channel.
 const REQUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the action that requeues a message immediately, at its original position and marked as
@@ -94,7 +94,8 @@ impl Settler {
         }
     }
 
-    /// Buffers a settlement. Stream messages and replies have no receipt and are ignored.
+    /// Buffers an ack, reject or requeue. Does nothing without a `receipt`: stream messages and
+    /// direct replies need no settling.
     pub(super) fn add(&mut self, queue: &Arc<str>, receipt: Option<String>, action: Action) {
         if let Some(receipt) = receipt {
             let settlements = self.buffered.entry(Arc::clone(queue)).or_default();
@@ -110,8 +111,8 @@ impl Settler {
         self.buffered.is_empty() && self.calls.is_empty()
     }
 
-    /// Returns the deadline until which the channel's publishes wait for its earlier requeues to be
-    /// stored; `None` if they need not wait.
+    /// Returns until when publishes must wait for the channel's pending requeues; `None` if they
+    /// need not wait.
     pub(super) fn requeue_deadline(&self) -> Option<Instant> {
         self.requeues.active_deadline()
     }

@@ -146,8 +146,8 @@ impl Unacked {
         self.recover(failed, |_| {});
     }
 
-    /// Renews leases, three times per lease duration. If a delivery has exceeded its
-    /// acknowledgement timeout, returns that timeout as the error.
+    /// Renews the leases of unacknowledged messages once a third of the lease duration has passed.
+    /// Fails with the acknowledgement timeout if a message has exceeded it.
     pub(super) fn renew(&mut self) -> Result<(), Duration> {
         self._memory = Some(self.conn.memory.force_reserve(self.len() * DELIVERY_BYTES));
         let (now, lease_ms) = (Instant::now(), self.conn.options.lease_ms);

@@ -12,7 +12,7 @@ use crate::wire::frame::{self, Frame, OVERHEAD};
 
 const READ_BYTES_MIN: usize = 512;
 const READ_BYTES_MAX: usize = 256 << 10;
-/// Limit of one nonblocking read step; its last read may exceed it.
+/// Reading without waiting stops once the buffer holds at least this many bytes.
 const STEP_BYTES_MAX: usize = 1 << 20;
 /// Maximum frame size before `frame_max` is negotiated. A login may carry a long token.
 const HANDSHAKE_FRAME_MAX: usize = 16 << 10;

@@ -40,7 +40,7 @@ const PROPERTY_HEADERS: [&str; properties::COUNT] = [
     "kontiki.amqp.cluster-id",
 ];
 
-/// AMQP headers that carry the Kontiki message fields for which AMQP has no property.
+/// Names of AMQP headers that carry a message's key, group and deduplication id.
 const KEY: &str = "kontiki.key";
 const GROUP: &str = "kontiki.group";
 const DEDUPLICATION_ID: &str = "kontiki.dedup-id";
@@ -53,8 +53,8 @@ pub(crate) fn reply_name(address: &str) -> String {
     format!("{REPLY_QUEUE}.{address}")
 }
 
-/// Extracts the reply address from a direct reply-to queue name. Queue addresses are not accepted,
-/// because the queue could be in another virtual host.
+/// Extracts the requester's address from a direct reply-to queue name. Only `node:` addresses are
+/// accepted, because a queue's address could point into another virtual host.
 pub(crate) fn reply_address(name: &str) -> Option<&str> {
     let address = name.strip_prefix(REPLY_QUEUE)?.strip_prefix('.')?;
     address.starts_with("node:").then_some(address)

@@ -7,8 +7,8 @@ use super::node::TestNode;
 
 const MESSAGES: u64 = 600;
 
-/// Returns a client that holds all messages of the queue `work` unacknowledged. `work` dead-letters
-/// to `q`.
+/// Creates the queue `work`, which dead-letters to `q`, and returns a client that has received all
+/// its messages without acknowledging them.
 async fn client_with_unacked(node: &TestNode, exclusive: bool, auto_delete: bool) -> Client {
     let mut client = node.connect().await;
     let arguments =

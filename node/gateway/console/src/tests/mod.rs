@@ -1,5 +1,5 @@
-//! Tests over a socket: `probes` uses a node without a broker, and `console` an in-memory node with
-//! users that have different permissions.
+//! Tests of the HTTP endpoint over a real socket: the health checks (`probes`) and the web console
+//! (`console`).
 
 mod console;
 mod node;

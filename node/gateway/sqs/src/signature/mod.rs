@@ -27,7 +27,7 @@ const CREDENTIAL_BYTES_MAX: usize = 256;
 
 /// The signature parameters of a request.
 pub(crate) struct Signature {
-    /// `KEY/DATE/REGION/SERVICE/aws4_request`.
+    /// The request's credential string: `KEY/DATE/REGION/SERVICE/aws4_request`.
     credential: String,
     /// The signed header names, separated by semicolons.
     headers: String,

@@ -16,27 +16,26 @@ use super::leaders::{Leaders, Leadership};
 use super::survey::ClusterView;
 use crate::describe::{ClusterDescription, ShardDescription};
 
-/// The time for which a ready node stays ready without working shards. A leader election takes
-/// less.
+/// How long a node stays ready after its shards become unavailable. Longer than a leader election.
 const READY_GRACE: Duration = Duration::from_secs(2);
 
-/// The time after which a starting node stops waiting for shards without a quorum: their other
-/// nodes may be permanently lost.
+/// How long a starting node waits for shards without a quorum before it becomes ready anyway. Their
+/// other nodes may be gone for good.
 const QUORUM_WAIT: Duration = Duration::from_secs(10);
 
 /// The readiness state of this node.
 pub(super) struct Readiness {
     started: Instant,
-    /// For each shard: the id of the local replica, and the log index that it must reach, which is
-    /// the leader's applied index at the first check.
+    /// For each shard: the local replica's id, and the log index that it must reach before the node
+    /// is ready. That index is the leader's applied index when first checked.
     targets: BTreeMap<ShardId, (u64, u64)>,
-    /// Whether the local replicas have caught up since the start.
+    /// Whether this node's replicas have caught up with their leaders since the node started.
     caught_up: bool,
     /// The last time at which the node could serve clients.
     last_available: Instant,
 }
 
-/// The availability of the cluster's shards to clients.
+/// The cluster state from which this node decides whether it can serve clients.
 pub(super) struct Availability<'a> {
     pub(super) description: &'a ClusterDescription,
     /// A summary of the current problems, reported when the node is not ready.
@@ -121,8 +120,8 @@ impl Readiness {
         let here = own.shards.iter().find(|here| here.shard == id.0 && !here.failed);
         let Some(here) = here else { return false };
         let is_wanted = match placement.replica_on(node) {
-            // A new replica is ready only once it is a voter; until then the shard is one voter
-            // short.
+            // A new replica counts as caught up only once it is a voter, because until then the
+            // shard has one voter too few.
             Some(wanted) => here.replica == wanted.0 && placement.voters.contains(&wanted),
             // Every node replicates the catalog, even if it is not a voter.
             None => id == ShardId::CATALOG,
@@ -143,8 +142,8 @@ impl Readiness {
 }
 
 impl Availability<'_> {
-    /// Checks that the catalog and at least one data shard have a leader. If this node hosts data
-    /// shards, only those count.
+    /// Checks that the catalog has a leader, and so does at least one of this node's data shards. A
+    /// node without data shards checks those of the other nodes.
     fn works(&self, node: NodeId) -> Result<(), String> {
         let (mut catalog, mut own, mut others) = (None, Vec::new(), Vec::new());
         for shard in &self.description.shards {

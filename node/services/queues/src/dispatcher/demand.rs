@@ -1,5 +1,5 @@
-//! Tells a queue how many messages its consumers can accept immediately (its [`Demand`]). This is
-//! done only for queues whose limits exempt those messages.
+//! Tells a queue how many messages its consumers can accept immediately (its [`Demand`]). Only
+//! queues that exclude those messages from their length and size limits need this.
 //!
 //! Memory: about 100 bytes per consumer that was served within the last second.
 
@@ -15,23 +15,23 @@ use super::{Dispatcher, IDLE_TIMEOUT, QueueSnapshot};
 use crate::consumers::DeliveryPlan;
 use crate::waiter::ReceiveWaiter;
 
-/// How long a consumer's unused credit is remembered between two receives. Equal to the idle
-/// timeout of the queue's delivery task, so that the credit has expired when that task exits.
+/// How long a consumer's unused credit is remembered after a receive request. It ends when the
+/// queue's delivery task would exit for being idle.
 const GRACE: Duration = IDLE_TIMEOUT;
 
-/// The unused credit of consumers that are between two receives.
+/// How many more messages each consumer can accept, remembered between its receive requests.
 #[derive(Debug, Default)]
 pub(super) struct Credits {
-    /// Whether credit must be tracked: the queue's limits exempt the messages that consumers can
-    /// accept immediately.
+    /// Whether the queue needs this tracking. It does if its length and size limits exclude
+    /// messages that consumers can accept immediately.
     is_needed: bool,
     /// Unused credit in messages and its expiry time, by consumer.
     unused: BTreeMap<Arc<str>, (u64, Instant)>,
 }
 
 impl Credits {
-    /// Remembers how many more messages a consumer could accept after its receive request got
-    /// `granted` messages.
+    /// Remembers a consumer's unused credit: the number of messages that it asked for, minus the
+    /// `granted` ones.
     pub(super) fn record(&mut self, waiter: &ReceiveWaiter, granted: usize) {
         let unused = u64::from(waiter.wanted.max).saturating_sub(granted as u64);
         let will_receive_again =
@@ -41,16 +41,15 @@ impl Credits {
         }
     }
 
-    /// Forgets the credit left over from a consumer's last receive request, because it has sent a
-    /// new one.
+    /// Forgets a consumer's unused credit. Called when the consumer sends a new receive request.
     pub(super) fn remove(&mut self, consumer: &str) {
         self.unused.remove(consumer);
     }
 }
 
 impl Dispatcher {
-    /// Tells the queue how many messages its consumers can accept now, and schedules a recheck for
-    /// when their unused credit expires.
+    /// Records in the queue's state how many messages its consumers can accept now. Schedules
+    /// another update for when their unused credit expires.
     pub(super) async fn report_demand(
         &mut self,
         plan: &mut DeliveryPlan,
@@ -63,14 +62,14 @@ impl Dispatcher {
         let messages = if self.credits.is_needed { self.demand(plan) } else { 0 };
         let ends = self.credits.unused.values().map(|(_, until)| *until);
         plan.recheck_at = ends.filter(|_| self.credits.is_needed).chain(plan.recheck_at).min();
-        // Renew the reported demand halfway to its expiry. A receive waits at most one minute, so
-        // this code runs again before it expires.
+        // Report the consumers' capacity again when half of the last report's validity has passed.
+        // That is early enough, because a receive waits at most one minute.
         let soon_ms = self.replica.time_ms().saturating_add(Demand::VALID_MS / 2);
         let available = snapshot.state.counts().available;
         let is_current = match snapshot.state.demand {
             Some(known) => known.messages == messages && known.is_valid(self.term, soon_ms),
-            // Enough messages are available to satisfy the consumers at once, so their demand need
-            // not be recorded.
+            // Do not record how many messages the consumers want if the queue can already supply
+            // them all.
             None => messages <= available,
         };
         if is_current {
@@ -78,8 +77,8 @@ impl Dispatcher {
         }
         let command = shard::Command::from(Command::SetDemand { queue: self.queue, messages });
         let pending = self.replica.submit(command.encode(), Vec::new());
-        // If a command that leases messages follows, do not wait, so that both can share one
-        // commit. If the update fails, the next iteration retries it.
+        // Wait for this update only if no messages are about to be leased; otherwise both commands
+        // can share one Raft commit. A failed update is retried on the next call.
         if (available == 0 || self.waiting.is_empty())
             && let Err(error) = pending.await
         {
@@ -98,8 +97,7 @@ impl Dispatcher {
         }
     }
 
-    /// Returns how many messages the consumers can accept now, counting only those that `plan`
-    /// allows to receive.
+    /// Returns how many messages the consumers can accept now, within the restrictions of `plan`.
     fn demand(&mut self, plan: &DeliveryPlan) -> u64 {
         let (now, registry) = (Instant::now(), self.consumers.lock_term(self.term));
         self.credits.unused.retain(|id, (_, until)| *until > now && registry.contains(id));

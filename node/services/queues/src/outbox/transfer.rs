@@ -23,15 +23,16 @@ use crate::requests::caller_deadline;
 use crate::send::{may_be_message_error, priority_and_group};
 use crate::state::Queues;
 
-/// How long an unreachable target queue is retried before its messages are set aside for later.
+/// How long a move to an unreachable queue is retried before its messages are set aside, so that
+/// other moves can continue.
 const PARK_AFTER_MS: i64 = 5_000;
 
-/// A target queue that did not get the messages, and the error. `None`: it was skipped because
-/// earlier messages for it await a retry.
+/// A destination queue that did not get the moved messages, and the error. The error is `None` if
+/// no attempt was made, because earlier messages for that queue await a retry.
 type TargetFailure = (PartitionId, Option<Error>);
 
-/// Moves a batch of messages to their target queues; after a failure, possibly only the first
-/// message. Messages that a target rejects are set aside for a later retry.
+/// Moves a batch of messages to their destination queues. Messages that a destination rejects are
+/// set aside for a later retry. After a failure, only the first message may have been handled.
 pub(super) async fn deliver(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -42,12 +43,13 @@ pub(super) async fn deliver(
     let mut failures = send_to_targets(queues, source, route, &run, is_queue).await?;
     let needs_split = |(_, error): &TargetFailure| error.as_ref().is_some_and(may_be_message_error);
     if run.messages.len() > 1 && failures.iter().any(needs_split) {
-        // Retry with one message: the batch may contain duplicates of an earlier transfer, exceed
-        // the target's capacity, or have a single invalid message.
+        // Retry with only the first message. The batch may have failed because it is too large, or
+        // because one message is invalid or was already moved.
         let others = run.messages.split_off(1);
         let again = send_to_targets(queues, source, route, &run, is_queue).await?;
         if failures.iter().all(|(queue, _)| again.iter().any(|(other, _)| other == queue)) {
-            // The targets rejected a single message too, so splitting the batch does not help.
+            // The destination queues also rejected a single message, so treat the whole batch as
+            // failed.
             run.messages.extend(others);
         }
         failures = again;
@@ -62,8 +64,8 @@ pub(super) async fn deliver(
         let (_, error) = failures.swap_remove(at);
         return Err(error.unwrap_or_else(|| Error::internal("transfer rejected without an error")));
     }
-    // Streams do not deduplicate, so write to them last, when a failed target queue can no longer
-    // cause a retry.
+    // Write to destination topics last. They do not deduplicate, so a retry caused by a failed
+    // queue would store the messages in them twice.
     for failure in send_to_targets(queues, source, route, &run, |target| target.is_stream).await? {
         match failure {
             (_, Some(error)) if !parks => return Err(error),
@@ -86,8 +88,8 @@ pub(super) async fn deliver(
     source.park(queues, route, &messages, failed, shared).await
 }
 
-/// Whether to set messages aside for a later retry after this error. If they did arrive, the target
-/// queue deduplicates the retry.
+/// Whether this error should make a move between queues set its messages aside and retry later.
+/// That is safe even if they arrived, because the destination queue deduplicates them.
 fn should_park(error: &Error, waited_ms: i64) -> bool {
     let is_full = error.kind == Kind::Throttled && error.code.is_state_machine_code();
     is_full || error.is_retryable() && waited_ms > PARK_AFTER_MS
@@ -117,19 +119,21 @@ async fn send_to_targets(
         }));
     }
     let sends = stream::iter(sends).buffer_unordered(PROPOSALS_MAX);
-    // Try every target even if one fails, so that only the failed ones need a retry.
+    // Try every destination queue even if one fails, so that only the failed ones need a retry.
     failures.extend(sends.filter_map(std::future::ready).collect::<Vec<_>>().await);
     Ok(failures)
 }
 
-/// Whether a separate `Transferred` command removes the messages from the source queue. Otherwise a
-/// target on the same shard removes them as it enqueues them.
+/// Returns `Some` if moved messages must stay in their source queue until a separate `Transferred`
+/// command removes them. With `None`, a destination on the same shard removes them as it stores
+/// them.
 fn stays_in_source(route: &TransferRoute, run: &TransferBatch) -> Option<Shared> {
     let has_stream = run.targets.iter().any(|target| target.is_stream);
     (has_stream || run.targets.len() > 1 || route.parked.is_some()).then_some(Shared::Yes)
 }
 
-/// Removes messages from the source after they reached all targets, or if they have no target.
+/// Removes moved messages from their source queue, once every destination has them or if there is
+/// no destination.
 async fn remove_from_source(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -163,7 +167,8 @@ async fn remove_from_source(
     let reply = queues.node.call_queue(source.shard.id(), command, Vec::new(), deadline).await?;
     let Reply::Transferred { removed } = reply else { return Err(unexpected_reply(&reply)) };
     if route.parked.is_some() && dropped.is_none() {
-        // A message with several targets is counted when it reaches the last one.
+        // Count a retried message only when it leaves the source queue, after its last destination
+        // has it.
         counter.inc_by(removed);
     }
     if run.is_cycle {
@@ -195,15 +200,16 @@ async fn send_to_target(
     let PartitionLocation { partition, shard, .. } = target.location;
     for (number, (message, record)) in (0..).zip(&run.messages) {
         let own = &message.outgoing.message;
-        // Take priority and group from the headers: the source queue stores them only if it uses
-        // them itself.
+        // Read priority and message group from the headers, because the source queue tracks them
+        // only if it has those features enabled.
         let (priority, group) = priority_and_group(&record.headers);
         let priority = priority.unwrap_or(u8::MAX - own.class);
         let group = group.or(own.group).filter(|_| target.grouped);
         // A moved message loses its expiry time, unless it returns to the same queue.
         let expires_at_ms = match message.outgoing.transfer.explicit_target() {
             _ if partition == source.queue => own.expires_ms,
-            // A redriven request/reply message expires when its caller stops waiting.
+            // An RPC request that is moved by a redrive expires when its caller stops waiting for
+            // the reply.
             Some(_) => {
                 caller_deadline(&record.headers).map(|at| queues.node.raft.time_at_wall_ms(at))
             }

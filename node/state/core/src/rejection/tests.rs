@@ -38,7 +38,7 @@ fn samples() -> Vec<(u16, Rejection)> {
     ]
 }
 
-/// The encoded variant number equals the error code, so neither can change without the other.
+/// Checks that each rejection's error code equals its variant number in the stored encoding.
 #[test]
 fn codes_are_the_numbers_of_the_variants() {
     for (code, rejection) in samples() {

@@ -34,7 +34,8 @@ impl Partitions {
         outcome(self.dispatch(queues, context, command))
     }
 
-    /// Must be called before each command of the shard, including queue and group commands.
+    /// Prepares for a command that writes to `batch`. Must be called before every command of the
+    /// shard, including queue and group commands.
     pub fn begin(&mut self, batch: &WriteBatch) {
         self.producers.begin(batch);
     }

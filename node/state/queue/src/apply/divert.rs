@@ -1,4 +1,5 @@
-//! Moves messages to another queue at an operator's request, by marking them as in transit to it.
+//! Starts moving messages to another queue at an operator's request. They are only marked here, and
+//! sent later.
 
 use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::Error;
@@ -32,7 +33,8 @@ pub(super) fn apply(
     Ok(Reply::Diverted { messages })
 }
 
-/// Takes a message out of the queue's delivery state, if it is available or scheduled.
+/// Takes the message at `offset` out of the queue so that it can be moved. Returns `None` unless it
+/// is available or scheduled.
 pub(super) fn detach_unleased(
     update: &mut QueueUpdate<'_>,
     offset: Offset,

@@ -1,9 +1,9 @@
 //! Expires messages according to the queue's current settings. A message stores only its own time
 //! to live, never a copy of the queue's.
 //!
-//! Batches are stored oldest first, so a queue only tracks the offset up to which it has expired
-//! messages: one for retention, one for time to live. If a leased message below that offset is
-//! released, it is checked again against the current limits.
+//! Messages are stored oldest first, so a queue only needs the offset up to which it has checked
+//! them: one offset for retention, and one for time to live. Leased messages are skipped, and
+//! checked again when they are released.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -18,8 +18,8 @@ use crate::settings::UNLIMITED;
 /// Batches per scan when checking ages.
 const BATCHES_PER_SCAN: usize = 64;
 
-/// How long a message with a time to live of 0 stays available to waiting consumers. This gives a
-/// consumer that just got a message time to ask for the next one.
+/// How long a message with a time to live of 0 is kept, so that a consumer that is between two
+/// receive requests can still get it.
 const ZERO_TTL_GRACE_MS: i64 = 100;
 
 /// Returns how long a message with this time to live is kept.
@@ -41,7 +41,7 @@ pub(super) enum ExpiryCause {
 struct AgeLimit {
     cause: ExpiryCause,
     span_ms: i64,
-    /// All unleased messages below this offset that exceed the limit have been removed.
+    /// The offset up to which messages have been expired under this limit, except for leased ones.
     expired_to: u64,
 }
 
@@ -51,8 +51,8 @@ impl QueueUpdate<'_> {
         next.message.immediate || self.settings.time_to_live_ms == 0
     }
 
-    /// Returns the time limit that a message exceeded first, if any. `stored_ms` is the message's
-    /// append time, if known.
+    /// Returns why a message has expired (retention or time to live, whichever ended first), or
+    /// `None` if it has not. `stored_ms` is its append time, if known.
     pub(super) fn expiry_cause(
         &mut self,
         next: &mut Detached,
@@ -87,8 +87,8 @@ impl QueueUpdate<'_> {
         Ok(first.filter(|(at, _)| *at <= self.ctx.stamp.time_ms).map(|(_, cause)| cause))
     }
 
-    /// Makes the expiry scan revisit a message whose lease has ended. The scan skips leased
-    /// messages, so this one might otherwise never expire.
+    /// Makes the search for expired messages go back to a message whose lease has ended. The search
+    /// skips leased messages, so this one might otherwise never expire.
     pub(super) fn rewind_expiry_scan(&mut self, next: &Detached) {
         let base = next.base.expect("a leased message has a base offset").0;
         let state = &mut self.queue.state;
@@ -96,13 +96,13 @@ impl QueueUpdate<'_> {
         if passed {
             state.retained_to = state.retained_to.min(base);
             state.expired_to = state.expired_to.min(base);
-            // Schedule the queue's timer for now; its handler computes the actual expiry time.
+            // Fire the queue's timer now, so that it recomputes when the next message expires.
             state.wake_at(self.ctx.stamp.time_ms);
         }
     }
 
-    /// Earlier releases copied the queue's time to live into each message. Clears an elapsed expiry
-    /// time that is only such a copy, and returns whether the message is therefore kept.
+    /// Clears a message's expiry time if an older release merely copied it from the queue's time to
+    /// live. Returns `true` if the message has not expired under the current settings.
     pub(super) fn clear_copied_ttl(
         &mut self,
         offset: Offset,
@@ -150,7 +150,8 @@ pub(super) fn apply(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), 
     Ok(())
 }
 
-/// Removes messages that exceed one limit. Returns the offset up to which it finished.
+/// Removes messages that are older than `limit` allows. Returns the offset up to which all were
+/// checked.
 fn remove(update: &mut QueueUpdate<'_>, left: &mut u32, limit: AgeLimit) -> Result<u64, Error> {
     let newest_ms = update.ctx.stamp.time_ms.saturating_sub(limit.span_ms);
     let mut from = Offset(limit.expired_to);

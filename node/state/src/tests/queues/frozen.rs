@@ -184,8 +184,8 @@ fn command_and_reply_encoding_is_frozen() {
     compare("commands", &text, include_str!("frozen/commands.txt"));
 }
 
-/// Earlier releases wrote priority and due-time index rows with empty values; the message's own row
-/// is read instead.
+/// Older releases wrote empty values in the priority and due-time indexes. Such entries must still
+/// work.
 #[test]
 fn priority_and_due_time_index_rows_may_be_empty() {
     for emptied in [false, true] {
@@ -208,8 +208,8 @@ fn priority_and_due_time_index_rows_may_be_empty() {
     }
 }
 
-/// Messages whose delay has passed stay in the index of due times; the queue's row records the time
-/// up to which they are due.
+/// Checks the stored form of messages whose delay is over. They stay in the due-time index, and the
+/// queue's own row records how far that index has become due.
 #[test]
 fn due_row_encoding_is_frozen() {
     let mut fixture = Fixture::legacy(QueueSettings::default());
@@ -227,7 +227,7 @@ fn due_row_encoding_is_frozen() {
     compare("due rows", &text, include_str!("frozen/rows_due.txt"));
 }
 
-/// Covers the message and queue fields that are missing from the golden file `rows_2.txt`.
+/// Checks the encoding of the message and queue fields that the golden file `rows_2.txt` lacks.
 #[test]
 fn later_row_encoding_is_frozen() {
     let classes = [
@@ -259,7 +259,7 @@ fn later_row_encoding_is_frozen() {
     fixture.fail(&grants[1], "poison", "");
     let mut text = String::new();
     fixture.shard.write();
-    // Skip record batch rows, whose encoding is unchanged.
+    // Skip the rows that hold record batches.
     for (key, value) in fixture.shard.rows.all().iter().filter(|(key, _)| key[8] != 17) {
         writeln!(text, "{} {}", hex(key), hex(value)).unwrap();
     }
@@ -354,7 +354,8 @@ fn redrive_row_encoding_is_frozen() {
     compare("redrives", &text, include_str!("frozen/redrives.txt"));
 }
 
-/// The row was written by a release that did not count failed and released deliveries.
+/// Checks that a queue's row still decodes if an older release wrote it without the counts of
+/// failed and released deliveries.
 #[test]
 fn rows_of_earlier_releases_are_read() {
     let old = "018d0305010101a003040001011905dc880604010000000001";
