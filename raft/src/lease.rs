@@ -42,8 +42,9 @@ pub(crate) struct VotePromise {
 }
 
 impl VotePromise {
-    /// Returns the promise not to vote that a replica may have made to its leader before
-    /// restarting. `None` if its stored vote shows that it was not a follower.
+    /// Before restarting, a follower may have promised its leader not to vote for another
+    /// candidate. Returns that promise, or `None` if the stored vote shows that the replica was not
+    /// a follower.
     pub(crate) fn from_vote(vote: Option<&Vote>, own: ReplicaId, until: Instant) -> Option<Self> {
         let vote = vote.filter(|vote| vote.committed && !mutant::is(Mutant::VoteAfterRestart))?;
         let leader = ReplicaId(vote.leader_id.voted_for);
@@ -58,18 +59,18 @@ impl VotePromise {
         tokio::time::sleep_until(self.until).await;
     }
 
-    /// Whether granting this vote would break the promise made to a leader before the restart.
-    /// Requests from that leader, or for a leadership transfer, are allowed: the leader has then
-    /// given up its lease.
+    /// Whether this replica must refuse the vote, because before restarting it promised its leader
+    /// not to elect another. A vote for that leader or for a leadership transfer is allowed,
+    /// because the leader has then given up its lease.
     pub(crate) fn forbids(&self, request: &VoteRequest) -> bool {
         let candidate = ReplicaId(request.vote.leader_id.voted_for);
         !request.leadership_transfer && candidate != self.leader && !self.is_expired()
     }
 }
 
-/// Returns the time until which this node must refuse votes, because it may have promised so to a
-/// leader before the process `started`. First persists the current promise duration `own_ms`,
-/// unless a longer one is stored.
+/// Returns the time until which this node must refuse to vote, because before its restart it may
+/// have promised a leader not to. Also persists `own_ms`, the duration of such promises, unless a
+/// longer one is stored.
 pub(crate) async fn recover_promise_deadline(
     view: &dyn View,
     commits: &CommitQueue,
@@ -87,8 +88,8 @@ pub(crate) async fn recover_promise_deadline(
         let commits = commits.clone();
         tokio::spawn(async move {
             tokio::time::sleep_until(until).await;
-            // A failed write is harmless: the longer duration stays stored, which only delays
-            // voting after the next restart.
+            // Ignore a failed write: the old, longer promise duration then stays stored, which only
+            // delays voting after the next restart.
             let _ = commits.write(rows, false).await;
         });
     }

@@ -148,7 +148,8 @@ pub fn generation(shard: ShardId) -> Bytes {
     state_key(Space { shard, generation: 0 }, GENERATION, 0).freeze()
 }
 
-/// Encodes the value of a [`generation`] row.
+/// Encodes the number of the current copy of a shard's state, which is stored under the key
+/// [`generation`].
 #[must_use]
 pub fn encode_generation(generation: u32) -> Bytes {
     let mut value = BytesMut::with_capacity(5);
@@ -176,7 +177,8 @@ pub fn applied(space: Space) -> Bytes {
     state_key(space, APPLIED, 0).freeze()
 }
 
-/// Key of the feature level at which a data shard applies its commands.
+/// Key of the row that stores a data shard's feature level (the version number that enables new
+/// behavior).
 #[must_use]
 pub fn level(space: Space) -> Bytes {
     state_key(space, LEVEL, 0).freeze()
@@ -203,8 +205,9 @@ pub fn all_restored(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, RESTORED, 0))
 }
 
-/// Whether backups include the row with this key, given without its shard prefix. Rows specific to
-/// one cluster's nodes are excluded. User rows are included without their secrets.
+/// Whether backups include the row with this key, which is given without its shard prefix. Rows
+/// that apply only to this cluster, such as its node list, are excluded. Rows of users are
+/// included, but their secrets are removed.
 #[must_use]
 pub fn is_backed_up(key: &[u8]) -> bool {
     !matches!(key.first(), None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED | FLOOR)))
@@ -237,7 +240,8 @@ pub fn shard_state(shard: ShardId) -> KeyRange {
     KeyRange::prefix(&shard.0.to_be_bytes())
 }
 
-/// Whether the row with this key refers to a payload or holds one inline.
+/// Whether the row with this key stores a record batch, either inline or as a reference to a
+/// payload.
 #[must_use]
 pub fn owns_payload(key: &[u8]) -> bool {
     key.get(SPACE_BYTES) == Some(&BATCH)

@@ -9,8 +9,8 @@ use v1::requests_client::RequestsClient;
 use crate::client::RetryPolicy;
 use crate::{Client, Error};
 
-/// Names of the reply address and correlation id headers. Nodes set the first name; senders of
-/// plain messages may use the second.
+/// The two accepted names of the reply address header, and of the correlation id header. Nodes set
+/// the `kontiki.` name; applications may set the other.
 const REPLY_TO: [&str; 2] = ["kontiki.reply-to", "reply-to"];
 const CORRELATION_ID: [&str; 2] = ["kontiki.correlation-id", "correlation-id"];
 /// Reply timeout of a request that specifies none.

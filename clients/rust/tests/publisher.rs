@@ -263,7 +263,7 @@ async fn a_broken_stream_fails_in_flight_requests_and_is_reopened() {
     cluster.pause.send_replace(false);
     let mut expected = numbers(0..3);
     for (number, one) in (2..).zip(all) {
-        // Requests that were still unsent when the stream broke use the next stream.
+        // A request that was not yet sent when the stream broke succeeds on the next stream.
         match one.await {
             Ok(_) => expected.push(number.to_string()),
             Err(error) => assert_eq!(error.kind, v1::ErrorKind::Unknown, "{error}"),

@@ -6,14 +6,15 @@
 
 #![allow(dead_code)]
 
-/// A struct literal that names every field, with its type.
+/// Checks at compile time that a struct can be constructed from exactly these fields, with these
+/// types.
 macro_rules! literal {
     ($($path:ident)::+ { $($field:ident: $type:ty),* $(,)? }) => {
         const _: fn($($type),*) -> $($path)::+ = |$($field),*| $($path)::+ { $($field),* };
     };
 }
 
-/// A `match` without a wildcard arm, with the types of the variants' values.
+/// Checks at compile time that an enum has exactly these variants, with these value types.
 macro_rules! exhaustive {
     ($type:ty { $($variant:ident $(($value:ty))?),* $(,)? }) => {
         const _: fn($type) = |value| {
@@ -25,14 +26,15 @@ macro_rules! exhaustive {
     };
 }
 
-/// The public fields of a struct that users cannot construct.
+/// Checks at compile time that a struct has these public fields, with these types.
 macro_rules! fields {
     ($struct:ty { $($field:ident: $type:ty),* $(,)? }) => {
         $(const _: fn($struct) -> $type = |value| value.$field;)*
     };
 }
 
-/// The variants of a `#[non_exhaustive]` enum.
+/// Checks at compile time that a `#[non_exhaustive]` enum has at least these variants, with these
+/// value types.
 macro_rules! variants {
     ($type:ident { $($variant:ident($value:ty)),* $(,)? }) => {
         $(const _: fn($value) -> $type = $type::$variant;)*

@@ -42,9 +42,9 @@ pub struct Filter {
 pub struct Evaluation {
     /// Whether the message matches, as returned by [`Filter::evaluate`].
     pub matches: Result<bool, EvaluationError>,
-    /// Cost in steps, each at most 40 ns of CPU time. The evaluation takes up to
-    /// [`COST_MAX`](crate::limits::COST_MAX) steps. The first filter to read the body also pays for
-    /// parsing it.
+    /// Cost of the evaluation, in steps of at most 40 ns of CPU time. It is limited to
+    /// [`COST_MAX`](crate::limits::COST_MAX), plus the cost of parsing the body if this filter is
+    /// the first to read it.
     pub steps: u64,
 }
 

@@ -13,8 +13,7 @@ pub enum Error {
         /// Name of the missing exchange.
         name: String,
     },
-    /// The operation names the default exchange, which is not part of the routing table (AMQP:
-    /// 403).
+    /// The operation is not allowed on the default exchange (AMQP: 403).
     #[error(
         "the default exchange \"\" routes by queue name and cannot be declared, deleted, bound, \
          used in routing or set as an alternate exchange: use a named exchange"
@@ -40,7 +39,7 @@ pub enum Error {
     TooLong {
         /// Description of the value, such as `routing key`.
         what: &'static str,
-        /// The first characters of the value, or the name of the argument that has it.
+        /// The start of the overlong value or, for a binding argument, the argument's name.
         start: String,
         /// Length of the value in bytes.
         bytes: usize,
@@ -60,7 +59,7 @@ pub enum Error {
         /// Maximum number of words.
         limit: usize,
     },
-    /// A pattern is invalid in its syntax.
+    /// A binding pattern has a syntax error.
     #[error("invalid pattern {pattern:?}: {problem}")]
     BadPattern {
         /// The pattern.

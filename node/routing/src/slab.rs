@@ -18,7 +18,7 @@ impl<T> Slab<T> {
         self.entries.len()
     }
 
-    /// Returns an exclusive upper bound of all IDs in use.
+    /// Returns a number greater than every ID in use.
     pub(crate) fn bound(&self) -> usize {
         self.bound
     }
@@ -32,7 +32,6 @@ impl<T> Slab<T> {
     pub(crate) fn remove(&mut self, id: u32) -> T {
         let value = self.entries.remove(id as usize);
         if self.entries.is_empty() {
-            // Frees the memory of a slab that has become empty.
             *self = Self::new();
         }
         value

@@ -62,7 +62,8 @@ fn outgoing(
     })
 }
 
-/// Builds the response to a frame: same shard, session, and sequence; sender and recipient swapped.
+/// Builds the response to a request frame by copying its identifying fields and swapping sender and
+/// recipient.
 fn response_to(request: &Frame, kind: FrameKind, body: Bytes) -> Frame {
     Frame {
         kind: kind as i32,

@@ -13,8 +13,8 @@ use crate::codec;
 use crate::snapshot::{RowReader, Snapshot, SnapshotData, checksum};
 use crate::types::Vote;
 
-/// Timeout for sending one snapshot chunk, and for installing the snapshot. Without it, a stuck
-/// transfer would keep deleted data on disk. There is no overall timeout.
+/// Timeout for sending one snapshot chunk, and for installing the snapshot. It is needed because an
+/// open snapshot keeps deleted data on disk. The transfer as a whole has no timeout.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The reason why sending a snapshot failed.
@@ -34,8 +34,8 @@ pub(crate) enum SendError {
     Stalled(NodeId),
 }
 
-/// Produces snapshot parts with a running checksum. A read error ends the stream early and is
-/// stored for the sender.
+/// Reads a snapshot's rows and yields them in parts, with a running checksum. A read error ends the
+/// stream early and is kept in `read_error`.
 struct PartReader {
     rows: RowReader,
     head: Option<Head>,

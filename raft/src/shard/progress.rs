@@ -1,5 +1,5 @@
-//! The role, applied index, and failure state of one replica, shared by its state machine, its
-//! observer, and its callers.
+//! The state of one replica that several tasks share: its Raft role, its applied index, and whether
+//! it has failed.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
@@ -20,12 +20,13 @@ pub struct Role {
     pub term: u64,
     /// Whether this replica is the leader.
     pub leads: bool,
-    /// Whether this replica is the leader and has applied an entry of its term, and thus everything
-    /// that earlier leaders acknowledged.
+    /// Whether this replica is the leader and has applied an entry of its own term. It has then
+    /// also applied everything that earlier leaders committed.
     pub ready: bool,
 }
 
-/// The inputs of a [`Role`]. During a disk stall, openraft's metrics alone are out of date.
+/// The facts from which a replica's [`Role`] is computed. They include more than openraft's
+/// metrics, which go stale while the disk is stalled.
 #[derive(Default)]
 struct Leadership {
     leader: Option<ReplicaId>,
@@ -66,14 +67,16 @@ pub(crate) struct Progress {
     /// The timestamp of the last applied command.
     applied_ms: AtomicI64,
     origin: Instant,
-    /// Offset of the shard's time from the time elapsed since `origin`, as of the last applied
-    /// command; `i64::MIN` before the first.
+    /// Add this to the milliseconds elapsed since `origin` to get the shard's time. `i64::MIN`
+    /// until a command has been applied.
     ahead_ms: AtomicI64,
     generation: AtomicU32,
     failed: AtomicBool,
-    /// Whether the failure is corruption, which affects only this replica and not the node.
+    /// Whether this replica failed because its data is corrupt. Such a failure does not stop the
+    /// rest of the node.
     corrupt: AtomicBool,
-    /// The time at which the replica failed, if the failure may be transient and its data intact.
+    /// When the replica failed. Set only if the failure may be transient, so that its data may
+    /// still be intact.
     suspended: Mutex<Option<Instant>>,
     /// The last term in which this replica started a leadership transfer.
     lease_revoked_term: AtomicU64,
@@ -90,8 +93,8 @@ impl Progress {
     }
 
     pub(crate) fn set_applied_ms(&self, time_ms: i64) {
-        // Derive the clock offset from the newest command, even if the offset shrinks: a shard
-        // whose time is ahead slows down, and a new leader must not undo that.
+        // Update the clock offset even if it decreases. A shard whose clock is ahead corrects that
+        // by slowing down, and a new leader must keep the correction.
         if self.applied_ms.fetch_max(time_ms, Ordering::AcqRel) < time_ms {
             let ahead = time_ms.saturating_sub(self.elapsed_ms());
             self.ahead_ms.store(ahead, Ordering::Release);
@@ -102,8 +105,8 @@ impl Progress {
         i64::try_from(self.origin.elapsed().as_millis()).unwrap_or(i64::MAX)
     }
 
-    /// Returns the last command's timestamp plus the time since it was applied. `None` before the
-    /// first command.
+    /// Returns the shard's current time: the timestamp of the last applied command plus the time
+    /// elapsed since. `None` if no command was applied yet.
     pub(crate) fn time_ms(&self) -> Option<i64> {
         let ahead = self.ahead_ms.load(Ordering::Acquire);
         (ahead != i64::MIN).then(|| ahead.saturating_add(self.elapsed_ms()))
@@ -170,8 +173,8 @@ impl Progress {
         });
     }
 
-    /// Sets whether this replica stays out of Raft because its disk is stalled. Returns whether
-    /// this made it step down as leader.
+    /// Sets whether this replica stops taking part in Raft because its disk is stalled. Returns
+    /// true if it was the leader and has now stepped down.
     pub(crate) fn set_withdrawn(&self, withdrawn: bool) -> bool {
         self.withdrawn.store(withdrawn, Ordering::Release);
         let mut leadership = self.leadership();
@@ -196,8 +199,8 @@ impl Progress {
         self.rejecting.load(Ordering::Acquire)
     }
 
-    /// Records a heartbeat that was rejected during a disk stall, so that this node still knows the
-    /// leader to forward requests to.
+    /// Records the sender of a heartbeat that this replica rejected because its disk is stalled.
+    /// The node can then still forward requests to that leader.
     pub(crate) fn record_heartbeat(&self, leader: ReplicaId, term: u64) {
         let mut leadership = self.leadership();
         if leadership.last_heartbeat.is_none_or(|(_, known, _)| known <= term) {
@@ -206,7 +209,8 @@ impl Progress {
         }
     }
 
-    /// Returns the time of the last heartbeat that this replica rejected during a disk stall.
+    /// Returns when this replica last rejected a leader's heartbeat because its own disk was
+    /// stalled.
     pub(crate) fn last_heartbeat_at(&self) -> Option<Instant> {
         self.leadership().last_heartbeat.map(|(_, _, at)| at)
     }
@@ -219,8 +223,8 @@ impl Progress {
         });
     }
 
-    /// Invalidates the leader lease for the rest of `term`. After a transfer request, followers
-    /// elect another leader immediately, and the old leader may never learn of it.
+    /// Invalidates the leader lease for the rest of `term`. A leadership transfer needs this,
+    /// because followers then elect a new leader at once, possibly without the old one noticing.
     pub(crate) fn revoke_lease(&self, term: u64) {
         self.lease_revoked_term.fetch_max(term, Ordering::SeqCst);
     }
@@ -238,12 +242,13 @@ impl Progress {
         }
         tracing::error!(shard = %self.shard, %error, "replica state machine stopped");
         self.failed.store(true, Ordering::Release);
-        // Read the term in its own statement: `set_leader` would deadlock while `role` is borrowed.
+        // Copy the term first: calling `set_leader` while `role` is borrowed would deadlock.
         let term = self.role.borrow().term;
         self.set_leader(None, term, false);
     }
 
-    /// Marks the replica's next failure as possibly transient, unless it has already failed.
+    /// Records that the replica is about to fail with an error that may be transient. Does nothing
+    /// if it has already failed.
     pub(crate) fn suspend(&self) {
         if !self.has_failed() {
             self.set_suspended(Some(Instant::now()));
@@ -293,7 +298,7 @@ mod tests {
         let progress = Progress::new(ShardId(1));
         assert!(!progress.is_lease_revoked(1));
         progress.revoke_lease(5);
-        // A delayed message from an earlier term.
+        // A late revocation for an earlier term must not undo the one for term 5.
         progress.revoke_lease(3);
         assert!(progress.is_lease_revoked(5) && !progress.is_lease_revoked(6));
     }

@@ -13,7 +13,7 @@ pub struct Addresses(Arc<Mutex<AddressTable>>);
 struct AddressTable {
     /// Two nodes that use each other's address.
     swapped: Option<(u32, u32)>,
-    /// Maps a node with a stale address to the node that the address now resolves to.
+    /// For each node whose address is stale, the other node that this address now leads to.
     stale: BTreeMap<u32, u32>,
     redirected_dials: u64,
 }
@@ -55,8 +55,7 @@ impl Addresses {
         self.lock().stale.remove(&node);
     }
 
-    /// Returns the number of connection attempts to an address that no longer resolved to its
-    /// original node.
+    /// Returns the number of connection attempts that were led to another node by a stale address.
     #[must_use]
     pub fn redirected_dials(&self) -> u64 {
         self.lock().redirected_dials

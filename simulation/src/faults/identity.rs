@@ -51,9 +51,9 @@ impl Fault for OlderDisk {
             self.stop_at = cluster.now();
             cluster.stop(self.node, StopMode::Killed);
         }
-        // Wait until the other nodes have all entries. The restarted node does not know that it
-        // lost some, so its vote could elect a leader that lacks them. No Raft implementation
-        // prevents that.
+        // Restart the node with its older disk only once the other nodes have all entries.
+        // Otherwise it could vote for a leader that lacks the entries that it lost, which Raft
+        // cannot prevent.
         if cluster.now() >= self.stop_at + SETTLE_MS
             && cluster.is_replicated_without(self.node)
             && let Some(copy) = self.copy.take()
@@ -70,7 +70,7 @@ impl Fault for OlderDisk {
     }
 }
 
-/// Two of three nodes start without their volumes. The volumes are mounted again when the fault
+/// Two of three nodes restart with empty disks. They get their original disks back when the fault
 /// ends, because nothing else can restore the quorum.
 pub const EMPTY_DISKS: FaultKind = FaultKind {
     name: "empty-disks",
@@ -117,8 +117,8 @@ impl Fault for EmptyDisks {
     }
 
     fn end(&mut self, cluster: &mut Cluster, _: usize) {
-        // Also restart the node that kept its disk. Otherwise it would grant the two empty nodes'
-        // pending join requests once there is a quorum, replacing both nodes at once.
+        // Restart all nodes, even the one that kept its disk. It still holds the join requests of
+        // the two empty nodes, and would grant both at once when the quorum returns.
         let nodes: Vec<u32> = cluster.members().collect();
         for node in &nodes {
             cluster.stop(*node, StopMode::Killed);

@@ -32,7 +32,7 @@ fn few_needed_faults_need_few_trials() {
 fn a_good_guess_saves_trials() {
     let guesses = vec![Vec::new(), vec![3]];
     let shrunk = shrink(&all(), guesses, 1, 60, needs(&[3]));
-    // Two trials suffice: the empty list passes and `[3]` fails, which proves that `[3]` is
+    // Two trials suffice: the run passes with no faults and fails with fault 3 alone, so `[3]` is
     // minimal.
     assert_eq!(shrunk, ShrinkResult { kept: vec![3], trials: 2, is_minimal: true });
     let shrunk = shrink(&all(), vec![Vec::new()], 4, 60, needs(&[]));

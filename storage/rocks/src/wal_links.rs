@@ -15,8 +15,9 @@ const EXTENSION: &str = "kept";
 /// store may leave such a file.
 const EMPTY_LOG_BYTES: u64 = 7 + 12;
 
-/// Creates hard links to the WAL files and the journal. Keeps links left by earlier recovery
-/// attempts. A failure is only logged, because some file systems don't support hard links.
+/// Creates hard links to the WAL files and the journal (a copy of the WAL's tail), keeping any
+/// links from earlier recovery attempts. A failure is only logged, because some file systems don't
+/// support hard links.
 pub fn link(dir: &Path) {
     if let Err(error) = try_link(dir) {
         tracing::warn!(dir = %dir.display(), %error,

@@ -43,7 +43,7 @@ pub struct ReadRecord {
 #[derive(Debug, Default)]
 struct WriterHistory {
     sent: u64,
-    /// Acknowledged offsets by record number.
+    /// The offset of each acknowledged record, by the record's sequence number.
     acknowledged: BTreeMap<u64, u64>,
 }
 

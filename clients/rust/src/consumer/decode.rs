@@ -11,8 +11,8 @@ pub(crate) struct DecodedRecords {
     pub(crate) records: Vec<ConsumedRecord>,
     /// The next offset to read.
     pub(crate) next: u64,
-    /// Whether records are missing before a batch, which can happen if it was fetched before a
-    /// seek.
+    /// Whether a batch began after the expected offset, leaving a gap. This can happen if the batch
+    /// was fetched before a seek.
     pub(crate) gap: bool,
 }
 
@@ -33,8 +33,8 @@ pub(crate) fn decode(
         let begin = u64::try_from(header.base_offset).unwrap_or(0);
         let end = u64::try_from(header.next_offset()).unwrap_or(0);
         if end <= decoded.next {
-            // Skip a batch below the expected offset: it is a duplicate, or was fetched before a
-            // seek.
+            // Skip a batch that ends before the expected offset: it is a duplicate, or was fetched
+            // before a seek.
             continue;
         }
         if begin > decoded.next {

@@ -33,7 +33,8 @@ use crate::request_stream::GRACE;
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(2);
 /// Interval between further leader checks while the node remains unresponsive.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Timeout of a metadata or epoch request, during which the partition sends nothing.
+/// Timeout for looking up metadata or getting a new producer epoch. The partition sends nothing
+/// meanwhile.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// State shared by the producer and a partition's writer task.
@@ -88,7 +89,8 @@ pub(crate) struct PartitionWriter {
     backoff: Backoff,
     /// The retry delay that the last error suggested.
     retry_after_ms: u32,
-    /// The time of the next leader check, unless a response arrives first.
+    /// When to check whether the partition's leader has changed, if no response arrives before
+    /// then.
     check_at: Instant,
 }
 
@@ -148,7 +150,8 @@ impl PartitionWriter {
         !self.pipeline.is_empty() || !self.shared.accumulator().is_empty()
     }
 
-    /// Whether the producer is closed and no records remain. If so, also closes the accumulator.
+    /// Whether the producer is closed and this partition has no records left to send. If so,
+    /// further records are rejected.
     fn is_done(&self) -> bool {
         if !self.core.is_closing() || !self.pipeline.is_empty() {
             return false;
@@ -169,7 +172,7 @@ impl PartitionWriter {
         let timer = match self.pipeline.step() {
             PipelineStep::Send => self.next_timer(),
             PipelineStep::Drain => None,
-            // These pipeline steps need no waiting.
+            // The writer can take these steps immediately, so do not wait.
             PipelineStep::Resume | PipelineStep::Stop => return,
             PipelineStep::NewEpoch if self.has_work() => return,
             PipelineStep::NewEpoch => None,
@@ -191,8 +194,8 @@ impl PartitionWriter {
         }
     }
 
-    /// Handles an unresponsive node. If another node is now the leader, stops waiting for the
-    /// in-flight responses: the connection of a frozen node looks alive for a long time.
+    /// Checks whether an unresponsive node is still the leader. If not, gives up on its pending
+    /// responses, because the connection to a frozen node can look alive for a long time.
     fn check_leader(&mut self) {
         self.check_at = Instant::now() + RECHECK_INTERVAL;
         let client = &self.core.client;
@@ -203,8 +206,8 @@ impl PartitionWriter {
                 self.handle_result(key, Err(Error::new(v1::ErrorKind::Unknown, message)));
             }
         } else {
-            // There may be no selected node: a failure clears it while older batches are still in
-            // flight.
+            // Avoid the unresponsive node. Its address may be unknown here, because a failed
+            // request clears it.
             if let Some(address) = self.router.selected_address() {
                 client.cache().avoid(address);
             }
@@ -345,7 +348,7 @@ impl PartitionWriter {
         }
     }
 
-    /// Backs off after a failure, then refreshes the partition's leader if it is unknown.
+    /// Backs off after a failure, then looks up the partition's leader if it is unknown.
     async fn find_leader(&mut self) {
         if !self.pipeline.is_empty() {
             self.back_off().await;
@@ -454,7 +457,7 @@ fn with_batch_id(bytes: &Bytes, batch_id: BatchId) -> Bytes {
     let front = header.encode();
     changed[..front.len()].copy_from_slice(&front);
     let changed = Batch::from_verified(changed.freeze(), &limits);
-    // Rewriting the max timestamp with its current value recomputes the checksum.
+    // Set the max timestamp to its current value, only because that recomputes the checksum.
     changed
         .expect("only the producer fields changed")
         .with_max_timestamp(header.max_timestamp)

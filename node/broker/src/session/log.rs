@@ -18,8 +18,8 @@ use crate::session::Session;
 use crate::session::audit::Call;
 
 impl Session {
-    /// Appends records. They are ordered after those of earlier calls as soon as this returns; the
-    /// future resolves to a result for each partition.
+    /// Appends records, and returns a future with a result for each partition. Records are stored
+    /// in the order of the calls, regardless of when their futures are awaited.
     ///
     /// # Errors
     /// The request is invalid or exceeds a limit of the node. No record is stored then.

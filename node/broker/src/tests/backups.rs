@@ -169,7 +169,7 @@ async fn users_roles_and_rules_are_restored_without_secrets() {
     let (old, new) = (node().await, node().await);
     let shared = rule(RuleSubject::AllUsers, access::Kind::Group);
     for (node, role) in [(&old, "reader"), (&new, "administrator")] {
-        // Enough rules that both clusters use some of the same rule numbers.
+        // Add enough rules that rule numbers collide between the two clusters.
         for number in 0..10 {
             let subject = RuleSubject::User(format!("{role} {number}"));
             node.session.add_rule(rule(subject, access::Kind::Topic)).await.unwrap();

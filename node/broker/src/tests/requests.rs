@@ -120,8 +120,8 @@ async fn pending_requests_are_limited() {
     node.session.reply(failure).await.expect("the requester waits");
     let response = pending.await.expect("no panic").expect("a reply arrives");
     assert_eq!(response.error.as_deref(), Some("no such file"));
-    // The rejected request was never enqueued, and the reply has made room for a new pending
-    // request.
+    // The request that exceeded the limit was never enqueued. Now that the first one is answered, a
+    // new request is accepted.
     assert!(node.receive(QUEUE, 1, 0).await.is_empty());
     let error = node.session.request(request("x", Duration::from_millis(50))).await.unwrap_err();
     assert_eq!(error.code, Code::NO_REPLY);
@@ -176,8 +176,8 @@ async fn a_redrive_skips_expired_requests() {
     let received = node.receive_one(QUEUE).await;
     node.reject(QUEUE, received.receipt, "not yet").await;
     node.until("dead", |dead| dead.available == 1).await;
-    // Pass the request's deadline by restarting with a later clock, because a running node ignores
-    // clock jumps.
+    // Restart the node with a clock past the request's deadline. A running node would ignore the
+    // clock jump.
     pending.abort();
     node.disk.faults().crash(CrashRetention::ALL);
     let node = node_at(node.disk.clone(), BEGIN_MS + 61_000).await;
@@ -205,8 +205,8 @@ async fn replies_can_go_to_queues_and_invalid_addresses_are_rejected() {
     assert_eq!((error.kind, error.code), (Kind::NotFound, Code::UNKNOWN_QUEUE));
     let error = node.session.reply(reply("answers")).await.unwrap_err();
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
-    // A reply to an unknown request is rejected, whether its address names a cluster member (node
-    // 1) or not (node 9).
+    // A reply to an unknown request is rejected, whether the node in its address exists (1) or not
+    // (9).
     let token = "000102030405060708090a0b0c0d0e0f";
     for unknown in [NodeId(1), NodeId(9)] {
         let to = format!("node:{}:{token}", unknown.0);

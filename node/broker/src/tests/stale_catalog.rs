@@ -16,7 +16,7 @@ use super::node::{TestNode, eventually};
 use crate::exchanges::{BindingQuery, CreateExchange, ExchangeKind, Publish};
 use crate::{Kind, Options, Routing};
 
-/// Returns the catalog's leader, another node's id, and that other node.
+/// Returns the node that leads the catalog, followed by the id and handle of a different node.
 fn roles(cluster: &TestCluster) -> (&TestNode, u32, &TestNode) {
     let leader = cluster.nodes[&1].broker.node().router.leader(ShardId::CATALOG).unwrap().0;
     let other = leader % 3 + 1;

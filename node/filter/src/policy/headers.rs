@@ -1,5 +1,5 @@
-//! Evaluates filter policies on message headers. It allocates only if an array in a header contains
-//! strings with escapes or turns out to be invalid JSON.
+//! Evaluates filter policies on message headers. Evaluation does not allocate, except for a header
+//! with a JSON array that has escaped strings or is malformed.
 
 use std::fmt;
 
@@ -28,7 +28,7 @@ impl Policy {
                     budget.charge_search(headers, name.len())?;
                     matches_header(rules, message.header(name), headers > 0, budget)?
                 }
-                // The parser rejects nested keys in header policies.
+                // Unreachable in practice: a header policy with nested keys does not compile.
                 Clause::Nested { .. } => false,
                 Clause::AnyOf(policies) => {
                     let mut matches = false;
@@ -46,8 +46,8 @@ impl Policy {
     }
 }
 
-/// Returns whether a rule matches the header value. `"exists": false` does not match a message
-/// without any headers.
+/// Returns whether any rule matches the header value, which is `None` if the header is missing.
+/// `"exists": false` matches only if the message has some other header.
 fn matches_header(
     rules: &[Rule],
     value: Option<&[u8]>,
@@ -122,7 +122,8 @@ impl<'de> Visitor<'de> for ArrayVisitor<'_, '_> {
                 return Ok(());
             }
         }
-        // The result is known, but it applies only if the rest of the array is valid JSON.
+        // Parse the remaining elements anyway: the match counts only if the whole array is valid
+        // JSON.
         while elements.next_element::<IgnoredAny>()?.is_some() {}
         Ok(())
     }

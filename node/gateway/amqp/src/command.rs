@@ -10,13 +10,13 @@ use tokio::sync::watch;
 use crate::gauge::GaugeGuard;
 use crate::wire::method::Fault;
 
-/// Estimated memory of a command, excluding its payload.
+/// Estimated memory of one command to a channel task, excluding its payload.
 pub(crate) const COMMAND_BYTES: usize = 512;
 
 /// A fully received published message.
 #[derive(Debug)]
 pub(crate) struct Content {
-    /// Shared by consecutive messages with an identical `basic.publish`.
+    /// The `basic.publish` method. Consecutive messages with identical methods share one copy.
     pub(crate) publish: Arc<basic::Publish>,
     pub(crate) properties: Bytes,
     pub(crate) body: Bytes,
@@ -26,19 +26,21 @@ pub(crate) struct Content {
 pub(crate) enum ChannelRequest {
     Method(AMQPClass),
     Publish(Content),
-    /// A published message that the connection discarded without reading it. The channel closes
-    /// with this error after handling its earlier requests.
+    /// The connection discarded a published message without reading it. The channel must close with
+    /// this error, after handling its earlier requests.
     Discarded(Fault),
-    /// Signals, by being dropped, that the channel's earlier acks and rejects are stored.
+    /// Asks the channel to store its earlier acks and rejects. It signals completion by dropping
+    /// this value.
     Flush {
         _done: watch::Receiver<()>,
     },
-    /// Waits until the connection's other channels have stored their earlier acks and rejects,
-    /// which each signals by dropping its [`ChannelRequest::Flush`].
+    /// Makes the channel wait until the connection's other channels have stored their earlier acks
+    /// and rejects. Each of them signals this by dropping its [`ChannelRequest::Flush`].
     AwaitFlushes(watch::Sender<()>),
 }
 
-/// The memory reserved for a request, and its share of the connection's count of unprocessed data.
+/// Guards that count a request's bytes toward the memory budget and toward the connection's
+/// unprocessed data.
 #[derive(Debug)]
 pub(crate) struct Cost {
     pub(crate) memory: Share,

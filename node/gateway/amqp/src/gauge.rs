@@ -14,7 +14,7 @@ pub(crate) struct Gauge {
     freed: Notify,
 }
 
-/// An amount added to a gauge; subtracted on drop.
+/// A guard that counts an amount in a [`Gauge`] until it is dropped.
 #[derive(Debug)]
 pub(crate) struct GaugeGuard {
     gauge: Arc<Gauge>,

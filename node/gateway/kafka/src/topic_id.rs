@@ -10,7 +10,7 @@ use uuid::Uuid;
 pub(crate) struct ClusterId(u128);
 
 impl ClusterId {
-    /// Parses the broker's format: 32 hexadecimal digits.
+    /// Parses a cluster ID in Kontiki's format: 32 hexadecimal digits.
     pub(crate) fn new(text: &str) -> Self {
         Self(u128::from_str_radix(text, 16).unwrap_or_default())
     }

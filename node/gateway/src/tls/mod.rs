@@ -59,7 +59,7 @@ impl Tls {
     /// Loads the certificate files. Returns `None` if no certificate is configured.
     ///
     /// # Errors
-    /// A file is unreadable or invalid. The message names its setting.
+    /// A file is unreadable or invalid. The error names the setting that refers to the file.
     pub fn load(options: &TlsOptions) -> Result<Option<Arc<Self>>, String> {
         let Some(files) = read_files(options)? else { return Ok(None) };
         let loaded = TlsConfigs::new(options, &files)?;
@@ -163,7 +163,8 @@ impl Tls {
     /// Checks that a certificate belongs to a node of this cluster.
     ///
     /// # Errors
-    /// None of its names is a node name. The message lists both sets of names.
+    /// The certificate has none of the names that identify this cluster's nodes. The error lists
+    /// its names and the expected ones.
     pub(crate) fn check_node(&self, der: &CertificateDer<'_>) -> Result<(), String> {
         let other = Certificate::parse(der)?;
         let loaded = self.configs();

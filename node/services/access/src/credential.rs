@@ -38,7 +38,8 @@ impl Credential {
         Some(*expires_s)
     }
 
-    /// Returns the reason if this credential was revoked for `name`. Does not check expiry.
+    /// If this credential is no longer valid for the user `name`, returns why. Does not check
+    /// expiry.
     pub(crate) fn revocation(
         &self,
         name: &str,

@@ -1,7 +1,7 @@
 //! Restores the rows of a backup into the shards of a new cluster.
 //!
-//! The rows are replicated through the Raft logs. They stay invisible until all have arrived; then
-//! the catalog switches to the restored state, followed by each shard.
+//! The rows are replicated through the Raft logs, and stay invisible until all have arrived. They
+//! then become visible first in the catalog, and then in the other shards.
 
 use std::collections::BTreeMap;
 
@@ -61,7 +61,8 @@ impl Backups {
                 cluster.feature_level
             ));
         }
-        // Begin with the catalog, which blocks the creation of new resources from then on.
+        // Start the restore in the catalog first, so that clients can no longer create topics or
+        // other resources.
         let catalog =
             self.propose_restore(ShardId::CATALOG, RestoreCommand::Begin { backup }).await?;
         let shards = (1..=shard_count).map(ShardId).map(|shard| async move {
@@ -75,7 +76,7 @@ impl Backups {
         Ok(all)
     }
 
-    /// Writes one part's rows to a shard. Returns the shard's progress.
+    /// Writes one part of a backup to a shard. Returns the shard's restore progress.
     ///
     /// # Errors
     /// The checksum does not match, the part is out of order, or the shard is unavailable.
@@ -152,8 +153,8 @@ impl Backups {
             RestoreCommand::Finish { backup, parts: catalog_parts, era },
         )
         .await?;
-        // Read the restore's era (the number that keeps its new ids unique) from the catalog: an
-        // earlier, interrupted call may have set it.
+        // Read back the era, a number that keeps ids created after this restore unique. An earlier,
+        // interrupted call may have stored a different one in the catalog.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let era = self.node.catalog.read(|catalog| Some(catalog.cluster()?.lineage.as_ref()?.era));
         let finish = |(shard, parts): (&ShardId, &u64)| {

@@ -20,8 +20,8 @@ pub enum OffsetSpec {
     Timestamp(i64),
     /// The record with the highest timestamp.
     Newest,
-    /// The end offset of a leader epoch or, if that epoch has no records, of the previous one.
-    /// [`Found::leader_epoch`] identifies the epoch that was found.
+    /// The end offset of this leader epoch. If the epoch has no records, an earlier epoch is used;
+    /// [`FoundOffset::leader_epoch`] says which.
     EpochEnd(u64),
     /// The first retained record at or after this offset, with its append time.
     Offset(u64),
@@ -44,7 +44,8 @@ pub struct FoundOffset {
     /// The offset and, for a lookup by time, the record's timestamp. `None` if no record is recent
     /// enough.
     pub offset: Option<(u64, Option<i64>)>,
-    /// The shard's Raft term or, for a lookup by leader epoch, the epoch that was found.
+    /// The current leader epoch (the shard's Raft term). For a lookup by leader epoch, it is the
+    /// epoch that was found instead.
     pub leader_epoch: u64,
 }
 

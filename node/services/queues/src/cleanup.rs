@@ -1,9 +1,9 @@
 //! Background task for the queues that this node leads: evicts timed-out consumers and deletes
 //! unused queues (`exclusive`, `auto_delete`, `expires_ms`).
 //!
-//! Only queues with these settings are checked. The catalog is scanned for them after a catalog or
-//! leadership change, at most once per [`SCAN_INTERVAL`]. A queue is checked only when it or one of
-//! its consumers may have timed out, or on request.
+//! Only queues with these settings are checked. To find them, the task scans the catalog after it
+//! or a shard's leader changes, at most once per [`SCAN_INTERVAL`]. It checks a queue when a
+//! timeout may have passed, or when the queue's consumers change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,13 +32,14 @@ const SWEEP_MAX: Duration = Duration::from_secs(60);
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout of a catalog request. It is short, because the cleanup of other queues waits meanwhile.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval for pruning unused in-memory state.
+/// Interval for freeing the in-memory state of queues that no longer need it.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of queues that one cleanup round marks as having had a consumer.
+/// Maximum number of queues per cleanup round for which the catalog is told that they have had a
+/// consumer.
 const LABELS_PER_ROUND: usize = 64;
 
-/// Key of the queue metadata entry that records whether an `auto_delete` queue has had a consumer;
-/// initially `false`. Without the entry, any past delivery counts as a consumer.
+/// Key of the queue metadata entry that records whether an `auto_delete` queue has had a consumer.
+/// If the entry is missing, a queue that has delivered a message is assumed to have had one.
 pub const CONSUMED_LABEL: &str = "kontiki.consumed";
 
 /// The time at which each queue is next checked for timed-out consumers and for being unused.
@@ -56,8 +57,8 @@ impl Sweeps {
         self.by_time.insert((at, queue));
     }
 
-    /// Removes and returns the queues to check now: those in `woken` and those whose scheduled time
-    /// has come.
+    /// Removes from the schedule and returns the queues to check now: those that are due, plus
+    /// those in `woken`, which asked for a check.
     fn take(&mut self, mut woken: BTreeSet<PartitionId>, now: Instant) -> BTreeSet<PartitionId> {
         let due = self.by_time.iter().take_while(|(at, _)| *at <= now);
         woken.extend(due.map(|(_, queue)| *queue));
@@ -90,8 +91,8 @@ pub(super) async fn run(queues: &Arc<Queues>) {
             found = Some((version, terms));
             scan_at = now + SCAN_INTERVAL;
         }
-        // Only collect the catalog changes here, so that slow catalog requests do not delay the
-        // checks of other queues.
+        // Collect the needed catalog changes and make them after this loop, so that a slow catalog
+        // does not delay checking the other queues.
         let (mut expired, mut labelling) = (Vec::new(), Vec::new());
         for queue in sweeps.take(queues.consumers.take_woken(), now) {
             let Some(known) = queues.consumers.tracker(queue).filter(|known| known.is_watched())
@@ -133,8 +134,8 @@ fn prune_deleted(queues: &Queues) {
     }
 }
 
-/// Applies the settings of the queues changed since a catalog version, and schedules a check of
-/// whether they are unused.
+/// Finds the queues that changed after catalog version `since`, applies their settings, and
+/// schedules a check of whether each is unused.
 fn scan_catalog(
     queues: &Arc<Queues>,
     since: Option<CatalogVersion>,
@@ -183,12 +184,14 @@ pub(crate) fn sweep(
     registry.sweep(Instant::now(), consumed, &is_live)
 }
 
-/// Returns the value of the queue's [`CONSUMED_LABEL`].
+/// Returns whether the queue has had a consumer, according to its [`CONSUMED_LABEL`] metadata
+/// entry.
 fn consumed_label(queues: &Queues, queue: PartitionId) -> Option<bool> {
     queues.queue_settings(queue)?.labels.get(CONSUMED_LABEL)?.parse().ok()
 }
 
-/// Whether a queue has a consumer although its [`CONSUMED_LABEL`] still says that it never had one.
+/// Whether the queue has a consumer but the catalog does not record that yet (in
+/// [`CONSUMED_LABEL`]).
 fn lacks_label(queues: &Queues, queue: PartitionId, known: &ConsumerTracker) -> bool {
     let mut registry = known.lock();
     if registry.is_labelled || !registry.has_consumer() {
@@ -237,7 +240,7 @@ pub(crate) async fn delete(
     });
     let (topic, name) = match found {
         Some((topic, name, false)) => (topic, name),
-        // The settings were just changed, and the queue is no longer deleted automatically.
+        // The queue's settings have just changed and no longer allow automatic deletion.
         Some((_, _, true)) => return known.lock().cancel_deletion(),
         None => return queues.consumers.remove(queue),
     };

@@ -21,14 +21,15 @@ use crate::breaker::{Breaker, BreakerState, millis};
 
 /// Maximum number of tracked consumers per queue.
 const CONSUMERS_MAX: usize = 16_384;
-/// Maximum number of leases remembered per consumer; the oldest are evicted. A consumer counts as
-/// alive while it holds one.
+/// Maximum number of leases remembered per consumer; the oldest are forgotten first. They are
+/// remembered because a consumer that holds a lease counts as alive.
 const LEASES_MAX: usize = 1_024;
 
 /// Minimum time that consumers have to reconnect to a new leader.
 const RECONNECT_MIN: Duration = Duration::from_secs(10);
 
-/// Tests whether the message at an offset is still held under the given lease.
+/// A function that tests whether the message at an offset is still leased under the given lease
+/// number.
 type IsLive<'a> = &'a dyn Fn(Offset, u64) -> bool;
 
 /// The queue settings that affect consumer tracking.
@@ -105,7 +106,7 @@ impl DeleteReason {
     }
 }
 
-/// Current restrictions on delivery.
+/// Current limits on which consumer of a queue may receive messages, and how many.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct DeliveryPlan {
     /// If set, the only consumer that may be served.
@@ -131,7 +132,7 @@ pub(crate) struct ConsumerRegistry {
     started_at: Instant,
     rules: ConsumerRules,
     consumers: HashMap<Arc<str>, Consumer>,
-    /// Consumers that unregistered while they had pending receives.
+    /// Consumers that unregistered while their receive requests were still waiting.
     detached: Vec<Arc<str>>,
     active: Option<Arc<str>>,
     owner: Option<Arc<str>>,
@@ -140,7 +141,7 @@ pub(crate) struct ConsumerRegistry {
     had_consumer: bool,
     /// Whether a client has received messages without registering as a consumer.
     pub(crate) had_unregistered: bool,
-    /// Whether the catalog already records that the queue has had a consumer, or does not need to.
+    /// False while the catalog may still need to be told that the queue has had a consumer.
     pub(crate) is_labelled: bool,
     last_used: Instant,
     /// Whether the queue is being deleted.
@@ -180,8 +181,8 @@ impl ConsumerRegistry {
         }
     }
 
-    /// Records a receive (`waits`) or a heartbeat of a consumer. Fails if the queue is exclusive to
-    /// another consumer or is being deleted.
+    /// Records that a consumer is alive: it sent a receive request (`waits` is true) or a
+    /// heartbeat. Fails if the queue is exclusive to another consumer or is being deleted.
     pub(crate) fn register(
         &mut self,
         now: Instant,
@@ -274,8 +275,8 @@ impl ConsumerRegistry {
     pub(crate) fn detach(&mut self, now: Instant, id: &str) {
         self.last_used = now;
         if self.rules.exclusive {
-            // Keep the owner of an exclusive queue registered: it may reconnect until its timeout
-            // expires.
+            // The owner of an exclusive queue stays registered until it times out, so that it can
+            // reconnect.
             if let Some(consumer) = self.consumers.get_mut(id) {
                 consumer.last_seen = now;
             }
@@ -296,8 +297,8 @@ impl ConsumerRegistry {
         self.consumers.contains_key(id)
     }
 
-    /// Removes and returns the consumers that unregistered while they had pending receives, which
-    /// the caller must complete.
+    /// Takes the consumers that unregistered while their receive requests were waiting. The caller
+    /// must answer those requests.
     pub(super) fn take_detached(&mut self) -> Vec<Arc<str>> {
         std::mem::take(&mut self.detached)
     }
@@ -307,8 +308,8 @@ impl ConsumerRegistry {
         self.last_used = now;
     }
 
-    /// Decides which consumer may receive next, and how many messages. `first` is the
-    /// longest-waiting consumer of the highest priority.
+    /// Decides which consumer may receive messages next, and how many. `first` is the consumer that
+    /// has waited longest among those with the highest priority.
     pub(super) fn plan(
         &mut self,
         now: Instant,
@@ -385,7 +386,8 @@ impl ConsumerRegistry {
         }
         let known = self.had_consumer;
         let empty = self.consumers.is_empty();
-        // Consumers of an earlier leader get a full timeout to reconnect.
+        // If the queue had consumers under an earlier leader, give them time to reconnect before
+        // deleting it.
         let had_consumer =
             known || (consumed && now >= self.started_at + timeout.max(RECONNECT_MIN));
         let reason = if !empty || self.deleting {
@@ -403,8 +405,8 @@ impl ConsumerRegistry {
         reason
     }
 
-    /// Returns the earliest time at which a consumer can time out or the queue can become due for
-    /// deletion, unless an event [requests an earlier check](ConsumerTracker::wake).
+    /// Returns when to check the queue next: the earliest time at which a consumer can time out or
+    /// the queue can expire.
     pub(crate) fn next_sweep(&self, now: Instant) -> Instant {
         let ConsumerRules { timeout, expires, .. } = self.rules;
         if self.deleting || (self.has_consumer() && !self.is_labelled) {
@@ -432,8 +434,8 @@ impl ConsumerRegistry {
         !self.consumers.is_empty()
     }
 
-    /// Whether automatic deletion of the queue depends on whether it had a consumer under an
-    /// earlier leader.
+    /// Whether the queue is deleted when its consumers leave, but this leader has seen none yet.
+    /// The caller must then find out whether an earlier leader saw one.
     pub(crate) fn needs_history(&self) -> bool {
         !self.had_consumer && (self.rules.exclusive || self.rules.auto_delete)
     }
@@ -464,7 +466,7 @@ pub(crate) struct ConsumerTracker {
 }
 
 impl ConsumerTracker {
-    /// Locks the consumer state, resetting it first if it is from an earlier Raft term.
+    /// Locks the queue's consumer state. Resets it first if it is from a Raft term before `term`.
     pub(crate) fn lock_term(&self, term: u64) -> MutexGuard<'_, ConsumerRegistry> {
         let mut registry = self.lock();
         if registry.term < term {
@@ -502,7 +504,8 @@ impl ConsumerTracker {
     }
 }
 
-/// The consumers of all queues that this node leads, and the queues whose consumers need checking.
+/// The consumer state of each queue that this node leads, and the set of queues that the cleanup
+/// task should check next.
 #[derive(Debug, Default)]
 pub(crate) struct Consumers(
     Mutex<HashMap<PartitionId, Arc<ConsumerTracker>>>,
@@ -542,14 +545,14 @@ impl Consumers {
         std::mem::take(&mut *self.1.lock().expect("nothing panics under this lock"))
     }
 
-    /// Evicts timed-out consumers of queues that the cleanup task does not check. Forgets queues
-    /// that have no consumer state left or that another node leads.
+    /// Frees the consumer state of queues that another node leads or that no longer need it. Also
+    /// evicts timed-out consumers from the queues that have no periodic check.
     pub(crate) fn prune(&self, leads: impl Fn(ShardId) -> bool) {
         let now = Instant::now();
         let mut all = self.0.lock().expect("nothing panics under this lock");
         all.retain(|_, one| {
-            // A second reference means that the task serving the queue's receives still uses this
-            // state.
+            // If the tracker has another reference, the task that serves the queue's receive
+            // requests still uses it.
             let last_used = Arc::strong_count(one) > 1;
             if !last_used && !leads(one.shard) {
                 return false;

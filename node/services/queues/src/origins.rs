@@ -20,8 +20,8 @@ pub(crate) fn origin(message: &Message) -> Option<String> {
 }
 
 impl Queues {
-    /// Returns the queues that a queue's unsettled messages originally came from; `None` if it has
-    /// more than `messages_max` messages.
+    /// Returns the names of the queues from which the messages in `queue` were originally moved,
+    /// for example by dead-lettering. `None` if `queue` holds more than `messages_max` messages.
     ///
     /// # Errors
     /// Unknown queue, or its leader does not respond in time.

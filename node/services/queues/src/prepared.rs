@@ -1,11 +1,10 @@
 //! Lease commands that are encoded in advance, so that one Raft commit can both store and lease a
 //! message.
 //!
-//! A queue's dispatcher (the task that serves its receive requests) stores its next lease command
-//! here while the queue is empty. When the leader submits a command that may make messages
-//! available, it submits the prepared command right after it, saving one commit. If none is
-//! prepared because the dispatcher is busy, the miss is recorded, and the dispatcher submits its
-//! next command at once instead of preparing it.
+//! While a queue is empty, the task that serves its receive requests (its dispatcher) stores its
+//! next lease command here. The leader submits that command right after any command that may make
+//! messages available, which saves one commit. If messages arrive before a command is stored, the
+//! dispatcher submits its next one at once.
 //!
 //! Memory: one command per queue with pending receives, 10 bytes per receive.
 
@@ -26,10 +25,11 @@ pub(crate) struct PreparedLeases {
     dispatchers: AtomicU64,
 }
 
-/// The next lease command of one queue, and the task that owns it.
+/// A queue's prepared lease command, and the id of the task that prepared it.
 #[derive(Debug)]
 struct QueueEntry {
-    /// The dispatcher's id: a new dispatcher may start before the old one has exited.
+    /// Id of the task that serves the queue's receive requests. A new task may start before the old
+    /// one has exited.
     dispatcher: u64,
     order: Option<LeaseCommand>,
     missed: MissedTriggers,
@@ -38,14 +38,14 @@ struct QueueEntry {
 #[derive(Debug)]
 struct LeaseCommand {
     command: Bytes,
-    /// Whether settling a message also triggers this command, because that may unblock other
+    /// Whether to also submit this command when a message is settled, which may unblock other
     /// messages.
     turns: bool,
     submitted: oneshot::Sender<Pending>,
 }
 
-/// Records whether messages arrived or were settled since the last lease attempt, without
-/// triggering a lease command.
+/// Whether messages arrived or were settled at a time when no lease command was prepared to react
+/// to that.
 #[derive(Debug, Default)]
 struct MissedTriggers {
     messages: bool,
@@ -57,7 +57,8 @@ impl PreparedLeases {
         self.queues.lock().expect("nothing panics under this lock")
     }
 
-    /// Registers the task that leases a queue's messages, until the returned slot is dropped.
+    /// Registers the task that serves a queue's receive requests. Returns the slot in which that
+    /// task stores its next lease command; dropping the slot unregisters the task.
     pub(crate) fn open(self: &Arc<Self>, queue: PartitionId) -> PreparedSlot {
         let dispatcher = self.dispatchers.fetch_add(1, Ordering::Relaxed);
         self.lock().insert(
@@ -72,17 +73,18 @@ impl PreparedLeases {
         self.lock().get(&queue).is_some_and(|entry| entry.order.is_some())
     }
 
-    /// Submits the queue's waiting lease command right after a command that may make messages
-    /// available.
+    /// Submits the queue's prepared lease command, if any. Call it right after submitting a command
+    /// that may make messages available.
     pub(crate) fn submit_after(&self, replica: &Shard, brings: ConsumerWakeup) {
         let Some(order) = self.take(brings) else { return };
         let pending = replica.submit(order.command, Vec::new());
-        // If the dispatcher has exited, the messages stay undelivered until their leases expire.
+        // If the task that serves receive requests has exited, the leased messages stay undelivered
+        // until their leases expire.
         let _ = order.submitted.send(pending);
     }
 
-    /// Takes the queue's waiting lease command if this event triggers it. Otherwise records the
-    /// event, so that the next lease command is submitted at once.
+    /// Takes the queue's prepared lease command if the event `brings` should trigger it. Otherwise
+    /// remembers the event, so that the next lease command is submitted at once.
     fn take(&self, brings: ConsumerWakeup) -> Option<LeaseCommand> {
         let (ConsumerWakeup::Messages(queue) | ConsumerWakeup::Unblocked(queue)) = brings;
         let mut queues = self.lock();
@@ -100,7 +102,7 @@ impl PreparedLeases {
     }
 }
 
-/// Identifies the task that leases a queue's messages (its dispatcher) in [`PreparedLeases`].
+/// Identifies a queue's entry in [`PreparedLeases`], and the task that owns that entry.
 #[derive(Debug, Clone)]
 struct SlotKey {
     prepared: Arc<PreparedLeases>,
@@ -109,7 +111,7 @@ struct SlotKey {
 }
 
 impl SlotKey {
-    /// Calls a function on the dispatcher's entry, unless a newer dispatcher has replaced it.
+    /// Calls `access` on the queue's entry, unless a newer task has taken over serving the queue.
     fn with<T>(&self, access: impl FnOnce(&mut QueueEntry) -> T) -> Option<T> {
         let mut queues = self.prepared.lock();
         queues.get_mut(&self.queue).filter(|entry| entry.dispatcher == self.dispatcher).map(access)
@@ -121,15 +123,15 @@ impl SlotKey {
 pub(crate) struct PreparedSlot(SlotKey);
 
 impl PreparedSlot {
-    /// Forgets earlier arrivals and settlements, because the lease command being submitted now
-    /// covers them.
+    /// Clears the record that messages arrived or were settled. Call it when submitting a lease
+    /// command, which will see those changes.
     pub(crate) fn clear_missed(&self) {
         self.0.with(|entry| entry.missed = MissedTriggers::default());
     }
 
-    /// Stores a lease command, to be submitted when messages arrive or, with `turns`, also when one
-    /// is settled. Returns `None` if that has already happened; the caller must then submit the
-    /// command itself.
+    /// Stores a lease command, to be submitted when messages arrive. If `turns` is set, settling a
+    /// message also triggers it. Returns `None` if such an event has already happened; the caller
+    /// must then submit the command itself.
     pub(crate) fn prepare(&self, command: Bytes, turns: bool) -> Option<PreparedHandle> {
         let (sender, submitted) = oneshot::channel();
         let stored = self.0.with(|entry| {
@@ -161,7 +163,7 @@ pub(crate) struct PreparedHandle {
 }
 
 impl PreparedHandle {
-    /// Resolves when the command has been submitted.
+    /// Resolves when the prepared lease command has been submitted to Raft.
     pub(crate) async fn submitted(&mut self) -> Pending {
         match (&mut self.submitted).await {
             Ok(pending) => pending,
@@ -170,11 +172,13 @@ impl PreparedHandle {
         }
     }
 
-    /// Cancels the command, or returns its pending result if it was already submitted.
+    /// Cancels the prepared lease command. If it was already submitted, returns the future of its
+    /// result instead.
     pub(crate) async fn cancel(&mut self) -> Option<Pending> {
         match self.at.with(|entry| entry.order.take()).flatten() {
             Some(_) => None,
-            // The command has been submitted, or is being submitted right now.
+            // Too late to cancel: the lease command has been submitted, or is being submitted right
+            // now.
             None => (&mut self.submitted).await.ok(),
         }
     }

@@ -12,13 +12,13 @@ pub struct SubscribeOptions {
     /// Maximum number of partitions in one subscription, over all its topics; a subscription that
     /// exceeds it ends with an error. At least 1; default 10,000.
     pub partitions_max: usize,
-    /// Bytes of batches that one subscription reads ahead of its client. Batches count with their
-    /// compressed size, except for the one being delivered from each partition, which counts
-    /// decoded. At least 64 KiB; default 4 MiB.
+    /// Bytes of record batches that one subscription prefetches for its client. A batch counts with
+    /// its compressed size until its delivery begins, and then with its decoded size. At least 64
+    /// KiB; default 4 MiB.
     pub buffer_bytes: u32,
-    /// Maximum bytes of record batches that a leader scans for one subscription request; it always
-    /// scans one batch. If only some records match, this also limits the bytes returned, but one
-    /// record is always returned. 4 KiB ..= 64 MiB; default 1 MiB.
+    /// Maximum bytes of record batches that a leader scans for one subscription request, and of the
+    /// matching records that it returns. A single batch or record may exceed the limit. 4 KiB ..=
+    /// 64 MiB; default 1 MiB.
     pub examined_bytes: u32,
     /// Maximum number of records on which a leader evaluates a filter for one request. At least 1;
     /// default 5,000.
@@ -29,12 +29,13 @@ pub struct SubscribeOptions {
     /// Interval at which a durable subscription's positions are committed while it has a consumer.
     /// 10 ..= 60,000; default 500.
     pub commit_ms: u64,
-    /// Time for which an unresponsive consumer keeps its exclusive hold on a durable subscription.
-    /// A new catalog leader also waits this long for consumers to renew their hold. 100 ..= 60,000;
-    /// default 5,000.
+    /// Time after which an unresponsive consumer loses its exclusive use of a durable subscription.
+    /// A new catalog leader also waits this long for the current consumers to report to it. 100 ..=
+    /// 60,000; default 5,000.
     pub attach_ms: u64,
-    /// Maximum number of durable subscriptions with their own series in `/metrics`: those with a
-    /// consumer come first, then the most recently committed. 0 ..= 10,000; default 100.
+    /// Maximum number of durable subscriptions that get their own series in `/metrics`.
+    /// Subscriptions with a consumer are preferred, then those that committed most recently. 0 ..=
+    /// 10,000; default 100.
     pub gauges_max: usize,
 }
 

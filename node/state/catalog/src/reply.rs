@@ -22,8 +22,8 @@ pub enum Reply {
         /// Number of data directories that the node has had, starting at 1.
         #[n(0)]
         incarnation: u32,
-        /// The node's replicas that were lost with its previous data directory and must be
-        /// replaced.
+        /// The replicas that the node lost when its data directory was replaced. They must be
+        /// rebuilt.
         #[n(1)]
         lost: Vec<LostReplica>,
     },
@@ -36,7 +36,7 @@ pub enum Reply {
         /// The partitions, ordered by partition number.
         #[n(1)]
         partitions: Vec<PartitionPlacement>,
-        /// The settings to create the partitions with.
+        /// The settings with which the topic's partitions must be created.
         #[n(2)]
         settings: Settings,
         /// Whether the topic already existed because this request is a retry.
@@ -76,35 +76,35 @@ pub enum Reply {
         #[n(0)]
         partitions: Vec<PartitionPlacement>,
     },
-    /// The catalog recorded that the data of these partitions has been removed.
+    /// The catalog recorded that the data of some partitions of a deleted topic has been removed.
     #[n(7)]
     Purged {
-        /// Number of partitions whose data is still to be removed. At 0, the topic's row is removed
-        /// from the catalog.
+        /// Number of the deleted topic's partitions that still have data. When it reaches 0, the
+        /// topic is removed from the catalog.
         #[n(0)]
         remaining: u32,
     },
     /// The nodes that should host the shard were recorded.
     #[n(8)]
     Placed {
-        /// The placement version after the command.
+        /// The new version of the shard's placement (the list of nodes that host it).
         #[n(0)]
         version: PlacementVersion,
-        /// The target voters, sorted.
+        /// The replicas that should become the shard's voters, sorted.
         #[cbor(n(1), with = "crate::codec::id")]
         target: Vec<ReplicaId>,
     },
-    /// The voters that the shard's leader reported were recorded.
+    /// The catalog recorded the shard's current voters, as reported by its leader.
     #[n(9)]
     PlacementCommitted {
-        /// The placement version after the command.
+        /// The new version of the shard's placement (the list of nodes that host it).
         #[n(0)]
         version: PlacementVersion,
-        /// Whether the shard's voters now match its target placement.
+        /// Whether the shard's voters are now the ones that the catalog has planned for it.
         #[n(1)]
         settled: bool,
     },
-    /// The ids `first..first + count` were allocated to the caller.
+    /// The producer ids `first..first + count` were allocated to the caller.
     #[n(10)]
     ProducerIds {
         /// The first id.

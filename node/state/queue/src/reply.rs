@@ -18,7 +18,7 @@ pub enum Reply {
     /// The outcome of each settlement, in request order.
     #[n(2)]
     Settled(#[n(0)] Vec<SettleOutcome>),
-    /// Due timers were processed.
+    /// The queue's expired timers, such as lease timeouts, were processed.
     #[n(3)]
     Ticked {
         /// Number of due timers processed.
@@ -45,7 +45,7 @@ pub enum Reply {
         #[n(0)]
         removed: u64,
     },
-    /// Messages were marked to be moved to another queue.
+    /// Messages were selected for a move to another queue, such as a dead-letter queue.
     #[n(6)]
     Diverted {
         /// Number of messages that will be moved.
@@ -65,17 +65,17 @@ pub enum Reply {
         #[n(2)]
         progress: RedriveProgress,
     },
-    /// Whether a purge may begin.
+    /// The answer to a request to start purging the queue. Purges are rate-limited.
     #[n(8)]
     PurgeTurn {
-        /// Milliseconds until the next purge is allowed; 0 if this one may start.
+        /// Milliseconds to wait before the queue may be purged again; 0 if the purge may start now.
         #[n(0)]
         wait_ms: i64,
     },
-    /// The number of messages that waiting consumers can accept was recorded.
+    /// The queue recorded how many messages its waiting consumers can accept.
     #[n(9)]
     DemandSet,
-    /// The end offsets of queues, as requested by
+    /// The end offset of each queue, which a restore from backup requests with
     /// [`Restore::QueueEnds`](crate::restore::Restore::QueueEnds).
     #[n(12)]
     Ends(#[cbor(n(0), with = "crate::codec::id")] QueueEnds),
@@ -104,7 +104,7 @@ pub struct Grant {
     /// The number that identifies this lease.
     #[n(1)]
     pub lease: u64,
-    /// Lease expiry by the shard's clock, in milliseconds since 1970.
+    /// Time at which the lease expires, in milliseconds since 1970 by the shard's clock.
     #[n(2)]
     pub until_ms: i64,
     /// Number of deliveries, including this one.

@@ -33,7 +33,8 @@ fn message_label(message: RecordName) -> String {
     format!("c{}#{}", message.client, message.number)
 }
 
-/// Every run ends with an empty queue, so each stored message must have been acknowledged.
+/// Checks that every confirmed or delivered message was acknowledged. Every run ends with an empty
+/// queue, so any other message was lost.
 fn check_until_acked(evidence: &Evidence) -> Result<(), Violation> {
     let (mut stored, mut acked) = (BTreeMap::new(), BTreeSet::new());
     for (op, call) in calls(evidence) {
@@ -50,8 +51,8 @@ fn check_until_acked(evidence: &Evidence) -> Result<(), Violation> {
     Err(violation(CONFIRMED_UNTIL_ACKED.name, text, &[*op]))
 }
 
-/// Checks that at most one delivery of a message lacks the `redelivered` flag. That one may arrive
-/// after the others, because they can use different connections.
+/// Checks that at most one delivery of each message lacks the `redelivered` flag. The order is not
+/// checked, because deliveries on different connections can overtake each other.
 fn check_redelivered_flag(evidence: &Evidence) -> Result<(), Violation> {
     let (mut published, mut unflagged) = (BTreeSet::new(), BTreeMap::new());
     for (op, call) in calls(evidence) {

@@ -79,7 +79,7 @@ pub struct FinalLog {
 pub enum ReplicaEvent {
     /// The replica became leader.
     Leads {
-        /// The term of its leadership.
+        /// The Raft term in which the replica became leader.
         term: u64,
     },
     /// The replica applied a log entry.
@@ -95,17 +95,17 @@ pub enum ReplicaEvent {
     },
     /// The replica installed a snapshot.
     Installed {
-        /// Index of the next entry to apply, counted from 0.
+        /// Index of the first log entry that the snapshot does not include, counted from 0.
         next: u64,
     },
     /// The replica loaded its state from disk at node startup.
     Opened {
-        /// Index of the next entry to apply, counted from 0.
+        /// Index of the first log entry that the loaded state does not include, counted from 0.
         next: u64,
     },
 }
 
-/// A replica event, with its time and the replica that it occurred in.
+/// An event in a replica, such as becoming leader, with when and where it happened.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
     /// Time of the event.
@@ -114,7 +114,7 @@ pub struct Probe {
     pub node: u32,
     /// The replica's shard.
     pub shard: u32,
-    /// The replica id; a node with a new disk gets new ids.
+    /// The replica id. It changes if the node gets a new disk.
     pub replica: u64,
     /// The event.
     pub deed: ReplicaEvent,
@@ -134,7 +134,7 @@ pub struct LogEntry {
 /// A replica's on-disk state at one point in time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
-    /// Time of the inspection.
+    /// Time at which the replica's state was read.
     pub at: Ms,
     /// The node that hosts the replica.
     pub node: u32,
@@ -151,7 +151,8 @@ pub struct Replica {
     pub log: Vec<LogEntry>,
 }
 
-/// The results of a run's recovery phase.
+/// The results of a simulation's last phase, in which all faults have ended and the cluster must
+/// recover.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunEnd {
     /// Time at which the last fault ended and everything was repaired.
@@ -161,10 +162,10 @@ pub struct RunEnd {
     pub whole_at: Option<Ms>,
     /// Time limit for the cluster's recovery.
     pub heal_bound_ms: u64,
-    /// Human-readable reasons why the cluster had not recovered.
+    /// Human-readable reasons why the cluster failed to recover after the faults ended.
     pub not_whole: Vec<String>,
-    /// Clients that had not finished `client_bound_ms` after the recovery, each with the operation
-    /// that blocked it.
+    /// Clients that were still running `client_bound_ms` after the cluster had recovered, each with
+    /// the operation that it was stuck in.
     pub unfinished: Vec<String>,
     /// Time limit for clients to finish after the recovery.
     pub client_bound_ms: u64,
@@ -194,13 +195,16 @@ pub struct Evidence {
     pub logs: BTreeMap<String, BTreeMap<u32, FinalLog>>,
     /// Replica events in chronological order.
     pub probes: Vec<Probe>,
-    /// Replica states sampled during the run (without logs), and those of all replicas at the end.
+    /// The states of replicas: samples taken during the run, without their logs, and every
+    /// replica's final state.
     pub replicas: Vec<Replica>,
-    /// Observations about the identity of the cluster, in chronological order.
+    /// Observations that show whether the nodes stayed one cluster, such as the cluster id that
+    /// each node reports. In chronological order.
     pub observations: Vec<(Ms, Observation)>,
-    /// The scripted scenario, if the run used the `liveness` profile.
+    /// The record of the scripted fault scenario. Only simulations with the `liveness` profile have
+    /// one.
     pub scenario: Option<ScenarioRecord>,
-    /// The results of the recovery phase.
+    /// How the cluster recovered after all faults had ended.
     pub end: RunEnd,
 }
 

@@ -55,8 +55,7 @@ impl Sample {
         self.op(call, OpResponse::Received(deliveries.collect()));
     }
 
-    /// Adds the delivery of a dead letter with the given id, source queue, delivery count and
-    /// dead-letter time.
+    /// Adds to the test history the delivery of a dead letter that came from the queue `from`.
     pub(in super::super) fn receive_dead(
         &mut self,
         queue: &str,
@@ -127,7 +126,7 @@ fn leases_do_not_overlap() {
     assert_eq!(check_one_lease(&sample.0), Ok(()));
     sample.receive("jobs", &[(0, "1-0", 2, 300)]);
     assert!(text(check_one_lease(&sample.0)).contains("two deliveries have number 2"));
-    // Delivery 2 was never observed, and delivery 3 still starts before the first lease expires.
+    // An overlap is also detected between deliveries 1 and 3 when no client saw delivery 2.
     let mut sample = Sample::new();
     sample.receive("jobs", &[(0, "1-0", 1, 0)]);
     sample.receive("jobs", &[(0, "1-0", 3, 99)]);

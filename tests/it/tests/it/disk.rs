@@ -42,8 +42,8 @@ async fn corrupt_payload_is_repaired_from_peers() {
     let corrupted = leader % 3 + 1;
     fixture.cluster.node(corrupted).kill();
 
-    // This test writer sends large batches, which are stored verbatim in segment files, outside the
-    // Raft log.
+    // Pick a record of writer 2: its batches are large, so they are stored verbatim in segment
+    // files rather than in the Raft log.
     let id = RecordId { writer: 2, number: 45 };
     let marker = id.marker().into_bytes();
     let mut found = None;
@@ -57,8 +57,8 @@ async fn corrupt_payload_is_repaired_from_peers() {
 
     fixture.cluster.node(corrupted).start();
     fixture.wait_for_progress().await;
-    // Read everything several times while requesting that the corrupt node become the leader. It
-    // may decline until it is repaired.
+    // Try several times to make the corrupt node the leader, and read all records each time. The
+    // node may refuse to lead until it is repaired.
     let api = fixture.cluster.api(leader);
     for _ in 0..3 {
         let request = v1::TransferLeadershipRequest { shard, to_node: corrupted };
@@ -79,7 +79,7 @@ async fn corrupt_sst_files_lose_no_records() {
     fixture.wait_for_progress().await;
     let leader = fixture.leader().await;
     let corrupted = leader % 3 + 1;
-    // A graceful shutdown flushes the SST files.
+    // Shut down gracefully, so that RocksDB writes its data to SST files.
     fixture.cluster.node(corrupted).terminate().await;
     let mut tables = files::list_recursive(&fixture.cluster.node(corrupted).spec.data);
     tables.retain(|path| path.extension().is_some_and(|extension| extension == "sst"));

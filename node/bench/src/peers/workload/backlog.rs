@@ -13,8 +13,8 @@ use crate::peers::metrics::{Metric, Metrics};
 use crate::peers::system::{Purpose, Reader as _, Sender as _, System};
 use crate::stats::{Latencies, ResourceUsage};
 
-/// Number of memory samples, taken twice a second. An equally long pause before the first sample
-/// lets earlier work finish.
+/// Number of memory samples, taken twice a second. Sampling starts after a pause of the same total
+/// length, so that earlier work can finish.
 const SAMPLES: u32 = 6;
 /// Maximum number of unacknowledged records while filling a log.
 const IN_FLIGHT: usize = 1_024;

@@ -26,7 +26,7 @@ const STABLE_PERIOD: Duration = Duration::from_secs(1);
 struct Gaps {
     last: Instant,
     longest: Duration,
-    /// End of the last gap that exceeded 100 ms.
+    /// When acknowledgements last resumed after a gap of more than 100 ms.
     resumed: Instant,
 }
 

@@ -85,8 +85,8 @@ impl Sender {
         if json { output::json(&self.json()) } else { self.text().lines().try_for_each(line) }
     }
 
-    /// Waits for pending deliveries after an input error. Returns `error` with the number of
-    /// records written, or the delivery error if one of them failed.
+    /// Waits for the records already sent, after reading the input has failed. Returns `error` with
+    /// a note on how many were written or, if one of them failed, that record's error.
     pub(super) async fn stop(&mut self, error: CommandError) -> CommandError {
         match self.await_all().await {
             Ok(()) => {

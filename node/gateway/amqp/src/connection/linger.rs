@@ -4,9 +4,10 @@
 //! immediately produces small commits, and most of a commit's cost is independent of its size.
 //! While messages stream in, the connection therefore reads at intervals and flushes them together.
 //!
-//! Lingering would slow down a client that waits for confirms. Such a client is detected when it
-//! stops sending while its unconfirmed bytes are near their peak, or consist only of the bytes
-//! buffered here. Lingering then stops, and the time before the next attempt doubles.
+//! Lingering would slow down a client that waits for confirms. The connection assumes that the
+//! client waits if it pauses while unusually many bytes are unconfirmed, or while all its
+//! unconfirmed messages are still buffered. Lingering then stops, and the time before the next
+//! attempt doubles.
 
 use std::time::Duration;
 
@@ -19,8 +20,8 @@ pub(super) const STEP: Duration = Duration::from_millis(1);
 const GAP_MAX: Duration = Duration::from_micros(250);
 /// A batch of this size is flushed without waiting for more.
 const BYTES_MAX: usize = 1 << 20;
-/// Bounds of the period in which a connection measures its publish rate before it tries buffering.
-/// The period grows each time buffering does not help.
+/// Minimum and maximum time for which a connection measures its publish rate before it tries to
+/// buffer publishes. The time grows whenever buffering does not help.
 const OBSERVE_MIN: Duration = Duration::from_millis(4);
 const OBSERVE_MAX: Duration = Duration::from_secs(1);
 
@@ -36,11 +37,12 @@ pub(super) struct Arrivals {
 /// The connection's next action after a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadAction {
-    /// Flush, and read as soon as more data arrives.
+    /// Pass the buffered publishes on to be stored, and read the socket as soon as more data
+    /// arrives.
     Read,
-    /// Keep buffering, and read again after [`STEP`].
+    /// Keep buffering the publishes, and read the socket again after [`STEP`].
     Step,
-    /// Flush, and read again after [`STEP`].
+    /// Pass the buffered publishes on to be stored, and read the socket again after [`STEP`].
     FlushAndStep,
 }
 
@@ -50,12 +52,11 @@ pub(super) struct Linger {
     /// Whether publishes are being buffered. Otherwise the connection only measures how fast they
     /// arrive.
     is_lingering: bool,
-    /// When the connection last started or stopped buffering publishes; `seen` counts the commands
-    /// received since then.
+    /// When the connection last started or stopped buffering publishes.
     since: Instant,
     seen: Arrivals,
     observe_period: Duration,
-    /// Unconfirmed bytes after the last read; `peak` is their recent maximum.
+    /// Number of received bytes that were not yet stored at the last socket read.
     unconfirmed: usize,
     peak: usize,
 }
@@ -74,8 +75,8 @@ impl Linger {
         }
     }
 
-    /// Returns the next action. `unconfirmed` is the number of bytes not stored yet, including this
-    /// read.
+    /// Decides after a socket read whether to keep buffering publishes. `unconfirmed` is the number
+    /// of received bytes that are not stored yet, including this read.
     pub(super) fn after_read(
         &mut self,
         now: Instant,
@@ -104,8 +105,8 @@ impl Linger {
             return ReadAction::Step;
         }
         let is_effective = is_streaming && !should_stop;
-        // Lengthen the period without buffering faster than it shrinks, so that a client that often
-        // waits for confirms is rarely delayed.
+        // Double the pause between attempts to buffer if buffering did not help, but shorten it
+        // only slowly if it did. A client that often waits for confirms is then rarely delayed.
         let observe_period =
             if is_effective { self.observe_period * 3 / 4 } else { self.observe_period * 2 };
         self.observe_period = observe_period.clamp(OBSERVE_MIN, OBSERVE_MAX);
@@ -125,9 +126,9 @@ mod tests {
 
     const MESSAGE_BYTES: usize = 1_000;
 
-    /// Simulates ten seconds of a client that keeps up to `window` messages unconfirmed and offers
-    /// `offers(ms)` messages per millisecond. A commit takes 2 ms. Returns the number of messages
-    /// and of commits.
+    /// Simulates a publishing client for ten seconds, and returns the numbers of messages and
+    /// commits. The client sends `offers(ms)` messages per millisecond, with at most `window`
+    /// unconfirmed. A commit takes 2 ms.
     fn run(linger_ms: u64, window: usize, offers: impl Fn(u32) -> usize) -> (usize, usize) {
         let began = Instant::now();
         let mut linger = Linger::new(Duration::from_millis(linger_ms), began);

@@ -129,8 +129,8 @@ impl VirtualHost {
                 BindingTarget::Exchange(self.native_exchange(name)?.name.clone())
             }
         };
-        // Headers are compared as text, so keep a JSON copy of the arguments to preserve their
-        // types for export.
+        // The broker stores argument values as text. If any is not a string, also keep a JSON copy,
+        // so that an export has the original types.
         let is_typed = !arguments.values().all(Value::is_string);
         let label = is_typed
             .then(|| (DECLARATION_LABEL.to_owned(), Value::from(arguments.clone()).to_string()));

@@ -27,7 +27,7 @@ pub struct DeclareQueue {
     pub name: String,
     /// Whether to only check that the queue exists.
     pub passive: bool,
-    /// Recorded and compared on redeclaration. All queues are persisted regardless.
+    /// The `durable` flag. It only has to match on redeclaration: all queues are persisted anyway.
     pub durable: bool,
     /// Whether the queue belongs to this connection and is deleted when it closes.
     pub exclusive: bool,
@@ -203,13 +203,15 @@ impl VirtualHost {
         }
         if let Some(owner) = self.owner.as_ref().filter(|_| declaration.owner.is_some()) {
             let mut queues = lock(&owner.queues);
-            // Periodically prune the names of queues that have expired.
+            // Whenever the connection's set of exclusive queues doubles, remove those that no
+            // longer exist.
             if queues.len().is_power_of_two() {
                 queues.retain(|name| !matches!(self.find(name), Ok(None)));
             }
             queues.insert(name.to_owned());
         }
-        // The client needs no permission for a dead-letter exchange that comes from a policy.
+        // Authorize only a dead-letter exchange named in the client's arguments. One set by a
+        // policy needs no permission.
         let argument = |name: &str| declaration.arguments.get(name).and_then(|it| it.as_str());
         let exchange = argument("x-dead-letter-exchange").map(|name| self.native(name));
         let key = argument("x-dead-letter-routing-key");
@@ -224,7 +226,8 @@ impl VirtualHost {
         desired: Option<&Declaration>,
     ) -> Result<(u32, u32), Error> {
         match desired {
-            // Declare an existing topic as a stream. It keeps its retention settings.
+            // The client declares an existing topic as a stream. The topic keeps its retention
+            // settings.
             Some(desired) if queue.kind == QueueType::Stream && !queue.is_declared() => {
                 self.mark_stream(&queue.native, desired).await?;
             }

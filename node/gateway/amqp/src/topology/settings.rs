@@ -16,19 +16,19 @@ use super::{Arguments, QueueType};
 const MESSAGE_BYTES_MAX: usize = 17 << 20;
 /// Default delivery limit of a quorum queue.
 const DELIVERY_LIMIT: i64 = 20;
-/// Lowest and highest quorum queue priority above 4, which is RabbitMQ's default for a message
-/// without a priority.
+/// The range of quorum queue priorities that rank above a message without a priority, which
+/// RabbitMQ treats as 4.
 const QUORUM_PRIORITIES: (i64, i64) = (5, 31);
-/// The property that `x-deduplicate-by` may name instead of a header, and the header that stores
-/// it.
+/// The AMQP property `message-id` and the header in which it is stored. `x-deduplicate-by` may name
+/// this property.
 const MESSAGE_ID: (&str, &str) = ("message-id", "kontiki.amqp.message-id");
 
 /// Setting values as strings, by name.
 pub(super) type SettingsMap = BTreeMap<String, String>;
 
 impl Declaration {
-    /// Returns the value of a queue argument or of the policy key of that name. If both are set,
-    /// the argument wins, except that the lower of two limits applies.
+    /// Returns the value of `key` from the queue's arguments or its policy. If both set it, the
+    /// lower value applies for a limit, and the argument otherwise.
     pub(super) fn value(&self, key: &str) -> Option<&Value> {
         match (self.arguments.get(&format!("x-{key}")), self.policy.get(key)) {
             (Some(argument), Some(policy)) => Some(stricter(argument, policy)),
@@ -61,8 +61,8 @@ impl Declaration {
             texts.insert(format!("label.{DECLARATION_LABEL}"), self.json());
         }
         if self.auto_delete {
-            // Record explicitly whether the queue has had a consumer, because a `basic.get`
-            // delivers messages but must not trigger auto-delete.
+            // Mark the queue as not having had a consumer yet. Otherwise a `basic.get` would count
+            // as one and trigger auto-delete.
             texts.insert(format!("label.{CONSUMED_LABEL}"), false.to_string());
         }
         texts

@@ -48,8 +48,8 @@ impl Control for ReaderControl {
     }
 }
 
-/// The records that are read for a fetch stream. Yields `None` once the matching [`Control`] is
-/// dropped or the node stops.
+/// The source of records for a fetch stream. Yields `None` once the stream's [`Control`] is dropped
+/// or the node stops.
 trait Output: Send {
     fn next(&mut self) -> impl Future<Output = Option<(FetchedPartition, u32)>> + Send;
 }
@@ -87,8 +87,8 @@ impl Service {
     }
 }
 
-/// The offset at which the client opened each partition, used to skip earlier records of a batch.
-/// It is not advanced by reads, because a read in flight may predate the client's latest seek.
+/// The offset at which the client opened each partition. Records before it are removed from fetched
+/// batches. Reads do not advance it, because a read may have begun before the client's latest seek.
 #[derive(Debug, Default)]
 struct StartOffsets(Mutex<HashMap<(String, u32), u64>>);
 
@@ -175,8 +175,7 @@ impl<W: Fn(Error) -> v1::Error> FetchStreamState<W> {
         tokio::pin!(applied, sent);
         tokio::select! {
             () = self.responses.closed() => Ok(()),
-            // Record reading ended while the client was still connected, which means that the node
-            // is stopping.
+            // Records stop while the client is still connected only if the node is shutting down.
             () = &mut sent => Err(end_status(Error::stopping(), &self.wire)),
             applied = &mut applied => {
                 applied?;
@@ -197,7 +196,7 @@ impl<W: Fn(Error) -> v1::Error> FetchStreamState<W> {
         requests: impl Stream<Item = Result<v1::FetchStreamRequest, Status>> + Send,
         control: impl Control,
     ) -> Result<(), Status> {
-        // The first request of the stream may contain only the record format.
+        // `first` is `None` if the stream's first message only set the record format.
         if let Some(first) = first {
             self.apply_request(first, &control).await?;
         }
@@ -227,7 +226,8 @@ impl<W: Fn(Error) -> v1::Error> FetchStreamState<W> {
                 let partition = fetch::parse_partition("open.partition.topic", requested)
                     .map_err(|error| self.end_status(error))?;
                 let key = (partition.topic.clone(), partition.partition);
-                // Store the start offset before the reader can return records.
+                // Set the start offset before opening the partition, because records may arrive
+                // immediately.
                 self.start_offsets.set(&partition);
                 if let Err(error) = control.open(partition) {
                     self.reject_partition(key, error).await;
@@ -249,19 +249,19 @@ impl<W: Fn(Error) -> v1::Error> FetchStreamState<W> {
         let error = Some((self.wire)(error));
         let rejected = v1::FetchedPartition { topic, partition, error, ..Default::default() };
         let response = v1::FetchStreamResponse { partition: Some(rejected), credit_used: 0 };
-        // If the client has disconnected, `run` ends the stream.
+        // A failed send means that the client has disconnected, which `run` detects and handles.
         let _ = self.responses.send(Ok(response)).await;
     }
 
-    /// Sends fetched records until the reader ends.
+    /// Sends fetched records to the client until `output` ends or the client disconnects.
     async fn send(&self, mut output: impl Output) {
-        // Do not read more until the connection has taken the previous response.
+        // Read more records only when the response channel is empty.
         while let Ok(mut permits) = self.responses.reserve_many(RESPONSES_MAX).await {
             let Some(permit) = permits.next() else { return };
             drop(permits);
             let Some((fetched, credit_used)) = output.next().await else { return };
-            // The read position has already moved past these records, so all of them must be sent
-            // now.
+            // Send all these records, even if that takes several responses: they will not be read
+            // again.
             let mut parts = self.split_responses(fetched, credit_used).into_iter();
             if let Some(first) = parts.next() {
                 permit.send(Ok(first));
@@ -282,7 +282,7 @@ impl<W: Fn(Error) -> v1::Error> FetchStreamState<W> {
     ) -> Vec<v1::FetchStreamResponse> {
         let from = self.start_offsets.start_offset(&fetched.topic, fetched.partition);
         if fetched.outcome.is_err() {
-            // The reader closes a partition after an error.
+            // An error closes the partition on this stream, so forget its start offset.
             self.start_offsets.remove(fetched.topic.clone(), fetched.partition);
         }
         let partition =

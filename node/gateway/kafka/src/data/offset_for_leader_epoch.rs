@@ -1,5 +1,5 @@
-//! `OffsetForLeaderEpoch`: the end offset of a leader epoch. Clients use it after a leader change
-//! to detect log truncation, which never affects records that they have read here.
+//! `OffsetForLeaderEpoch`: returns the end offset of a leader epoch. Clients use it to detect log
+//! truncation after a leader change. Kontiki never truncates records that a client has read.
 
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use kafka_protocol::messages::offset_for_leader_epoch_response::{
@@ -68,8 +68,8 @@ fn response(
     let found = latest.and_then(|latest| Ok((latest, end?)));
     let found = found.map_err(|error| retryable_code(code(&error, ResourceKind::Topic)));
     let found = found.and_then(|(latest, end)| {
-        // An empty partition has no epochs. Clients would treat a missing end offset as log
-        // truncation and reset their position.
+        // An empty partition has no epochs, so use its latest offset. Without an end offset,
+        // clients would assume log truncation and reset their position.
         let end = FoundOffset { offset: end.offset.or(latest.offset), ..end };
         check_epoch(requested.current_leader_epoch, latest.leader_epoch).map(|()| end)
     });

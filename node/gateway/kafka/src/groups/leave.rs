@@ -23,7 +23,7 @@ impl Api for LeaveGroup {
     async fn handle(call: RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
         let response = LeaveGroupResponse::default().with_throttle_time_ms(call.throttle_ms);
         let members = match call.version {
-            // Up to version 2, the request names only the client itself.
+            // Up to version 2, the request removes only the member that sends it.
             ..=2 => vec![MemberIdentity::default().with_member_id(request.member_id)],
             3.. => request.members,
         };

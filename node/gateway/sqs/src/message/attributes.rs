@@ -15,8 +15,8 @@ use crate::wire::text::{as_xml_text, hex};
 use crate::wire::{Input, Member, Writer};
 
 pub(crate) const MEMBER: Member = Member::new("MessageAttributes", "MessageAttribute");
-/// Prefix of the header that holds an attribute's data type. An empty type marks a header that is
-/// not an attribute.
+/// Prefix of the header that stores an attribute's data type; the attribute's name follows it. If
+/// the stored type is empty, the header of that name is not an attribute.
 const TYPE_HEADER_PREFIX: &str = "kontiki.sqs.type.";
 const COUNT_MAX: usize = 10;
 const NAME_BYTES_MAX: usize = 256;
@@ -97,9 +97,9 @@ impl<'a> Attributes<'a> {
         entries.into_iter().map(read).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Returns the requested attributes of a stored message. Headers from other protocols that are
-    /// invalid as attributes or exceed the count limit are dropped, and counted in an extra
-    /// attribute.
+    /// Converts a stored message's headers to the requested SQS attributes. Headers that are not
+    /// valid attributes or exceed the count limit are dropped; the attribute
+    /// `kontiki.attributes-dropped` counts them.
     pub(crate) fn from_headers(headers: &'a [Header], is_requested: impl Fn(&str) -> bool) -> Self {
         let named = headers.iter().filter_map(|it| Some((str::from_utf8(&it.name).ok()?, it)));
         let data_type = |(name, header): (&'a str, &'a Header)| {
@@ -121,7 +121,8 @@ impl<'a> Attributes<'a> {
                 dropped += 1;
                 continue;
             }
-            // A redrive can replace a value without updating its type header.
+            // Check the declared type against the value: a redrive (a bulk move of messages) can
+            // replace the value without updating the type.
             let data_type = match as_xml_text(&value) {
                 Some(_) => declared.unwrap_or("String"),
                 None => declared.filter(|it| it.starts_with("Binary")).unwrap_or("Binary"),

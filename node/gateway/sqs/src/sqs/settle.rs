@@ -13,7 +13,8 @@ use crate::wire::{Input, Writer};
 /// An operation on received messages: delete, or change visibility.
 pub(super) struct SettleOperation {
     batch: BatchMembers,
-    /// Returns the broker action for an entry, given the seconds since its message was received.
+    /// Converts one entry of the request to a broker action. The second argument is the number of
+    /// seconds since the message was received.
     action: fn(Input<'_>, i64) -> Result<Action, Fault>,
 }
 
@@ -86,7 +87,8 @@ impl SettleOperation {
 
     fn read<'a>(&self, entry: Input<'a>, now_s: i64) -> Result<(ReceiptHandle<'a>, Action), Fault> {
         let handle = ReceiptHandle::parse(entry.required("ReceiptHandle")?)?;
-        // Subtract 1 s: both times are truncated, so their difference may be too large.
+        // Subtract 1 s: both times are rounded down to whole seconds, so their difference can be up
+        // to 1 s too large.
         let elapsed_s = if handle.received_s > 0 { now_s - handle.received_s - 1 } else { 0 };
         Ok((handle, (self.action)(entry, elapsed_s)?))
     }
@@ -107,8 +109,8 @@ fn visibility_action(entry: Input<'_>, elapsed_s: i64) -> Result<Action, Fault> 
     }
 }
 
-/// Returns the result for a receipt handle whose lease has expired. It depends on whether the
-/// message still exists.
+/// Returns the result of a delete or visibility change whose lease has already expired. The result
+/// depends on whether the message still exists.
 async fn expired_lease_result(
     queue: &AuthorizedQueue<'_>,
     handle: ReceiptHandle<'_>,

@@ -20,22 +20,24 @@ pub(crate) struct Leadership<'a> {
     pub(crate) term: u64,
     /// The leader's node, if there is a leader.
     pub(crate) leader: Option<NodeId>,
-    /// Whether the leader is in contact with a quorum. `None`: it has not reported since its
-    /// election, or runs a release that does not report this.
+    /// Whether the leader is in contact with a quorum. `None` if the leader has not reported since
+    /// its election, or is too old a release to report this.
     pub(crate) has_quorum: Option<bool>,
     /// The leader's report on its own replica.
     pub(crate) status: Option<&'a status_response::Shard>,
 }
 
 impl Leadership<'_> {
-    /// Returns the lag of a voter in log entries, if known. `here` is the voter's own report.
+    /// Returns how many log entries a voter is behind the leader, if known. `here` is the status
+    /// that the voter itself reported.
     pub(crate) fn lag(&self, voter: ReplicaId, here: &status_response::Shard) -> Option<u64> {
         let status = self.status?;
         if status.replica == voter.0 {
             return Some(0);
         }
         if status.behind.is_empty() {
-            // Earlier releases do not report the lag of each voter.
+            // The leader runs an earlier release that does not report each voter's lag, so compute
+            // it here.
             return Some(status.last_index.saturating_sub(here.last_index));
         }
         let at = status.voters.iter().position(|known| *known == voter.0)?;
@@ -53,8 +55,9 @@ pub(super) fn leaders(reports: &Reports) -> Leaders<'_> {
     statuses.into_iter().map(|(shard, statuses)| (shard, leadership(&statuses))).collect()
 }
 
-/// Picks the replica that reports itself as leader in the highest term. If others report a leader
-/// in a later term, that one wins, provided that its own report is from before that term.
+/// Determines a shard's leader: the replica that claims leadership in the highest term. If a
+/// follower names a leader in an even later term, that leader is chosen instead, but only if its
+/// own report predates that term.
 fn leadership<'a>(statuses: &[ReplicaReport<'a>]) -> Leadership<'a> {
     let term = statuses.iter().map(|(_, status)| status.term).max().unwrap_or(0);
     let leading = statuses.iter().filter(|(_, status)| leads(status));

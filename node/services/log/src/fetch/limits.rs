@@ -5,7 +5,7 @@
 pub struct ByteAllowance {
     /// Limit on the total size of the batches.
     pub bytes: u64,
-    /// Size up to which the first batch is allowed, even if it exceeds `bytes`.
+    /// Maximum size of the first batch, which may be larger than `bytes`.
     pub first: u64,
 }
 
@@ -39,8 +39,7 @@ pub struct ByteBudget {
     left: u64,
     taken: u64,
     wanted: Vec<u32>,
-    /// Number of partitions that have records and have not been given their part of the byte limit
-    /// yet.
+    /// Number of partitions with records that have yet to receive their share of the byte limit.
     unvisited: u64,
     first_index: usize,
     at: usize,
@@ -48,7 +47,7 @@ pub struct ByteBudget {
 
 impl ByteBudget {
     /// Creates a budget of `total` bytes. `wanted` holds each partition's byte limit, or 0 if it
-    /// has no records. `turn` selects the first partition, so that callers can rotate it.
+    /// has no records. `turn` selects the partition that is served first.
     pub fn new(total: u64, wanted: Vec<u32>, turn: usize) -> Self {
         let unvisited = wanted.iter().filter(|wanted| **wanted > 0).count() as u64;
         let first_index = turn.checked_rem(wanted.len()).unwrap_or(0);
@@ -65,7 +64,7 @@ impl ByteBudget {
 impl Iterator for ByteBudget {
     type Item = (usize, ByteAllowance);
 
-    /// Returns the index of the next partition and the bytes that it may return.
+    /// Returns the index of the next partition, and how many bytes the fetch may read from it.
     fn next(&mut self) -> Option<Self::Item> {
         let index = (self.at < self.wanted.len())
             .then(|| (self.first_index + self.at) % self.wanted.len())?;

@@ -107,7 +107,7 @@ pub(super) fn record_set(
         bytes += BatchBuilder::record_bytes_max(key, value, &record.headers);
     }
     let limit = settings.message_bytes_max as usize;
-    // The size of a compressed batch is known only after compression.
+    // Check only uncompressed records here: the size of a compressed batch is not known yet.
     if bytes > limit && set.compression == Compression::None {
         let detail = format!(
             "record batch of up to {bytes} bytes exceeds the topic's limit of {limit} bytes \

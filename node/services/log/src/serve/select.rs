@@ -29,8 +29,8 @@ use crate::Log;
 
 /// Maximum time that one request spends evaluating filters.
 const EXAMINED_MAX: Duration = Duration::from_millis(200);
-/// Fixed cost of examining one record, in the unit of filter cost (steps). Chosen so that the task
-/// yields after at most 64 records.
+/// Fixed cost of examining one record, in filter evaluation steps. With this value, the task yields
+/// after at most 64 records.
 const RECORD_STEPS: u64 = YIELD_STEPS / 64;
 /// Decompressing this many bytes counts as the same work as examining one record.
 const RECORD_WORK_BYTES: usize = 16 << 10;
@@ -39,16 +39,16 @@ const RECORD_WORK_BYTES: usize = 16 << 10;
 enum PartitionPlan {
     /// Batches starting at offset `from`; `end` is the log end offset.
     Read { from: Offset, end: Offset, batches: Vec<Batch> },
-    /// The partition is deleted or belongs to a queue.
+    /// The partition cannot be read: it was deleted, or belongs to a queue rather than a topic.
     Failed(Error),
 }
 
-/// The batches that one request will filter, all read from the same storage snapshot. Partitions
-/// without new records are omitted.
+/// The record batches that one subscription request will filter, all read from one storage
+/// snapshot. Partitions without new records are omitted.
 struct SelectPlan {
     parts: Vec<(PartitionId, PartitionPlan)>,
     bytes: u64,
-    /// Limit for `bytes`; a single batch may exceed it.
+    /// Maximum total size of the batches to filter. A single batch may exceed it.
     bytes_max: u64,
 }
 
@@ -72,7 +72,7 @@ pub(super) async fn select(
             break found;
         }
         let Some(watch) = &watch else {
-            // Read once more, to catch appends that happened before the watch was registered.
+            // Start watching for appends, then read again in case one happened in between.
             watch = Some(reading.watch(select.partitions.iter().map(|part| part.partition)));
             continue;
         };
@@ -111,8 +111,8 @@ fn plan_select(
     Ok(plan)
 }
 
-/// Returns the batches to examine in a partition, or its error; `None` if there is nothing to
-/// report.
+/// Returns the batches of one partition that the filter must examine, or the partition's error.
+/// `None` if the partition has nothing new.
 fn plan_partition(
     log: &Log,
     view: &dyn View,
@@ -141,7 +141,8 @@ fn plan_partition(
         let limit = FetchLimit { bytes_max, rows_max };
         match read::batches_from(view, space, id, &state, from, limit)? {
             BatchReadPlan::Batches(found) => batches = found,
-            // The log bounds have changed meanwhile; the next request sees the new ones.
+            // The offset is no longer within the log. Return no batches; the next request handles
+            // the new bounds.
             BatchReadPlan::BelowStart | BatchReadPlan::AboveEnd => {}
         }
     }
@@ -179,8 +180,8 @@ async fn respond(
             let location = catalog.partition(id)?;
             Some((catalog.topic(location.topic)?.name.clone(), location.index))
         });
-        // If the partition is unknown, the catalog is stale here or on the requesting node. Return
-        // an error, so that the requester checks its catalog before it retries.
+        // An unknown partition means that this node or the requesting node has a stale catalog. The
+        // error makes the requesting node check its catalog before it retries.
         let Some((topic, partition)) = name else {
             parts.push(SelectedPart::Failed { partition: id.0, failed: deleted_error().into() });
             continue;
@@ -219,7 +220,7 @@ struct Budget {
     records: usize,
     /// Remaining byte budget for the matching records that are copied into the response.
     bytes: usize,
-    /// Whether any record has been selected.
+    /// Whether the response already contains a matching record.
     has_selection: bool,
     until: Instant,
     turn: YieldBudget,
@@ -232,9 +233,9 @@ impl Budget {
         self.records == 0
     }
 
-    /// Returns a batch of the matching records from `selected.next_offset` on, and their offsets.
-    /// The offset list is empty if the batch is returned unchanged. If the budget runs out,
-    /// `selected.next_offset` is where to continue.
+    /// Filters a batch, starting at `selected.next_offset`. Returns a batch of the matching records
+    /// and their offsets; the offsets are omitted if the batch is unchanged. If the request reaches
+    /// its work limit, `selected.next_offset` is where to continue.
     async fn filter_batch(
         &mut self,
         batch: &kontiki_records::Batch,
@@ -249,8 +250,8 @@ impl Budget {
         }
         if filter.is_none() && base >= selected.next_offset {
             let count = usize::try_from(header.record_count).unwrap_or(usize::MAX);
-            // Leave at least 1 in the budget: at 0, the caller would treat this batch as unfinished
-            // and not advance past it.
+            // Keep the record budget above 0. At 0, the caller would assume that this batch was
+            // only partly returned, and would not advance past it.
             self.records = self.records.saturating_sub(count).max(1);
             return Ok(Some((batch.bytes().clone(), Vec::new())));
         }
@@ -298,8 +299,8 @@ impl Budget {
         Ok(Some((chosen.into_bytes(), offsets)))
     }
 
-    /// Deducts a matching record's size from the response's byte budget. If the record does not
-    /// fit, marks the budget as spent and returns false.
+    /// Reserves space in the response for a matching record. If it does not fit, stops the
+    /// filtering and returns false.
     fn reserve_bytes(
         &mut self,
         record: &RecordRef<'_>,
@@ -317,8 +318,8 @@ impl Budget {
         true
     }
 
-    /// Counts `steps` of filter work and periodically yields to other tasks. Ends the request's
-    /// budget once its time limit has passed.
+    /// Counts `steps` of filter work, and periodically yields to other tasks. Stops the filtering
+    /// once the request's time limit has passed.
     async fn account_work(&mut self, steps: u64) {
         if self.turn.consume(steps).await && Instant::now() >= self.until {
             self.records = 0;

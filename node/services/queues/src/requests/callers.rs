@@ -26,10 +26,10 @@ pub struct ReplyMessage {
 
 pub(super) type Token = [u8; 16];
 
-/// Header that marks a reply as only a check of whether the requester is still waiting. Clients
-/// cannot set it.
+/// Header of a dummy reply that only tests whether the requester is still waiting. Clients cannot
+/// set it.
 pub(super) const PROBE: &str = "kontiki.probe";
-/// Maximum number of unread replies buffered for one reply token.
+/// Maximum number of unread replies buffered for one reply address.
 const MAILBOX_REPLIES_MAX: usize = 65_536;
 /// Memory overhead of a buffered reply, excluding its body and headers.
 const REPLY_BYTES: usize = 256;
@@ -77,7 +77,8 @@ impl Callers {
         Self { callers: Mutex::default(), mailboxes: Mutex::default(), limit }
     }
 
-    /// Opens a channel that receives all replies addressed to `token`, until it is closed.
+    /// Opens a channel that receives every reply sent to the reply address `token`, until it is
+    /// closed.
     pub(super) fn open(
         &self,
         token: Token,
@@ -110,8 +111,8 @@ impl Callers {
         Ok(PendingCaller { waiting: self, token, reply })
     }
 
-    /// Delivers a reply to the client that waits for it. Only the first reply is accepted, unless
-    /// the token was opened for multiple replies.
+    /// Delivers a reply to the client that waits for it. Later replies are rejected, unless the
+    /// client asked for multiple replies.
     ///
     /// # Errors
     /// No caller is waiting for the reply.
@@ -131,7 +132,7 @@ impl Callers {
         if delivered { Ok(()) } else { Err(no_caller()) }
     }
 
-    /// Delivers a reply that another node forwarded.
+    /// Delivers a reply that another node forwarded to the client that waits for it here.
     pub(crate) fn complete_forwarded(&self, request: PassReplyRequest) -> Result<(), Error> {
         let PassReplyRequest { token, body, headers, error } = request;
         let token = Token::try_from(token.as_ref()).map_err(|_| {

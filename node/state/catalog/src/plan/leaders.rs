@@ -6,8 +6,8 @@ use kontiki_storage::id::{NodeId, ShardId};
 
 use crate::{Catalog, NodeState};
 
-/// Returns the preferred leader of each shard: the active voter that is preferred for the fewest
-/// other shards. Omits shards without an active voter.
+/// Returns the preferred leader of each shard, chosen among its voters on active nodes so that
+/// leaderships are spread evenly. Omits shards that have no such voter.
 pub fn leader_preferences(catalog: &Catalog) -> BTreeMap<ShardId, NodeId> {
     let mut leads: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut preferred = BTreeMap::new();

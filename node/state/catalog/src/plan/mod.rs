@@ -21,7 +21,8 @@ use super::{Command, Placement, PlacementVersion};
 pub struct Move {
     /// The shard.
     pub shard: ShardId,
-    /// The placement version that the plan is based on.
+    /// The version of the shard's placement (the list of nodes that host it) from which this move
+    /// was planned.
     pub version: PlacementVersion,
     /// The nodes that get one replica each, sorted.
     pub nodes: Vec<NodeId>,

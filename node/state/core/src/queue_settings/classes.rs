@@ -22,7 +22,7 @@ pub enum Retry {
     /// Treat the message as rejected by the consumer.
     #[n(1)]
     Reject,
-    /// Treat the message's attempts as exhausted.
+    /// Do not retry: treat the message as if it had used up its delivery attempts.
     #[n(2)]
     Never,
 }
