@@ -29,17 +29,17 @@ pub enum DecodeError {
     /// A tag or version is not supported by this node.
     #[error("{what} has unknown value {value}; the other node may run a newer release")]
     Unknown {
-        /// The field being decoded.
+        /// The name of the field that has the unsupported value.
         what: &'static str,
-        /// The decoded value.
+        /// The unsupported tag or version number.
         value: u64,
     },
     /// A length or count exceeds the size of the message.
     #[error("{what} is {value}, which exceeds the size of the message")]
     Length {
-        /// The field being decoded.
+        /// The name of the length or count field that is too large.
         what: &'static str,
-        /// The decoded value.
+        /// The length or count that was read.
         value: u64,
     },
 }
@@ -183,7 +183,8 @@ fn get_stored_membership(input: &mut Bytes) -> Result<StoredMembership> {
 
 /// The encoding of an entry's payloads.
 enum PayloadForm<'a> {
-    /// Payloads are sent as attachments of the network message, outside its body.
+    /// Encoding for the network: payloads are collected in this list, and sent separately from the
+    /// encoded message.
     Wire(&'a mut Vec<Bytes>),
     /// Payloads are stored inline in the log row, or as a location in a segment file.
     Row,
@@ -455,7 +456,7 @@ pub(crate) fn decode_vote(mut body: Bytes) -> Result<Vote> {
     get_vote(&mut body)
 }
 
-/// Encodes a standalone log id, for the row that stores the last purged log id.
+/// Encodes a log id as a row of its own. Used to store the id of the last purged entry.
 pub(crate) fn encode_log_id(id: &LogId) -> Bytes {
     let mut out = BytesMut::with_capacity(16);
     out.put_u8(VERSION);
@@ -483,12 +484,13 @@ pub(crate) fn decode_meta(mut body: Bytes) -> Result<SnapshotMeta> {
     Ok(SnapshotMeta { last_log_id, last_membership })
 }
 
-/// The applied state of a shard's state machine. It is written in the same batch as the state rows.
+/// Records how far a shard's state machine has applied the log. It is written atomically with the
+/// changes that those entries made.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct AppliedState {
     pub(crate) log_id: Option<LogId>,
     pub(crate) membership: StoredMembership,
-    /// The timestamp of the last applied command. Timestamps never decrease.
+    /// The time of the last applied command, in milliseconds since 1970. It never decreases.
     pub(crate) time_ms: i64,
 }
 

@@ -27,7 +27,8 @@ pub struct LogEntry {
 pub struct StateSummary {
     /// The index of the last applied entry; 0 if there is none.
     pub applied: u64,
-    /// The digest of all state rows, including payload content but not payload locations.
+    /// A hash of the replica's state. It covers the contents of payloads, but not their file
+    /// locations, which differ between nodes.
     pub digest: u64,
 }
 
@@ -99,7 +100,8 @@ pub fn state(view: &dyn View, shard: ShardId) -> Result<StateSummary, Error> {
     Ok(StateSummary { applied, digest: digest.finish() })
 }
 
-/// Whether a row belongs to a replica, and so can be rebuilt from peers, rather than to the node.
+/// Whether a row belongs to a shard's replica, and so can be restored from other nodes. Other rows
+/// describe this node itself.
 #[must_use]
 pub fn is_replica_row(row_key: &[u8]) -> bool {
     let shard = row_key.get(..4).and_then(|shard| shard.try_into().ok()).map(u32::from_be_bytes);

@@ -11,7 +11,8 @@ use crate::shard::Shard;
 use crate::supervisor::Supervisor;
 use crate::types::Types;
 
-/// Publishes leader changes until the replica stops, and reports an unexpected stop.
+/// Tracks who leads the shard, for routing and metrics, until the local replica stops. Reports it
+/// if the replica stops unexpectedly.
 pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>, Metrics)) {
     let (supervisor, probe, counts) = observers;
     let mut server = shard.0.raft.server_metrics();
@@ -25,7 +26,7 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
             let term = metrics.vote.leader_id.term;
             shard.0.progress.set_leader(leader, term, leads);
             if leader.is_some() && leader != last_leader {
-                // The first leader does not count as a change.
+                // The first leader that this replica sees is not counted as a leader change.
                 counts.leader_changes.inc_by(u64::from(last_leader.is_some()));
                 last_leader = leader;
             }
@@ -41,8 +42,8 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
                     break;
                 }
             }
-            // This replica cannot read its own state, so it cannot send snapshots to followers.
-            // Stop it, so that another replica leads while this one recovers.
+            // The replica failed to read its own state, so it cannot send snapshots. Stop it, so
+            // that another replica can lead while it recovers.
             () = shard.0.progress.unreadable.notified() => {
                 shard.suspend("failed to read the replica's state for a snapshot").await;
             }

@@ -1,7 +1,8 @@
 //! Times the disk syncs of the Raft logs, to distinguish a stalled disk from a responsive one.
 //!
-//! A hanging disk reports no error, so the log writer thread records when each group commit starts
-//! and finishes, and other tasks check the elapsed time. [`crate::stall`] acts on the result.
+//! A hanging disk reports no error. So the thread that writes the Raft logs records when each write
+//! starts and ends, and other tasks check the elapsed time. [`crate::stall`] reacts to a stalled
+//! disk.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard};
@@ -37,24 +38,25 @@ pub(crate) async fn back_off_if_stalled(error: String) {
 pub(crate) struct SyncMonitor {
     /// A sync that takes longer than this (`raft.sync_stall_ms`) means that the disk is stalled.
     limit: Duration,
-    /// Maximum duration of a sync that counts as fast: fast enough to store a Raft vote before the
-    /// election times out.
+    /// A disk sync counts as fast if it takes at most this long, which leaves time to store a Raft
+    /// vote before an election times out.
     quick: Duration,
     state: Mutex<SyncState>,
-    /// Whether the disk is stalled, or the current log write has taken longer than
-    /// [`CHECK_INTERVAL`].
+    /// Publishes whether Raft log writes are delayed: the disk is stalled, or the current write has
+    /// taken longer than [`CHECK_INTERVAL`].
     delayed: watch::Sender<bool>,
 }
 
 struct SyncState {
     /// When the current write of the Raft logs started, if one is in progress.
     started: Option<Instant>,
-    /// The end of the last sync.
+    /// When the last disk sync finished.
     synced: Instant,
-    /// Whether the last sync took longer than `raft.sync_stall_ms`. The disk counts as stalled
-    /// until a sync is faster than that.
+    /// Whether the last disk sync took longer than `raft.sync_stall_ms`. If so, the disk counts as
+    /// stalled until a sync takes less.
     exceeded: bool,
-    /// When the last sync that counted as fast ended.
+    /// When the last disk sync ended that was fast enough to store a Raft vote before an election
+    /// times out.
     quick_at: Option<Instant>,
     responsive_peers: BTreeSet<NodeId>,
 }
@@ -117,16 +119,17 @@ impl SyncMonitor {
         state.exceeded || state.started.is_some_and(|started| started.elapsed() > self.limit)
     }
 
-    /// Whether the disk completed a fast sync within the last half of `raft.sync_stall_ms`. With
-    /// this short period, nodes whose disks stall together never consider each other responsive.
+    /// Whether the disk recently completed a fast sync. "Recently" is half of `raft.sync_stall_ms`,
+    /// so that when all disks stall at once, none still counts as responsive once the stall is
+    /// detected.
     pub(crate) fn is_responsive(&self) -> bool {
         let quick_at = self.lock().quick_at;
         quick_at.is_some_and(|at| at.elapsed() < self.limit / 2) && !self.is_stalled()
     }
 
-    /// Whether to run an extra sync to find out if a stalled disk has recovered. Waits
-    /// `raft.sync_stall_ms` after the last sync, so that extra syncs do not hold up writes on a
-    /// slow disk.
+    /// Whether to run an extra sync to test if a stalled disk has recovered. True only once
+    /// `raft.sync_stall_ms` has passed since the last sync, so that these tests do not slow down
+    /// real writes.
     pub(crate) fn needs_probe(&self) -> bool {
         let state = self.lock();
         state.exceeded && state.started.is_none() && state.synced.elapsed() >= self.limit
@@ -136,14 +139,14 @@ impl SyncMonitor {
         self.lock().responsive_peers = peers;
     }
 
-    /// Returns the nodes with responsive disks, which can take over leadership. Empty unless this
-    /// node's disk is stalled.
+    /// If this node's disk is stalled, returns the other nodes whose disks work, which can take
+    /// over as leaders. Otherwise returns none.
     pub(crate) fn responsive_peers(&self) -> BTreeSet<NodeId> {
         if self.is_stalled() { self.lock().responsive_peers.clone() } else { BTreeSet::new() }
     }
 
-    /// Updates whether the disk counts as delayed, and notifies the receivers of
-    /// [`watch_delayed`](Self::watch_delayed) if that changed.
+    /// Notifies the receivers of [`watch_delayed`](Self::watch_delayed) when Raft log writes become
+    /// slow or stalled, or recover.
     pub(crate) fn publish(&self) {
         let now = self.is_stalled() || self.pending() >= CHECK_INTERVAL;
         self.delayed.send_if_modified(|delayed| std::mem::replace(delayed, now) != now);
@@ -169,7 +172,8 @@ mod tests {
     async fn a_stall_lasts_until_a_sync_is_within_the_limit() {
         let syncs = SyncMonitor::new(&Options::default());
         let rows = [
-            // Columns: duration in ms, whether it synced, expected stalled, expected responsive.
+            // Each row is a write: its duration in ms and whether it included a sync, then whether
+            // the disk should count as stalled, and as responsive.
             (5, true, false, true),
             (2_900, true, false, false),
             (3_100, true, true, false),

@@ -26,22 +26,24 @@ pub enum Profile {
     Disk,
     /// Membership changes, shard moves and leadership transfers while nodes crash.
     Membership,
-    /// A subset of the fault kinds and a fault rate, both chosen by the seed.
+    /// Each seed chooses its own subset of the fault kinds, and its own fault rate.
     Swarm,
-    /// Long leader leases, and all faults that could get a new leader elected during a lease.
+    /// Tests leader leases: they are long, and the faults try to get a new leader elected before
+    /// the old leader's lease ends.
     Leases,
     /// Consumer groups only, with faults that affect their coordinators and members.
     Groups,
     /// AMQP clients only, with every kind of fault.
     Amqp,
-    /// Queue limits, queue deletions, new bindings and weak durability, with every message
-    /// accounted for.
+    /// Checks what happens to every message under queue limits, queue deletions, new bindings and
+    /// leader-only acknowledgments.
     Conservation,
-    /// Nodes start with older or empty disks.
+    /// Nodes restart with an older copy of their disk, or with an empty disk.
     Identity,
     /// A backup is restored into a new cluster while a client keeps running.
     Restore,
-    /// One scripted fault under load, during which writes and recovery must meet their bounds.
+    /// Injects one scripted fault under load, and checks that writes resume and the cluster
+    /// recovers within set time limits.
     Liveness,
 }
 
@@ -105,8 +107,8 @@ impl Profile {
         Self::Liveness,
     ];
 
-    /// Returns the profile to run for a seed. `swarm` gives about a third of its seeds to profiles
-    /// whose faults cannot be combined with other faults.
+    /// Returns the profile to run for a seed. This is `self`, except that `swarm` runs a
+    /// specialized profile for about a third of its seeds.
     fn for_seed(self, seed: u64) -> Self {
         match (self, seed % 20) {
             (Self::Swarm, 3 | 13) => Self::Conservation,
@@ -121,11 +123,11 @@ impl Profile {
 /// The parameters of a run that are derived from its seed and profile.
 #[derive(Debug, Clone)]
 pub struct SeedParams {
-    /// The seed.
+    /// The seed from which all random choices of the run are derived.
     pub seed: u64,
-    /// The profile.
+    /// The profile that selects the run's faults and workloads.
     pub profile: Profile,
-    /// Number of nodes when the faults begin.
+    /// Number of nodes in the cluster when fault injection starts.
     pub nodes: u32,
     /// Number of nodes that bootstrap the cluster; the others join it.
     pub bootstrap_nodes: u32,
@@ -133,17 +135,17 @@ pub struct SeedParams {
     pub keeps_removed_nodes: bool,
     /// The workload of each client.
     pub clients: Vec<Workload>,
-    /// Names of the enabled fault kinds.
+    /// Names of the kinds of faults that this run may inject.
     pub kinds: Vec<&'static str>,
     /// The only fault in a run of the `liveness` profile.
     pub scenario: Option<Scenario>,
-    /// Mean time between faults.
+    /// Average time between two injected faults.
     pub fault_interval_ms: u64,
     /// Duration of the part of a run in which clients send requests and faults are injected.
     pub work_ms: u64,
-    /// Minimum message latency.
+    /// Minimum latency of the simulated network.
     pub latency_min: Duration,
-    /// Maximum message latency.
+    /// Maximum latency of the simulated network.
     pub latency_max: Duration,
     /// HTTP/2 stream window between peers, which limits the bytes per round trip.
     pub peer_window_bytes: u32,
@@ -246,8 +248,8 @@ impl SeedParams {
         }
     }
 
-    /// Selects a random subset of the clients that track the fate of every message they send. One
-    /// seed in five runs without faults.
+    /// Sets up the `conservation` profile with a random selection of clients that check what
+    /// happens to each message they send. One seed in five runs without faults.
     fn with_ledgers(mut self) -> Self {
         let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "conservation"));
         let all = [
@@ -265,8 +267,8 @@ impl SeedParams {
         self
     }
 
-    /// Selects one fault that restarts nodes with a different disk, and a few clients that write
-    /// continuously.
+    /// Sets up the `identity` profile: one kind of fault that restarts nodes with an older or empty
+    /// disk, and a few clients that keep writing.
     fn with_replaced_disks(mut self, node_count: Option<u32>) -> Self {
         let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "identity"));
         self.clients = vec![
@@ -308,8 +310,8 @@ impl SeedParams {
                 self.broker.route = kontiki_broker::Options::default().route;
             }
             Scenario::LongStall => {
-                // With these timeouts, openraft ticks every 4 ms and fills its 4,096-slot channel
-                // in 16.4 s of a disk stall. A longer election timeout would slow the ticks.
+                // Short timeouts make openraft tick every 4 ms, so that a disk stall of about 16 s
+                // fills its internal channel of 4,096 slots.
                 self.raft = kontiki_raft::Options {
                     heartbeat_ms: 24,
                     heartbeat_gather_ms: 4,
@@ -326,21 +328,21 @@ impl SeedParams {
                     Workload::BallastWriter,
                     Workload::RewindingConsumer,
                 ];
-                // Disable automatic leader balancing, so that the same replica keeps serving the
-                // reads.
+                // Disable automatic leader balancing, so that all of the consumer's reads go to the
+                // same leader.
                 self.cluster.leader_keep_ms = 600_000;
             }
             Scenario::SlowRebuild => {
-                // The 5 MB snapshot takes 8 s to send at 64 KiB per 100 ms. About 800 log entries
-                // are written in that time.
+                // Limit the bandwidth between nodes, so that sending the snapshot takes about 8 s.
+                // The log grows by far more entries than it normally keeps in that time.
                 self.clients = vec![Workload::BusyWriter, Workload::BallastWriter];
                 self.peer_window_bytes = 64 << 10;
                 let (round_trip_ms_max, log_entries_keep) = (150, 200);
                 self.raft =
                     kontiki_raft::Options { round_trip_ms_max, log_entries_keep, ..defaults };
                 (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
-                // Disable automatic leader balancing: a new leader would restart the snapshot
-                // transfer.
+                // Disable automatic leader balancing, because a leader change would restart the
+                // snapshot transfer.
                 self.cluster.leader_keep_ms = 600_000;
             }
             Scenario::LeaderStall
@@ -352,12 +354,12 @@ impl SeedParams {
         self
     }
 
-    /// Configures long leader leases, and a small set of clients that includes ones that detect
-    /// stale reads.
+    /// Sets up a run that tests leader leases: the leases are long, and some clients are able to
+    /// detect stale reads.
     fn with_long_leases(mut self, node_count: Option<u32>) -> Self {
         let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "leases"));
-        // Use five nodes in half of the runs: with only three, no spare node exists to which the
-        // leader's replica could move.
+        // Use five nodes in half of the runs, so that the leader's replica can be moved to a node
+        // that has none.
         self.nodes = node_count.unwrap_or(if rng.random_bool(0.5) { 3 } else { 5 });
         self.bootstrap_nodes = self.nodes;
         self.clients = vec![
@@ -376,8 +378,8 @@ impl SeedParams {
         self
     }
 
-    /// Returns the fault budget: the number of nodes that may be impaired at the same time. For
-    /// most profiles that is one, which a group of three replicas tolerates.
+    /// Returns how many nodes may be affected by faults at the same time. It is usually one, which
+    /// is what a Raft group of three replicas tolerates.
     #[must_use]
     pub fn fault_budget(&self) -> usize {
         match self.profile {
@@ -401,7 +403,7 @@ impl SeedParams {
 fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
     let all = KINDS.iter().filter(|kind| !kind.dedicated).map(|kind| kind.name);
     match profile {
-        // The `identity` profile chooses its fault kind later, together with its bootstrap nodes.
+        // `calm` has no faults. The fault of `identity` is chosen later, in `with_replaced_disks`.
         Profile::Calm | Profile::Identity => Vec::new(),
         Profile::Conservation => vec![
             "partition",
@@ -466,16 +468,16 @@ fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Workload> {
         Workload::RecordDeleter,
     ];
     clients.extend(others.into_iter().filter(|_| rng.random_bool(0.6)));
-    // The optional clients are chosen last and with a separate random generator, so that they do
-    // not affect the choice of the others.
+    // Choose the optional sets of clients with their own random generator, so that adding one does
+    // not change the other choices for a seed.
     let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "sides"));
     let suites = Suite::ALL.into_iter().filter(|_| rng.random_bool(0.25));
     clients.extend(suites.flat_map(|suite| suite.clients().iter().copied()));
     clients
 }
 
-/// Returns Raft settings with small limits, so that rare events (a purged log, a snapshot, a full
-/// append window) happen constantly.
+/// Returns random Raft settings with small limits, so that normally rare events, such as log purges
+/// and snapshots, happen often.
 fn raft(rng: &mut SmallRng) -> kontiki_raft::Options {
     let heartbeat_ms = rng.random_range(50..=180);
     let election = heartbeat_ms * rng.random_range(3..=5);

@@ -105,7 +105,8 @@ impl Fixture {
         self.payloads.segments().iter().map(|segment| segment.id.0).collect()
     }
 
-    /// Asserts that the rows' payloads are readable and that the accounting matches them.
+    /// Asserts that the payloads of the given rows are readable, and that the recorded usage of
+    /// each segment matches them.
     fn check(&self, space: Space, numbers: impl IntoIterator<Item = u64>) {
         let mut live: BTreeMap<SegmentId, u64> = BTreeMap::new();
         for n in numbers {
@@ -156,7 +157,8 @@ fn sparse_segments_are_emptied_and_then_removed() {
     let fixture = Fixture::new();
     fixture.add(space(), 0..35);
     assert_eq!(fixture.segments(), [1, 2, 3, 4]);
-    // Leaves three live payloads in the first segment, seven in the second and none in the third.
+    // Delete payloads so that the first segment is mostly unused, the second mostly in use, and the
+    // third empty.
     fixture.release(space(), (3..10).chain(10..13).chain(20..30));
     let left = || (0..3).chain(13..20).chain(30..35);
     let first = fixture.step();
@@ -304,10 +306,10 @@ fn corruption_is_reported_and_other_shards_are_still_compacted() {
         fixture.payloads.read(corrupt).unwrap_err().is_corrupt(),
         "corrupt data must not be copied"
     );
-    // Also corrupt the row itself.
+    // Now corrupt the row that refers to the corrupt payload as well.
     fixture.faults().corrupt_row(Family::State, &owner(space(), 1));
     assert_eq!(fixture.step().corrupt_shards, [SHARD]);
-    // Rebuilding the replica deletes all of the shard's rows, including the corrupt one.
+    // Delete all of the shard's rows, including the corrupt one, as rebuilding its replica would.
     fixture.accounting.delete_space(&*fixture.engine, space()).unwrap();
     assert_eq!(fixture.steps().removed_segments, 1);
     fixture.check(other, 0..4);
@@ -358,7 +360,7 @@ fn references_without_an_owner_are_removed() {
     let fixture = Fixture::new();
     fixture.add(space(), 0..11);
     fixture.release(space(), 2..10);
-    // Simulates the deletion of rows that could not be decoded.
+    // Delete two rows without releasing their payloads, as happens when a row cannot be decoded.
     let mut batch = WriteBatch::new();
     batch.delete(Family::State, owner(space(), 0));
     batch.delete(Family::State, owner(space(), 1));

@@ -1,5 +1,5 @@
-//! The row of a record batch. It is the only value whose layout storage must know, because moving a
-//! payload rewrites the location in the row.
+//! The stored row of a record batch. It is the only kind of row that the storage layer decodes,
+//! because compaction moves payloads and must update their locations in these rows.
 //!
 //! ```text
 //! [version u8 = 1][payload tag u8]
@@ -54,7 +54,8 @@ pub struct BatchRow {
     pub sizes: Sizes,
 }
 
-/// The size of each record in a batch, or empty. If all sizes are equal, only one is stored.
+/// The size of each record in a batch; empty if sizes are not recorded. If all sizes are equal,
+/// only one is stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Sizes(Bytes);
 

@@ -1,5 +1,5 @@
-//! Lets a gateway query its counterparts on all nodes for node-local state, such as connections.
-//! The querying gateway checks the client's permissions.
+//! Lets a protocol gateway collect state that each node keeps locally, such as its client
+//! connections. The gateway that asks must check the client's permissions.
 
 use std::time::Duration;
 
@@ -12,11 +12,13 @@ use crate::broker::Broker;
 /// Timeout for each peer's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Handles a gateway request on this node.
+/// Answers a query from another node for this node's protocol state, such as its client
+/// connections.
 pub(crate) type Responder = Box<dyn Fn(&[u8]) -> Bytes + Send + Sync>;
 
 impl Broker {
-    /// Sets this node's handler for gateway requests. Only the first call has an effect.
+    /// Sets the function that answers [`query_gateways`](Self::query_gateways) on this node. Only
+    /// the first call has an effect.
     pub fn set_gateway_responder(
         &self,
         responder: impl Fn(&[u8]) -> Bytes + Send + Sync + 'static,
@@ -24,7 +26,8 @@ impl Broker {
         self.responder.get_or_init(|| Box::new(responder));
     }
 
-    /// Sends a request to the gateways of all nodes, and returns the responses that arrive in time.
+    /// Sends a query about protocol state, such as client connections, to all reachable nodes.
+    /// Returns the responses that arrive in time.
     pub async fn query_gateways(&self, request: Bytes) -> Vec<Bytes> {
         let (cluster, node, request) = (self.overview(), self.node(), &request);
         let others = cluster.nodes.iter().map(|it| it.node);

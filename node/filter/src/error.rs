@@ -43,7 +43,7 @@ pub enum FilterError {
         what: &'static str,
         /// Length of the source text in bytes.
         bytes: usize,
-        /// The limit in bytes.
+        /// The maximum length of a filter's source text, in bytes.
         max: usize,
     },
     /// A CEL expression is invalid.
@@ -126,7 +126,7 @@ pub enum EvaluationError {
     Conversion {
         /// Name of the conversion function.
         function: &'static str,
-        /// The type of the value.
+        /// The type of the argument that could not be converted.
         found: &'static str,
     },
     /// A map literal contains a duplicate key.
@@ -135,7 +135,7 @@ pub enum EvaluationError {
     /// The expression evaluated to a value that is not a boolean.
     #[error("expression returned {found}, expected bool")]
     NotBool {
-        /// The type of the value.
+        /// The type of the expression's result.
         found: &'static str,
     },
     /// The filter reads the message body, which is not valid JSON.
@@ -149,20 +149,20 @@ pub enum EvaluationError {
     BodyTooLarge {
         /// Size of the body in bytes.
         bytes: usize,
-        /// The limit in bytes.
+        /// The largest message body that filters parse, in bytes.
         max: usize,
     },
     /// The evaluation exceeded its cost limit and was aborted.
     #[error("filter evaluation exceeded the cost limit of {max} steps")]
     TooCostly {
-        /// The limit in steps: [`crate::limits::COST_MAX`].
+        /// The maximum number of evaluation steps for one filter: [`crate::limits::COST_MAX`].
         max: u64,
     },
 }
 
 impl EvaluationError {
-    /// Whether the error aborts the whole evaluation. Other errors can be ignored by an operator:
-    /// `error || true` is true.
+    /// Whether the error aborts the whole filter evaluation. Other errors can be absorbed by `&&`
+    /// and `||`: for example, `error || true` is true.
     pub(crate) fn is_fatal(&self) -> bool {
         matches!(self, Self::TooCostly { .. })
     }

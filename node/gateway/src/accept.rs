@@ -76,7 +76,8 @@ pub struct ListenerSecurity {
 }
 
 impl ListenerSecurity {
-    /// Whether plain text is accepted alongside TLS, as during a migration to TLS.
+    /// Whether the listener accepts unencrypted connections as well as TLS, for example while
+    /// clients migrate to TLS.
     fn accepts_plain_text(&self) -> bool {
         let plain = self.tls.as_ref().map(|(tls, _)| tls.plain_text());
         plain.is_some_and(|plain| plain != PlainText::Refused)
@@ -124,7 +125,8 @@ impl Acceptor {
         Self { memory: Some(memory), ..self }
     }
 
-    /// Counts connections against `budget` from the moment they are accepted.
+    /// Makes each accepted connection count toward the connection limit `budget`, which other
+    /// listeners may share.
     #[must_use]
     pub fn with_budget(self, budget: ConnectionBudget) -> Self {
         Self { budget, ..self }
@@ -243,7 +245,8 @@ impl Acceptor {
                 Some(Ok(connection)) = accepted.next() => {
                     connections.spawn(handle(connection));
                 }
-                // Finished connections stay in the set until they are joined.
+                // Remove finished connection tasks, which would otherwise accumulate in the
+                // `JoinSet`.
                 Some(_) = connections.join_next() => {}
                 () = &mut stop => break,
             }
@@ -292,8 +295,8 @@ pub(crate) struct ConnectionResources {
     _slot: OwnedSemaphorePermit,
     _descriptor: OwnedSemaphorePermit,
     _memory: Option<Share>,
-    /// Tells the connection to close. `None` once it has fired, or if the listener was dropped
-    /// without firing it.
+    /// Signals that the connection must close. `None` once the signal has been received, or if it
+    /// can no longer arrive.
     pub(crate) close: Option<CloseSignal>,
 }
 
@@ -352,7 +355,8 @@ impl PendingConnection {
             Some(_) | None => Transport::Plain(stream),
         };
         if let Some(secret) = &security.secret {
-            // During a migration to TLS, some nodes have no secret yet.
+            // While the cluster migrates to TLS, also accept nodes that do not use the cluster
+            // secret yet.
             if !is_migrating || secret::is_handshake_start(wire.first_byte().await?) {
                 secret.accept(&mut wire).await?;
             }

@@ -1,9 +1,9 @@
 //! Pipelines a stream of requests: they start in arrival order, and responses are sent in
 //! completion order or in request order.
 //!
-//! Each stream has one task with bounded memory. It stops reading while too many requests are in
-//! flight, counting those whose responses wait for a slow client. A buffered response holds none of
-//! the node's memory budget for writes.
+//! One task serves each stream. To bound its memory, it stops reading while too many requests are
+//! in flight or have responses that the client has not read. A request's memory reservation is
+//! released when it completes, even if its response is still unread.
 
 use std::collections::VecDeque;
 
@@ -19,7 +19,7 @@ pub const RESPONSES_MAX: usize = 16;
 /// Limits on the in-flight requests of one stream.
 #[derive(Debug, Clone, Copy)]
 pub struct PipelineLimits {
-    /// Maximum number of requests.
+    /// Maximum number of requests in flight on one stream.
     pub requests: usize,
     /// Maximum total number of partitions or messages in the in-flight requests. A single request
     /// may exceed it.
@@ -42,13 +42,14 @@ pub trait PipelineHandler<Q, A> {
     /// Returns the number of partitions or messages in a request.
     fn parts(&self, request: &Q) -> usize;
 
-    /// Returns the size of a request in bytes. Needed only if no other limit bounds memory use.
+    /// Returns the size of a request in bytes, for the limit on in-flight bytes. The default of 0
+    /// suits handlers that limit their memory in another way.
     fn bytes(&self, _: &Q) -> usize {
         0
     }
 
-    /// Takes the memory reservation of the most recently read request. The pipeline holds it until
-    /// that request completes. Called once per request, in order.
+    /// Returns the memory reservation for the request that was just read, to be held until that
+    /// request completes. Called once per request, in order.
     fn take_reservation(&self) -> Option<Share> {
         None
     }
@@ -58,7 +59,7 @@ pub trait PipelineHandler<Q, A> {
     fn start(&self, request: Q) -> BoxFuture<'static, A>;
 }
 
-/// Requests that have started.
+/// The requests of one stream that have started but are not yet answered.
 enum InFlightRequests<F: Future> {
     Completion(FuturesUnordered<F>),
     Arrival(FuturesOrdered<F>),
@@ -72,7 +73,7 @@ impl<F: Future> InFlightRequests<F> {
         }
     }
 
-    /// Returns the number of requests that `next` has not returned yet.
+    /// Returns the number of started requests whose responses have not been taken yet.
     fn len(&self) -> usize {
         match self {
             Self::Completion(all) => all.len(),
@@ -102,11 +103,11 @@ struct RequestSize {
     bytes: usize,
 }
 
-/// The reason why the stream reads no further requests.
+/// The reason why no further requests are read from a client's stream.
 enum CloseReason<E> {
     /// The client half-closed the stream.
     HalfClosed,
-    /// Reading failed, or the node is stopping.
+    /// Reading the next request failed, or the node is stopping.
     Failed(E),
 }
 

@@ -30,11 +30,10 @@ pub enum Kind {
     Fanout,
     /// Routes to bindings whose arguments match the message's headers.
     Headers,
-    /// Routes to one destination by consistent hashing: equal values go to the same destination
-    /// while the set of destinations is unchanged. Each destination receives a share proportional
-    /// to its weight. Larger weights are more accurate: a share may deviate by a quarter with
-    /// weights of 1, and by a twelfth with weights of 10. A destination that is bound more than
-    /// once uses its largest weight.
+    /// Routes to one destination by consistent hashing: equal keys go to the same destination as
+    /// long as the destinations do not change. Each gets a share of the keys proportional to its
+    /// weight (its largest, if it is bound several times). A share may be off by a quarter with
+    /// weights of 1, and by a twelfth with weights of 10.
     ///
     /// Each unit of weight adds 16 points of 27 bytes to the hash ring. The time to add or remove a
     /// destination is proportional to its weight: about 2 ms for a weight of 1000.
@@ -43,7 +42,7 @@ pub enum Kind {
         /// empty.
         header: Option<Box<str>>,
     },
-    /// Routes to one binding, selected by the seed set with
+    /// Routes to one randomly chosen binding. The caller supplies the randomness with
     /// [`RouteOutput::random_seed`](crate::RouteOutput::random_seed).
     Random,
     /// Routes to one binding: the hash of the routing key modulo the number of bindings.
@@ -138,11 +137,12 @@ pub(crate) fn check_alternate(name: Option<&str>) -> Result<(), Error> {
 #[derive(Debug, Clone)]
 pub(crate) struct Exchange {
     pub(crate) declaration: Declaration,
-    /// The ID by which bindings refer to this exchange as their destination.
+    /// The ID by which other exchanges' bindings refer to this exchange.
     pub(crate) target: u32,
     /// IDs of the bindings that have this exchange as their source.
     pub(crate) outgoing: Vec<u32>,
-    /// IDs that the routing table assigned to the conditional bindings into this exchange.
+    /// Internal IDs of the bindings that lead to this exchange and have a condition, such as a
+    /// filter.
     pub(crate) gates: BTreeSet<u32>,
     pub(crate) index: Index,
 }
@@ -212,8 +212,8 @@ impl Index {
         }
     }
 
-    /// Adds a binding and returns its location. `identity` is the stable hash of its destination,
-    /// which is the same on every node.
+    /// Adds a binding to the index, and returns its position there. `identity` is a hash of the
+    /// binding's destination that is the same on every node.
     pub(crate) fn insert(
         &mut self,
         rule: &MatchRule<'_>,
@@ -248,7 +248,8 @@ impl Index {
         }
     }
 
-    /// Removes a binding. Returns the ID of the binding that was moved into its position, if any.
+    /// Removes a binding from the index. If another binding was moved to fill the gap, returns that
+    /// binding's ID.
     pub(crate) fn remove(&mut self, id: u32, record: &StoredBinding) -> Option<u32> {
         let IndexLocation { entry_id: part, position } = record.location;
         match self {
@@ -277,7 +278,7 @@ impl Index {
         }
     }
 
-    /// Calls `found` with the target ID of every matching binding.
+    /// Calls `found` with the destination ID of each binding that matches the message.
     pub(crate) fn route<H: Headers + ?Sized>(
         &self,
         keys: &[&str],
@@ -296,8 +297,8 @@ impl Index {
             Self::Fanout(sinks) => all(sinks.as_slice()),
             Self::Headers(index) => index.route(headers, &mut scratch.headers, all),
             Self::Random(selector) => {
-                // Rehashes the seed, so that a second random exchange does not repeat the selection
-                // of the first.
+                // Derive a new random number, so that two random exchanges on a message's path
+                // choose independently.
                 scratch.random_seed = xxh64(&scratch.random_seed.to_le_bytes(), 0);
                 selector.route(scratch.random_seed).into_iter().for_each(found);
             }

@@ -1,7 +1,7 @@
 //! Decides how far one shard's log is purged. It does no I/O.
 //!
-//! A log normally keeps a configured number of entries and bytes. It keeps more for a follower that
-//! is catching up, and drops entries that all members have had for `log_keep_ms`.
+//! A log normally keeps a configured number of entries and bytes, and more while a follower is
+//! catching up. Entries are purged sooner once all replicas have had them for `log_keep_ms`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,32 +13,34 @@ use super::transfers::Transfers;
 use crate::mutant::{self, Mutant};
 use crate::options::Options;
 
-/// How long the leader keeps the entries that a follower needs after a snapshot, even if the
-/// follower is unreachable or makes no progress. Waiting is cheaper than sending another snapshot.
+/// After sending a snapshot to a follower, the leader keeps the later entries for this long even if
+/// the follower makes no progress. That is cheaper than sending another snapshot.
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Minimum interval between age-based log purges. Each purge leaves a RocksDB range tombstone,
-/// which slows reads.
+/// Minimum interval between two purges of log entries by age. Each purge leaves a RocksDB range
+/// tombstone, which slows down reads.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Another replica of the shard, voter or learner.
 #[derive(Clone, Copy)]
 pub(crate) struct Member {
     pub(crate) id: ReplicaId,
-    /// The member's match index. Known only on the leader, once the member has responded.
+    /// The highest log index that this replica is known to have. Only the leader knows it, and only
+    /// after the replica has responded.
     pub(crate) matched: Option<u64>,
     pub(crate) reachable: bool,
 }
 
-/// The current state of a Raft log. A purge index is the last entry to remove; 0 means none.
+/// The state of a Raft log, from which its purging is decided. Each purge limit is the index of the
+/// last entry to remove, or 0 for none.
 pub(crate) struct LogStatus {
     pub(crate) leads: bool,
-    /// The last index that is purged or requested for purging.
+    /// Index of the last log entry that has been purged or is about to be.
     pub(crate) purged: u64,
     pub(crate) applied: u64,
-    /// The index up to which the log is purged if no follower lags.
+    /// Log entries up to this index are purged, unless a lagging follower still needs them.
     pub(crate) window: u64,
-    /// The index up to which the log is purged even if a lagging follower still needs the entries.
+    /// Entries up to this index may be purged even if a lagging follower still needs them.
     pub(crate) bound: u64,
     pub(crate) is_disk_low: bool,
     pub(crate) members: Vec<Member>,
@@ -47,11 +49,10 @@ pub(crate) struct LogStatus {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct PurgeDecision {
     pub(crate) purge: u64,
-    /// Number of entries kept for lagging followers, in addition to those that the log normally
-    /// keeps.
+    /// Number of extra log entries that are kept only because lagging followers still need them.
     pub(crate) retained: u64,
-    /// Followers that make progress, but lag too far behind for the log to keep the entries that
-    /// they need.
+    /// Followers that are catching up, but are so far behind that the entries they need will be
+    /// purged anyway.
     pub(crate) overrun: Vec<ReplicaId>,
 }
 
@@ -63,9 +64,9 @@ struct MemberProgress {
 #[derive(Default)]
 pub(crate) struct Retention {
     progress: BTreeMap<ReplicaId, MemberProgress>,
-    /// Recent samples of the last index that all members had.
+    /// The highest log index that all replicas had, sampled at several recent times.
     checkpoints: VecDeque<(Instant, u64)>,
-    /// The last index that all members had `log_keep_ms` ago.
+    /// The highest log index that all replicas have had for at least `log_keep_ms`.
     expired: u64,
 }
 
@@ -93,8 +94,8 @@ impl Retention {
             } else if member.reachable {
                 log.applied
             } else {
-                // Keep all entries for an unreachable member: this replica may be the leader when
-                // it returns.
+                // Keep the whole log for an unreachable replica: by the time it returns, this
+                // replica may be the leader that must send it the entries.
                 log.purged
             };
             let mut is_active = member.reachable && idle <= timeout;
@@ -104,8 +105,8 @@ impl Retention {
                 is_active = idle <= REBUILD_TIMEOUT;
             }
             if member_index < log.purged {
-                // The entries that this member needs are already purged, so it needs a snapshot
-                // anyway.
+                // Keep no entries for this replica: those that it needs next are already purged, so
+                // it needs a snapshot anyway.
                 continue;
             }
             if is_active || idle < Duration::from_millis(absent_keep) {
@@ -123,7 +124,7 @@ impl Retention {
         PurgeDecision { purge: window.max(expired), retained: log.window - window, overrun }
     }
 
-    /// Returns the time since a member last made progress or was up to date.
+    /// Returns how long ago another replica last made progress or was fully caught up.
     fn idle(&mut self, log: &LogStatus, member: &Member) -> Duration {
         let now = Instant::now();
         let seen =
@@ -140,7 +141,8 @@ impl Retention {
         now - seen.at
     }
 
-    /// Returns the last log index that all members have stored for at least the duration `keep`.
+    /// Returns the highest log index that all replicas have had for at least `keep`. `shared` is
+    /// the highest that they all have now.
     fn expire(&mut self, shared: u64, keep: Duration) -> u64 {
         let is_due = self
             .checkpoints

@@ -15,7 +15,8 @@ impl Cluster {
         let is_intact =
             |node: &u32| !self.rebuilding.contains(node) && !self.corrupted.contains(node);
         for node in self.running_nodes().filter(is_intact) {
-            // An unreadable replica is corrupt; the liveness check reports it.
+            // Ignore read errors: they mean that the replica is corrupt, which the liveness check
+            // reports.
             let _ = self.replicas_of(node, with_logs, &mut all);
         }
         all
@@ -27,8 +28,8 @@ impl Cluster {
         for (shard, replica) in inspect::replicas(&view)? {
             let state = inspect::state(&view, shard)?;
             if state.applied == 0 {
-                // Applied index 0 is ambiguous: a new replica reports it both before and after its
-                // first entry.
+                // Skip this replica. An applied index of 0 may mean that it has or has not applied
+                // its first entry, so its state cannot be compared.
                 continue;
             }
             let mut log = Vec::new();

@@ -46,7 +46,7 @@ pub enum StopMode {
     Killed,
     /// The machine loses power: unsynced writes may be lost, and peers are not notified.
     PowerLoss {
-        /// Determines how much of the unsynced data survives.
+        /// Seed for the random choice of which unsynced writes survive.
         seed: u64,
     },
     /// A power loss during the last write: that write is lost, and all earlier ones survive.
@@ -61,31 +61,36 @@ pub struct Cluster {
     pub params: Arc<SeedParams>,
     /// The trace of all events.
     pub trace: Trace,
-    /// Events reported by replicas.
+    /// Collects events that Raft replicas report to the simulation, such as becoming leader or
+    /// applying an entry.
     pub probes: Probes,
     /// All nodes by ID, including stopped and removed ones.
     pub nodes: BTreeMap<u32, Arc<Node>>,
-    /// Number of occurrences of each named event.
+    /// How often each kind of simulation event, such as a node start, has occurred.
     pub event_counts: BTreeMap<String, u64>,
     /// The simulated operator, which sends admin requests.
     pub operator: Operator,
     /// Nodes that have been permanently removed.
     pub removed: BTreeSet<u32>,
-    /// Impaired nodes, each with the numbers of the faults that impair it.
+    /// For each node that is currently affected by injected faults, the numbers of those faults.
     impaired: BTreeMap<u32, BTreeSet<usize>>,
-    /// Nodes that have lost data; cleared once the cluster is healthy again.
+    /// Nodes that have lost data and must copy it from other nodes. Cleared once the cluster is
+    /// healthy again.
     pub rebuilding: BTreeSet<u32>,
     /// Nodes with corrupted disks, which are excluded from replica comparisons.
     pub corrupted: BTreeSet<u32>,
     /// Incorrect behavior observed on nodes with full disks.
     pub full_disk_incidents: Vec<Incident>,
-    /// Observations about the cluster's identity, without duplicates.
+    /// Facts for the check that only one cluster exists, such as the cluster id that each node
+    /// reports. Each is listed once, with its time.
     pub observations: Vec<(Ms, Observation)>,
     /// The peer addresses of the nodes.
     pub addresses: Addresses,
-    /// The outcome of the run's scripted fault scenario, once it has ended.
+    /// The result of the run's scripted fault, if it has one. Set once that fault scenario has
+    /// ended.
     pub scenario: Option<ScenarioRecord>,
-    /// Removed nodes that are still running; `None` if removed nodes are stopped immediately.
+    /// Nodes that were removed from the cluster but are deliberately left running. `None` if this
+    /// run stops removed nodes immediately.
     lingering: Option<Vec<u32>>,
     links: links::Links,
     sim: Sim<'static>,
@@ -170,7 +175,7 @@ impl Cluster {
             .collect();
         for (node, reason) in exiting {
             self.record_event(None, "node-ends", &format!("n{node}: {reason}"));
-            // Part of the text of `kontiki_storage::Error::DiskFull`.
+            // Recognize a `kontiki_storage::Error::DiskFull` by its message.
             if reason.contains("bytes are free on the disk") {
                 self.add_full_disk_incident(
                     node,
@@ -208,7 +213,8 @@ impl Cluster {
         self.running_nodes().any(|up| up == node)
     }
 
-    /// Records an observation, unless it is already recorded.
+    /// Records a fact for the check that only one cluster exists, such as the cluster id that a
+    /// node reports. Ignores duplicates.
     pub fn observe(&mut self, observation: Observation) {
         if self.observations.iter().all(|(_, known)| *known != observation) {
             self.observations.push((self.now(), observation));
@@ -236,7 +242,8 @@ impl Cluster {
         self.full_disk_incidents.push(Incident { at, node, text });
     }
 
-    /// Whether all members are running, none is rebuilding, and no node except `node` is impaired.
+    /// Whether all nodes are running, none is recovering lost data, and no node other than `node`
+    /// is affected by a fault.
     #[must_use]
     pub fn others_are_healthy(&self, node: u32) -> bool {
         let all = self.members().count() == self.running_nodes().count();
@@ -275,7 +282,8 @@ impl Cluster {
             *self.event_counts.entry("unsynced writes lost".to_owned()).or_default() += 1;
         }
         if !is_kill {
-            // Messages in flight to or from the node are lost, but its host is reachable again.
+            // Reconnect the node's host to the network. It was cut off only to drop the messages
+            // that were in flight when it lost power.
             self.set_isolated(&name, &others, false);
         }
         self.down.insert(id, Ms::MAX);
@@ -296,8 +304,8 @@ impl Cluster {
         }
     }
 
-    /// Permanently stops a removed node: immediately, or in the repair phase if the run keeps
-    /// removed nodes running.
+    /// Permanently stops a node that was removed from the cluster. If this run leaves removed nodes
+    /// running, the node is stopped only when fault injection ends.
     pub fn retire(&mut self, id: u32) {
         if !self.down.contains_key(&id) {
             match &mut self.lingering {
@@ -324,8 +332,8 @@ impl Cluster {
         writes.map(|(index, _)| format!("c{}", index + 1)).collect()
     }
 
-    /// Whether a fault may affect this node without exceeding the run's limit on simultaneously
-    /// impaired nodes.
+    /// Whether a fault may be injected into this node without exceeding the limit on nodes that are
+    /// faulty at the same time.
     #[must_use]
     pub fn may_impair(&self, node: u32) -> bool {
         let impaired: BTreeSet<u32> =
@@ -333,12 +341,12 @@ impl Cluster {
         impaired.contains(&node) || impaired.len() < self.params.fault_budget()
     }
 
-    /// Marks a node as impaired by a fault.
+    /// Records that the fault with this number affects the node.
     pub fn impair(&mut self, node: u32, fault: usize) {
         self.impaired.entry(node).or_default().insert(fault);
     }
 
-    /// Marks the nodes that `fault` affected as no longer impaired by it.
+    /// Records that the fault with this number has ended, on all nodes that it affected.
     pub fn recover(&mut self, fault: usize) {
         self.impaired.retain(|_, faults| {
             faults.remove(&fault);

@@ -21,8 +21,8 @@ pub(super) async fn run(mut context: Context, idempotent: bool) {
     }
 }
 
-/// Creates a producer and sends records with it until it is replaced. Returns 1, or 0 if no
-/// producer could be created.
+/// Creates a producer and sends a random number of records with it. Returns the number of producers
+/// created: 1, or 0 on failure.
 pub(super) async fn send(
     context: &mut Context,
     idempotent: bool,
@@ -101,8 +101,8 @@ async fn send_session(
     }
 }
 
-/// Records the outcome of a send. Returns whether it failed, in which case the producer is
-/// replaced.
+/// Records the outcome of a send in the history. Returns true if the send failed, so that the
+/// caller starts over with a new producer.
 fn record_outcome(
     context: &Context,
     op: OpId,

@@ -1,25 +1,27 @@
-//! Blocks writes while the disk is full and no reserved space is left to free.
+//! Makes writes wait while the disk is full, after the space that was set aside for emergencies has
+//! been used up.
 
 use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
-/// RocksDB checks for free space every five seconds. If it still rejects writes after having enough
-/// space for this long, it won't recover by itself and the store must be reopened.
+/// How long RocksDB may keep rejecting writes after disk space has been freed. It checks every five
+/// seconds, so after this long it will not recover, and must be reopened.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Free space that RocksDB needs to recover: more than its largest write buffer.
+/// Free disk space that RocksDB needs to resume after the disk was full. It exceeds the size of its
+/// largest memtable.
 const RECOVERY_BYTES: u64 = 64 << 20;
 
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Number of pauses after which a write blocked by a full disk is logged. Normally reserved disk
-/// space is freed within a second.
+/// A write that is blocked by a full disk logs a warning after this many retries. Space is normally
+/// freed sooner.
 const WARN_AFTER_PAUSES: u32 = 40;
 
-/// Whether RocksDB recovers from this error once space is free. It does if only an SST file could
-/// not be written, as the rows are still in the WAL. It doesn't if a WAL write failed.
+/// Whether RocksDB recovers from this disk-full error by itself once space is free. That is the
+/// case after a failed write of an SST file, but not of the WAL.
 pub fn is_transient(error: &rocksdb::Error) -> bool {
     is_sst_out_of_space(error.as_ref())
 }
@@ -31,7 +33,7 @@ fn is_sst_out_of_space(text: &str) -> bool {
 /// Retry state of one write that is waiting for disk space.
 #[derive(Default)]
 pub struct SpaceWait {
-    /// Time since which the disk has had enough free space.
+    /// The time at which the disk again had enough free space for RocksDB to recover.
     enough_since: Option<Instant>,
     pauses: u32,
 }
@@ -46,8 +48,8 @@ impl SpaceWait {
         self.enough_since.get_or_insert_with(Instant::now).elapsed() < RECOVERY_TIMEOUT
     }
 
-    /// Sleeps briefly. This blocks the thread, like a RocksDB write stall. The whole wait can be
-    /// long, so other Tokio tasks are moved to another thread first.
+    /// Blocks the thread briefly before a write to a full disk is retried. Other Tokio tasks are
+    /// first moved to another thread, because the retries may go on for long.
     pub fn pause(&mut self) {
         self.pauses = self.pauses.saturating_add(1);
         if self.pauses == WARN_AFTER_PAUSES {

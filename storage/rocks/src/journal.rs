@@ -1,7 +1,7 @@
 //! The journal: a durable copy of the tail of the write-ahead log (WAL), in a fixed-size file.
 //!
-//! Syncing a file that has grown also writes file system metadata. Syncing an overwritten block
-//! doesn't, and takes about half the time.
+//! The journal makes commits faster. Syncing the WAL, which grows, also writes file system
+//! metadata. Syncing an overwritten block of the journal does not, and takes about half the time.
 //!
 //! The file consists of frames. Each starts at a block boundary, so a torn write can't corrupt an
 //! earlier frame:
@@ -15,11 +15,11 @@
 //! | 8 | offset in that file |
 //! | length | the copied WAL bytes |
 //!
-//! WAL files are append-only and their numbers are never reused, so writing a copy back is always
-//! safe, however old it is. A cleanly closed store has no journal.
+//! Writing the journal's bytes back into the WAL is always safe, because WAL files are append-only
+//! and their numbers are never reused. The journal is deleted on a clean shutdown.
 //!
-//! The last block of a journal that is in use begins with [`TRAILER`], which shows that the file
-//! was neither truncated nor zeroed.
+//! While the journal is in use, its last block begins with [`TRAILER`]. If that is missing after a
+//! crash, the file was truncated or zeroed.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -31,7 +31,7 @@ use kontiki_storage::Error;
 
 use crate::wal;
 
-/// Name of the journal file in the engine's directory.
+/// Name of the file that holds a copy of the newest WAL bytes, in the RocksDB directory.
 pub const FILE: &str = "wal.journal";
 
 /// Block size in bytes. A torn write is assumed not to affect neighboring blocks.
@@ -41,8 +41,8 @@ const HEADER: usize = 32;
 
 const TRAILER: &[u8] = b"end of the journal";
 
-/// Maximum size of one journal write. For more data, syncing the WAL directly is faster than
-/// copying the data to the journal.
+/// Maximum size of one write to the journal. With more data than this, syncing the WAL itself is
+/// faster than syncing a copy.
 const FRAME_BYTES_MAX: usize = 8 * BLOCK;
 
 /// A position in the write-ahead log: file number and byte offset.
@@ -57,25 +57,26 @@ pub fn log_path(dir: &Path, file: u64) -> PathBuf {
     dir.join(format!("{file:06}.log"))
 }
 
-/// The journal of an open store.
+/// A fixed-size file that holds a durable copy of the newest bytes of RocksDB's write-ahead log.
 pub struct Journal {
     file: File,
     capacity: usize,
     used: usize,
-    /// Id of the current pass over the file, which is rewritten from the start on each pass. The
-    /// first id is random, so that client data left from earlier passes can't be mistaken for a
-    /// frame.
+    /// The journal file is overwritten from its start again and again, and this number identifies
+    /// the current pass. It starts at a random value, so that old client data in the file cannot
+    /// pass for a journal record.
     lap: u64,
     frame: Vec<u8>,
 }
 
 impl Journal {
-    /// Creates the file and writes all of its blocks: the first write to a block that is merely
-    /// allocated would cost a file system metadata update.
+    /// Creates the journal file and fills it with zeros, so that later writes only overwrite blocks
+    /// and need no file system metadata update.
     pub fn create(dir: &Path, bytes: usize) -> io::Result<Self> {
         let file = File::create(dir.join(FILE))?;
         let capacity = bytes / BLOCK * BLOCK;
-        // Write block by block, or the kernel caches and writes back larger units.
+        // Write one block at a time. After a larger write, the kernel would cache the file in
+        // larger units, and flush a whole unit on each sync.
         for at in (0..=capacity).step_by(BLOCK) {
             file.write_all_at(&[0; BLOCK], at as u64)?;
         }
@@ -84,20 +85,20 @@ impl Journal {
         Ok(Self { file, capacity, used: 0, lap: rand::random(), frame: Vec::new() })
     }
 
-    /// Durably writes [`TRAILER`], which marks the journal as in use. Must be called before the
-    /// first [`Self::copy`].
+    /// Marks the journal as in use, by writing and syncing [`TRAILER`] at the end of its file. Must
+    /// be called before the first [`Self::copy`].
     pub fn activate(&self) -> io::Result<()> {
         self.file.write_all_at(TRAILER, self.capacity as u64)?;
         self.file.sync_data()
     }
 
-    /// Returns the maximum length that [`Self::copy`] currently accepts.
+    /// Returns the maximum number of bytes that the next [`Self::copy`] can write to the journal.
     pub fn available(&self) -> usize {
         (self.capacity - self.used).min(FRAME_BYTES_MAX).saturating_sub(HEADER)
     }
 
-    /// Durably copies `length` bytes of a WAL file into the journal. The bytes must directly follow
-    /// the previous copy, unless the journal was rewound.
+    /// Copies `length` bytes of a WAL file into the journal, and syncs it. They must start where
+    /// the previous copy ended, unless [`Self::rewind`] was called since.
     pub fn copy(&mut self, log: &File, from: Position, length: usize) -> io::Result<()> {
         assert!(length <= self.available(), "{length} bytes exceed the journal's free space");
         let frame = &mut self.frame;
@@ -118,15 +119,16 @@ impl Journal {
         self.file.sync_data()
     }
 
-    /// Discards all frames, so that writing restarts at the beginning of the file. Call this once
-    /// the WAL itself is synced.
+    /// Empties the journal, so that the next write goes to the start of its file. Call this only
+    /// after the WAL itself has been synced.
     pub fn rewind(&mut self) {
         self.used = 0;
         self.lap = self.lap.wrapping_add(1);
     }
 }
 
-/// Reads the journal file. Returns no bytes if it is missing and was not in use.
+/// Reads the journal file; a missing file reads as empty. If `was_in_use`, a missing or truncated
+/// file is an error.
 pub fn read(dir: &Path, was_in_use: bool) -> Result<Vec<u8>, Error> {
     let path = dir.join(FILE);
     let failed = |e| Error::io(format!("reading {}", path.display()), e);
@@ -138,7 +140,7 @@ pub fn read(dir: &Path, was_in_use: bool) -> Result<Vec<u8>, Error> {
     Ok(bytes)
 }
 
-/// Copies the WAL bytes saved in the journal back into the WAL file, and syncs it.
+/// After a crash, writes the bytes saved in the journal back into the WAL file, and syncs it.
 pub fn restore(dir: &Path, bytes: &[u8]) -> Result<(), Error> {
     if let Some((from, copy)) = last_lap(bytes)
         && let Some(log) = open_durable_log(dir, from)?
@@ -146,13 +148,13 @@ pub fn restore(dir: &Path, bytes: &[u8]) -> Result<(), Error> {
         let written = log.write_all_at(&copy, from.offset).and_then(|()| log.sync_data());
         written.map_err(|e| Error::io(format!("restoring the log in {}", dir.display()), e))?;
     }
-    // Check that the WAL reaches the journal's last frame. For journals written by release 2a7ad36,
-    // no other check detects corruption.
+    // Detect a truncated WAL: it must reach the position of the newest journal record. For journals
+    // written by release 2a7ad36, this is the only check for corruption.
     last_frame(bytes).map_or(Ok(()), |from| open_durable_log(dir, from).map(drop))
 }
 
-/// Opens a WAL file and checks that it extends to the `durable` position. Returns `None` if the
-/// file was deleted because its rows were flushed to SST files.
+/// Opens a WAL file and checks that it is at least as long as the `durable` position. Returns
+/// `None` if RocksDB has already flushed and deleted the file.
 fn open_durable_log(dir: &Path, durable: Position) -> Result<Option<File>, Error> {
     let path = log_path(dir, durable.file);
     let failed = |e| Error::io(format!("opening {}", path.display()), e);
@@ -198,7 +200,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// A frame header whose checksum has not been verified.
+/// The header of one journal record (a frame), read without verifying its checksum.
 struct Header {
     crc: u32,
     length: u32,
@@ -218,12 +220,13 @@ impl Header {
     }
 }
 
-/// Returns the WAL position of the last intact frame from the latest pass over the journal file.
-/// The WAL was durable up to that position when the frame was written.
+/// Returns the WAL position of the newest intact record in the journal. The WAL is known to have
+/// been durable up to that position.
 fn last_frame(bytes: &[u8]) -> Option<Position> {
     let first = Header::read(bytes)?;
-    // If the first frame is corrupt, its `lap` id is unreliable, so the second frame is recognized
-    // by its WAL position instead.
+    // Records of the latest pass over the file share the first record's `lap` id. If that record is
+    // corrupt, its id may be too, so also accept the record that continues at the next WAL
+    // position.
     let next =
         Position { offset: first.from.offset.wrapping_add(first.length.into()), ..first.from };
     let is_corrupt = Frame::read(bytes).is_none();
@@ -232,8 +235,8 @@ fn last_frame(bytes: &[u8]) -> Option<Position> {
     lap_frames.next_back().map(|frame| frame.from)
 }
 
-/// Returns the WAL bytes saved in the journal and their start position. Stops at the first frame
-/// that is torn or left from an earlier pass over the file.
+/// Returns the WAL bytes saved in the journal, and their position in the WAL. Reading stops at the
+/// first record that is incomplete or was written before the journal was last emptied.
 fn last_lap(mut bytes: &[u8]) -> Option<(Position, Vec<u8>)> {
     let Frame { lap, from, .. } = Frame::read(bytes)?;
     let mut copy = Vec::new();

@@ -108,7 +108,8 @@ mod tests {
     use super::*;
     use crate::id::ShardId;
 
-    /// Changing these bytes breaks compatibility with stored data.
+    /// These keys are stored on disk, so changing their encoding would make existing data
+    /// unreadable.
     #[test]
     fn keys_are_frozen() {
         let space = Space::first(ShardId(3));

@@ -45,9 +45,9 @@ pub struct ProducerOptions {
     /// Maximum time that a batch waits for more records while an earlier batch of the partition is
     /// in flight. 0 ..= 60,000, where 0 never waits; default 5.
     ///
-    /// With nothing in flight, a batch is sent immediately, except right after a response: it then
-    /// waits up to 1 ms for as many records as were just acknowledged, provided that such waits
-    /// have recently succeeded.
+    /// If no batch is in flight, a batch is sent immediately. The exception is right after a
+    /// response: the producer may then wait up to 1 ms to collect as many records as were just
+    /// acknowledged.
     pub linger_ms: u64,
     /// Uncompressed size in bytes at which a batch is sent without lingering. A larger record gets
     /// its own batch. 1,024 ..= 64 MiB; default 256 KiB.

@@ -63,7 +63,7 @@ pub(crate) async fn run(client: Client, address: Arc<str>, mut jobs: mpsc::Recei
                 error
             }
             Err(error) => {
-                // The request was not sent.
+                // Opening the stream failed, so the request was never sent.
                 let _ = first.response_tx.send(Err(error.clone()));
                 error
             }

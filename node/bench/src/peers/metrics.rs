@@ -87,8 +87,8 @@ pub fn spreads(runs: &BTreeMap<u32, Metrics>) -> BTreeMap<Metric, Spread> {
     Metric::ALL.iter().filter_map(|metric| Some((*metric, of(metric)?))).collect()
 }
 
-/// Returns the ratios of a peer's metrics to Kontiki's. They are computed per repetition, so that a
-/// temporary slowdown affects both sides. Unpaired repetitions and values of 0 are ignored.
+/// Returns the ratios of another broker's benchmark metrics to Kontiki's. Only runs from the same
+/// repetition are compared, so that a temporary slowdown affects both. Values of 0 are ignored.
 #[must_use]
 pub fn ratios(
     peer: &BTreeMap<u32, Metrics>,
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn ratios_are_computed_per_repetition() {
-        // A machine that was half as fast in the second repetition doesn't change the ratio.
+        // Both brokers are half as fast in the second repetition, so the ratio stays the same.
         let (kontiki, peer) = (runs(&[(0, 100.0), (1, 50.0)]), runs(&[(0, 50.0), (1, 25.0)]));
         let ratio = ratios(&peer, &kontiki)[&Metric::RecordsPerS];
         assert_eq!(ratio, Spread { median: 0.5, min: 0.5, max: 0.5 });

@@ -12,7 +12,8 @@ use crate::counters::{RequestCounters, Verb};
 /// A result for each item of a request, or an error for the whole request.
 pub(super) type ItemResults<T> = Result<Vec<Result<T, Error>>, Error>;
 
-/// Returns the first error, which counts as the outcome of a request with several items.
+/// Returns the error of the whole request or else of its first failed item. Metrics use it as the
+/// request's outcome.
 pub(super) fn first_failure<T>(results: &ItemResults<T>) -> Option<&Error> {
     match results {
         Ok(each) => each.iter().find_map(|item| item.as_ref().err()),
@@ -30,8 +31,8 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Counts a completed request in the metrics. For requests that outlive the borrow of their
-    /// session, and so cannot use a [`Call`].
+    /// Counts a completed request in the metrics. Use it for requests that cannot hold a [`Call`],
+    /// because that would borrow their session for too long.
     pub(super) fn count(&self, verb: Verb, failure: Option<&Error>) {
         debug_assert!(verb.changed_kind().is_none(), "{verb:?} must end through its audited call");
         self.record_outcome(verb, failure);
@@ -52,7 +53,8 @@ impl Caller {
         result
     }
 
-    /// Counts a completed request with several items, and returns `results` unchanged.
+    /// Counts a completed batch request in the metrics, as failed if any item failed. Returns
+    /// `results` unchanged.
     pub(super) fn finish_all<T>(&self, verb: Verb, results: ItemResults<T>) -> ItemResults<T> {
         self.count(verb, first_failure(&results));
         results
@@ -80,7 +82,8 @@ impl Caller {
         self.authorize_verb(verb, name)
     }
 
-    /// Admits a request without checking permissions: applies the login check and the rate limit.
+    /// Checks that the client's login is still valid and that it is within its rate limit. Does not
+    /// check permissions.
     pub(super) fn admit(&self) -> Result<(), Error> {
         // A gRPC call is authenticated when it starts, but its requests may arrive much later.
         // Check that the login is still valid.
@@ -91,7 +94,8 @@ impl Caller {
             Protocol::Grpc | Protocol::Http | Protocol::Sqs => {
                 self.client.usage().map_or(Ok(()), |usage| usage.request())
             }
-            // These clients are throttled instead of rejected: see `Session::throttle_delay`.
+            // Kafka and AMQP clients that exceed their rate limit are delayed instead of rejected:
+            // see `Session::throttle_delay`.
             Protocol::Kafka | Protocol::Amqp => Ok(()),
         }
     }
@@ -105,7 +109,8 @@ impl Caller {
         }
     }
 
-    /// Checks a specific permission on an object that a request touches.
+    /// Checks that the client has `right` on the named resource, on behalf of a request of type
+    /// `verb`.
     pub(super) fn authorize_for(
         &self,
         verb: Verb,
@@ -114,14 +119,14 @@ impl Caller {
         name: &str,
     ) -> Result<(), Error> {
         match verb.changed_kind() {
-            // For a change, the `Call` writes the denial to the audit log, with the object and the
-            // arguments.
+            // A denied change is not audited here: its `Call` does that later, and includes the
+            // request's arguments.
             Some(_) => self.client.may(right, kind, name),
             None => self.authorize(verb.name(), right, kind, name),
         }
     }
 
-    /// Checks a permission, and audits a denial.
+    /// Checks a permission, and writes to the audit log if it is denied.
     pub(super) fn authorize(
         &self,
         verb: &str,
@@ -146,7 +151,8 @@ impl Caller {
         self.start(Verb::PurgeQueue, queue)
     }
 
-    /// Removes the items that the client lacks permission for from a request, and returns them.
+    /// Removes from `items` those that the client is not permitted to access, and returns them with
+    /// their errors.
     pub(super) fn take_denied<T>(
         &self,
         verb: Verb,
@@ -172,7 +178,8 @@ impl Caller {
         DeniedItems(all.into_iter().map(classify).collect())
     }
 
-    /// Returns a name filter for the objects of these kinds on which the client has `right`.
+    /// Returns a filter that accepts a name if the client has `right` on a resource of that name,
+    /// of any of these kinds.
     pub(super) fn visible(&self, right: Right, kinds: &'static [Kind]) -> NameFilter {
         if self.client.may_do_everything() {
             return NameFilter::all();
@@ -184,8 +191,8 @@ impl Caller {
     }
 }
 
-/// The denied items of a request with their errors, in request order; `None` marks an allowed item.
-/// Empty if no item was denied.
+/// For each item of a request, in order: the item and its error if permission was denied, otherwise
+/// `None`. Empty if all items are allowed.
 pub(super) struct DeniedItems<T>(Vec<Option<(T, Error)>>);
 
 impl<T> DeniedItems<T> {

@@ -116,14 +116,15 @@ impl Session {
         self.services.topics.cluster_id()
     }
 
-    /// Returns the cluster id or, after a restore, the id of the cluster where the data originated.
+    /// Returns the id of the cluster in which the data was first written. It differs from this
+    /// cluster's id after a restore from a backup.
     #[must_use]
     pub fn origin_id(&self) -> Option<String> {
         self.services.node.catalog.read(|catalog| Some(catalog.cluster()?.origin_id().to_owned()))
     }
 
-    /// Returns the routing mode for a client that can follow redirects to a leader. If the client
-    /// cannot address each node separately, its requests are forwarded instead.
+    /// Returns whether clients should be redirected to leaders or have their requests forwarded.
+    /// Redirecting is possible only if each node has its own address.
     #[must_use]
     pub fn routing(&self) -> Routing {
         match self.services.topics.has_distinct_addresses(|node| self.listener.address(node)) {

@@ -92,8 +92,8 @@ async fn resolve_backup_name(target: &Target, requested: Option<String>) -> Resu
     Ok(name)
 }
 
-/// Warns if the cluster's feature level is too low to keep ids unique after a restore. Best effort:
-/// the user may lack permission to describe the cluster.
+/// Warns if the cluster's feature level is so low that ids will be reused after a restore. Does
+/// nothing if the cluster cannot be described, for example for lack of permission.
 async fn warn_of_reused_ids(admin: &Admin) {
     let needed = FeatureLevel::RESTORE_ERAS.0;
     if let Ok(cluster) = admin.describe_cluster(v1::DescribeClusterRequest {}).await

@@ -1,8 +1,8 @@
 //! The default of `--bootstrap`: port 9640, plus the other nodes of a running `kontiki dev`.
 //!
-//! `kontiki dev` listens on an abstract Unix socket whose name contains its base port and number of
-//! nodes. The socket disappears with the process, so it is never stale. Commands do not probe
-//! ports, because another service or cluster there would receive their credentials and requests.
+//! `kontiki dev` announces its base port and node count in the name of an abstract Unix socket,
+//! which disappears with the process. Scanning ports instead could send credentials to an unrelated
+//! service.
 
 use std::io;
 
@@ -19,25 +19,27 @@ fn socket_name(base_port: u16, nodes: u16) -> String {
     format!("\0kontiki-dev-{base_port}-{nodes}")
 }
 
-/// Announces a development cluster to commands until the Tokio runtime shuts down.
+/// Lets other `kontiki` commands discover this `kontiki dev` cluster, for as long as the Tokio
+/// runtime runs.
 ///
 /// # Errors
 /// The socket cannot be bound.
 pub fn announce(base_port: u16, nodes: u16) -> io::Result<()> {
     let listener = UnixListener::bind(socket_name(base_port, nodes))?;
-    // Accepting keeps the backlog from filling up. No data is exchanged.
+    // Accept and immediately drop connections, so that the listen backlog never fills up.
     tokio::spawn(async move { while listener.accept().await.is_ok() {} });
     Ok(())
 }
 
-/// Returns the client addresses of this user's development cluster at `base_port`, or only the
-/// address of `base_port` if there is no such cluster.
+/// Returns the client addresses of the `kontiki dev` cluster that the current user runs at
+/// `base_port`. If there is none, returns only the local address with that port.
 pub(super) async fn addresses(base_port: u16) -> Vec<String> {
     let uid = rustix::process::geteuid().as_raw();
     let mut nodes = 1;
     for count in 2..=NODES_MAX {
         let stream = UnixStream::connect(socket_name(base_port, count)).await;
-        // Abstract sockets have no permissions: any user can bind the name.
+        // Any user can bind an abstract Unix socket, so trust it only if its process belongs to the
+        // current user.
         if stream.and_then(|stream| stream.peer_cred()).is_ok_and(|peer| peer.uid() == uid) {
             nodes = count;
             break;
@@ -52,7 +54,8 @@ mod tests {
 
     #[tokio::test]
     async fn further_addresses_are_used_only_if_a_cluster_is_announced() {
-        // Socket names are global, so each test process needs a port of its own.
+        // The socket's name contains the port and is visible to the whole machine, so concurrent
+        // test processes must use different ports.
         let port = u16::try_from(std::process::id() % 1_000).unwrap() + 1;
         let address = |offset: u16| format!("127.0.0.1:{}", port + offset);
         assert_eq!(addresses(port).await, [address(0)]);

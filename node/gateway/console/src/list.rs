@@ -30,10 +30,10 @@ pub(crate) struct ListQuery {
 #[derive(Debug, Serialize)]
 pub(crate) struct ListPage<T> {
     pub(crate) rows: Vec<T>,
-    /// Number of rows before searching; `found` is the number that match.
+    /// Total number of rows in the list, including those that do not match the search.
     pub(crate) total: usize,
     pub(crate) found: usize,
-    /// The current page number; `pages` is the page count.
+    /// The number of this page, out of `pages`.
     pub(crate) page: usize,
     pub(crate) pages: usize,
 }

@@ -90,7 +90,7 @@ impl Watch {
             let stopped = self.stopped.as_mut()?;
             tokio::select! {
                 () = tokio::time::sleep(self.poll_interval) => {}
-                // Check once more, to send the final status.
+                // The node is stopping: run the loop once more, to send its final health status.
                 () = stopped => self.stopped = None,
             }
         }

@@ -1,6 +1,6 @@
-//! API versions that Kafka 4 has removed, but that old clients send without calling `ApiVersions`
-//! first. Each partition gets `UNSUPPORTED_VERSION`, because these clients retry forever if the
-//! connection is just closed. The codec does not support these versions.
+//! Rejects API versions that Kafka 4 has removed, but that old clients send without calling
+//! `ApiVersions` first. Such clients retry forever if the connection is just closed, so they get a
+//! hand-encoded response with `UNSUPPORTED_VERSION` for each partition.
 
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use kafka_protocol::ResponseError;
@@ -9,15 +9,17 @@ use kafka_protocol::messages::ApiKey;
 use self::Field::{Fixed, Records, Text};
 use crate::frame::{EncodedResponse, Frame};
 
-/// Size limit of the response, which may be larger than the request.
+/// Maximum size of the error response to an obsolete request. Without a limit, it could be much
+/// larger than the request.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
-/// An offset or timestamp of -1.
+/// The Kafka encoding of -1, for an unknown offset or timestamp.
 const UNKNOWN: &[u8] = &[0xff; 8];
-/// An empty array, an empty record set, or a throttle time of 0.
+/// Four zero bytes, which in Kafka's encoding can be an empty array, an empty record set, or a
+/// throttle time of 0.
 const ZERO: &[u8] = &[0; 4];
 const EMPTY_TEXT: &[u8] = &[0; 2];
 
-/// A request field to skip.
+/// The type of a field in an obsolete Kafka request, which determines how many bytes to skip.
 #[derive(Clone, Copy)]
 enum Field {
     Fixed(usize),
@@ -25,22 +27,24 @@ enum Field {
     Records,
 }
 
-/// The wire layout of an API version that Kafka 4 has removed. Each request and response is an
-/// array of topics, each with an array of partitions.
+/// Describes how to parse and reject one API version that Kafka 4 has removed. Its request and
+/// response both list topics, each with a list of partitions.
 #[derive(Default)]
 pub(crate) struct Layout {
-    /// The request fields before the topics, and after each partition index.
+    /// The request fields to skip: first those before the list of topics, then those after each
+    /// partition index.
     request: (&'static [Field], &'static [Field]),
-    /// The response bytes before and after the topics.
+    /// The fixed bytes that the response has before and after its list of topics.
     around_topics: (&'static [u8], &'static [u8]),
-    /// The response bytes before and after each partition's error code.
+    /// The fixed bytes that the response has before and after each partition's error code.
     around_code: (&'static [&'static [u8]], &'static [&'static [u8]]),
-    /// Whether the request starts with `acks`.
+    /// Whether the Kafka request begins with an `acks` field, as a produce request does.
     has_acks: bool,
 }
 
 impl Layout {
-    /// Returns the layout of a removed version, or `None` for any other version.
+    /// Returns the wire layout of an API version that Kafka 4 has removed, or `None` for any other
+    /// version.
     pub(crate) fn of(key: ApiKey, version: i16) -> Option<Self> {
         let throttle = if version >= 1 { ZERO } else { &[] };
         let plain = Self::default();
@@ -110,7 +114,7 @@ fn copy_i32(request: &mut &[u8], response: &mut BytesMut) -> Option<i32> {
     (response.len() <= RESPONSE_BYTES_MAX).then_some(number)
 }
 
-/// Skips `fields` and returns their bytes.
+/// Advances `request` past these fields, and returns the bytes that were skipped.
 fn skip<'a>(request: &mut &'a [u8], fields: &[Field]) -> Option<&'a [u8]> {
     let whole = *request;
     for field in fields {

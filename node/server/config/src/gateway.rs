@@ -83,7 +83,8 @@ impl Gateway {
             return self.explicit_address(&config.node).map(str::to_owned);
         }
         let (host, _) = split(&config.node.client_listen).ok()?;
-        // During a migration to TLS, plain-text clients keep their port.
+        // The default port changes to the protocol's TLS port only once TLS is required, so that
+        // plain-text clients keep working during a migration.
         Some(format!("{host}:{}", self.default_port(config.tls.is_required())))
     }
 }

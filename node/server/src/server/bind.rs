@@ -34,7 +34,7 @@ pub struct ClientListener {
     pub acceptor: Acceptor,
 }
 
-/// Binds listeners that share the connection metrics and the connection budget for clients.
+/// Binds listeners, giving them shared connection metrics and a shared limit on client connections.
 struct Binder(ConnectionMetrics, ConnectionBudget);
 
 impl Binder {
@@ -132,8 +132,8 @@ impl Listeners {
         Ok(Self {
             clients,
             kafka,
-            // Peer and HTTP listeners have their own connection limits, so that clients cannot use
-            // up their connections.
+            // The peer and HTTP listeners each have a separate connection limit, so that they stay
+            // reachable when clients have reached theirs.
             peer: peer
                 .with_budget(ConnectionBudget::new(shares.peers))
                 .with_security(security.default_guard(ListenerKind::Nodes)),

@@ -27,8 +27,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The interval between checks whether the node has been removed from its cluster.
 const REMOVAL_CHECK: Duration = Duration::from_millis(250);
-/// A removed node keeps its client ports open for this long, so that it can still respond to
-/// `remove-node`.
+/// After a node is removed from the cluster, its client ports stay open for this long, so that it
+/// can still answer the request that removed it.
 const REMOVAL_GRACE: Duration = Duration::from_secs(2);
 
 /// State of a running node: its broker, once started, and whether it is shutting down.
@@ -68,7 +68,8 @@ pub async fn run(config: Config) -> Result<(), Failure> {
             tracing::error!(error = %failure, status = failure.status, "node failed");
         }
     }
-    // Flush on a blocking thread, because the exporter's tasks may need this worker.
+    // Flush telemetry on a separate thread: the flush blocks, and it waits for exporter tasks that
+    // may need this Tokio worker.
     let _ = tokio::task::spawn_blocking(move || telemetry.finish()).await;
     ended
 }
@@ -237,8 +238,8 @@ fn http_handlers(config: &Config, metrics: &Metrics, state: &LifecycleState) -> 
     }
 }
 
-/// The task name reported when the node's identity conflicts with the cluster's records. The cause
-/// is the data directory, so restarting does not help.
+/// The name under which a failure is reported if this node's data directory conflicts with the
+/// cluster's record of the node. Restarting does not fix such a failure.
 const IDENTITY_CHECK: &str = "the identity check";
 
 async fn run_membership(broker: Broker) -> (&'static str, Result<(), String>) {

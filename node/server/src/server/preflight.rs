@@ -29,8 +29,9 @@ pub fn check(config: &Config, skip_files: bool) -> Result<(), Failure> {
     config.access.check_files().map_err(usage)
 }
 
-/// Runs the startup checks, and returns the loaded certificates and peer secret. Skips the
-/// administrator and JWKS files: the broker reads them later, and a pipe can be read only once.
+/// Runs the startup checks, and returns the loaded certificates and peer secret. It does not read
+/// the administrator and JWKS files, because they may be pipes, which the broker could not read a
+/// second time.
 pub(super) fn run(config: &Config) -> Result<TransportSecurity, Failure> {
     check_addresses(config)?;
     let security = TransportSecurity::load(config).map_err(usage)?;
@@ -62,7 +63,8 @@ fn check_addresses(config: &Config) -> Result<(), Failure> {
     for (name, listener) in &config.listen {
         listeners.push((format!("listen.{name}.address"), listener.address.as_str()));
     }
-    // Skip gateways on default ports: a node starts without them if the port is in use.
+    // Check only the protocol listeners with an explicit address. If a default port is in use, the
+    // node just starts without that listener.
     for gateway in &GATEWAYS {
         listeners
             .extend(gateway.explicit_address(node).map(|it| (format!("node.{}", gateway.key), it)));
@@ -110,12 +112,14 @@ fn check_data_dir(dir: &Path) -> Result<(), DataDirError> {
 
 /// Checks that the directory is writable or can be created.
 fn check_dir(path: &Path) -> io::Result<()> {
-    // Prefix with `.`, so that the last ancestor of a relative path is the working directory.
+    // Find the closest ancestor that exists. Joining to `.` makes the search end at the working
+    // directory if the path is relative.
     for dir in Path::new(".").join(path).ancestors() {
         match dir.metadata() {
             Ok(found) if found.is_dir() => return check_writable(dir),
             Ok(_) => return Err(Errno::NOTDIR.into()),
-            // A directory cannot be created through a dangling link.
+            // A missing directory can be created, so check its parent next. That does not hold for
+            // a symlink to a missing target.
             Err(error) if error.kind() == io::ErrorKind::NotFound && !dir.is_symlink() => {}
             Err(error) => return Err(error),
         }
@@ -129,13 +133,14 @@ fn check_audit_file(path: &Path, data_dir: &Path) -> io::Result<()> {
         Ok(found) if found.is_dir() => Err(Errno::ISDIR.into()),
         Ok(_) => check_writable(path),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        // Opening a dangling link creates its target.
+        // The path is a symlink to a missing file, which will be created when it is opened.
         Err(_) if path.is_symlink() => Ok(()),
         Err(error) => {
             let path = std::path::absolute(path)?;
             match path.parent() {
                 Some(dir) if dir.exists() => check_writable(dir),
-                // A node creates its data directory before it opens the audit file.
+                // The audit file's directory does not exist yet, but the node will create it along
+                // with its data directory.
                 Some(dir) if std::env::current_dir()?.join(data_dir).starts_with(dir) => Ok(()),
                 Some(_) | None => Err(error),
             }
@@ -146,7 +151,7 @@ fn check_audit_file(path: &Path, data_dir: &Path) -> io::Result<()> {
 fn check_writable(path: &Path) -> io::Result<()> {
     match rustix::fs::accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) {
         Err(errno @ (Errno::ACCESS | Errno::ROFS)) => Err(errno.into()),
-        // Other errors may only mean that a sandbox blocks this system call.
+        // Treat other errors as writable: a sandbox may simply be blocking this system call.
         Ok(()) | Err(_) => Ok(()),
     }
 }

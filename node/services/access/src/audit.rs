@@ -22,7 +22,8 @@ const NAME_BYTES_MAX: usize = 1_024;
 /// Maximum length of an event's detail; longer ones are truncated.
 const DETAIL_BYTES_MAX: usize = 8_192;
 
-/// The target of audit events in the node's log. No log filter hides it.
+/// The `tracing` target under which audit events appear in the node's log. Log filters cannot
+/// disable it.
 pub const AUDIT_TARGET: &str = "kontiki_audit";
 
 /// An event in the audit log.
@@ -47,7 +48,8 @@ pub struct AuditEvent<'a> {
 }
 
 impl Authenticator {
-    /// Whether changes are audited: clients are authenticated, or there is an audit file.
+    /// Whether administrative changes are written to the audit log. They are if authentication is
+    /// enabled or an audit file is configured.
     #[must_use]
     pub fn is_audited(&self) -> bool {
         self.is_enabled() || self.options().audit_file.is_some()
@@ -107,8 +109,8 @@ impl AuditLog {
                 return;
             }
         }
-        // Events also go here when the audit file's buffer is full. Fields are passed as strings,
-        // so that every log format escapes them.
+        // Write the event to the node's log, because there is no audit file or its buffer is full.
+        // Passing the fields as strings makes every log format escape them.
         tracing::info!(
             target: AUDIT_TARGET,
             who, from, protocol, verb, kind, name, allowed, outcome, detail, "audit"

@@ -6,8 +6,8 @@ use regex::{Regex, RegexBuilder};
 /// Maximum memory of one compiled expression.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
-/// A compiled expression. It matches anywhere in a name, in linear time. The only look-around is
-/// `^(?!...)` at the start, the usual way to exclude names.
+/// A compiled regular expression that may match anywhere in a name. Look-around is not supported,
+/// except for a leading `^(?!...)` that excludes names.
 #[derive(Debug, Clone)]
 pub struct Pattern {
     text: String,
@@ -51,11 +51,13 @@ fn compile(text: &str) -> Option<Regex> {
 
 fn with_exclusion(text: &str) -> Option<(Option<Regex>, Regex)> {
     let rest = text.strip_prefix("^(?!")?;
-    // The lookahead ends at the first `)` that is preceded by a valid regular expression.
+    // Find the `)` that closes the leading `^(?!`: it is the first one before which the text is a
+    // valid regular expression.
     let mut ends = rest.match_indices(')').map(|(at, _)| at).take(32);
     let end = ends.find(|end| compile(&rest[..*end]).is_some())?;
     let (excluded, included) = (&rest[..end], &rest[end + 1..]);
-    // Reject a top-level alternation: the exclusion would apply only to its first branch.
+    // Reject patterns such as `^(?!x)a|b`, in which the lookahead applies only to the first
+    // alternative.
     if included.match_indices('|').take(32).any(|(at, _)| compile(&included[..at]).is_some()) {
         return None;
     }

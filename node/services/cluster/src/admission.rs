@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use super::Cluster;
 
 impl Cluster {
-    /// Returns the nodes that have contacted this one from a cluster other than the one being
-    /// bootstrapped.
+    /// Returns the nodes that have contacted this node and already belong to a cluster. Nodes of
+    /// the cluster with the id `bootstrapping` are excluded.
     pub(super) fn existing_members(&self, bootstrapping: Option<&str>) -> Vec<ForeignCaller> {
         let mut callers = self.0.raft.foreign_callers().list();
         callers.retain(|caller| {
@@ -30,8 +30,8 @@ impl Cluster {
     }
 
     /// Fails if this node bootstrapped a single-node cluster, but another cluster expects it as a
-    /// member. Deletes nothing: only the operator knows which cluster is the right one. If this
-    /// node has data, the other cluster counts only if it has a quorum.
+    /// member. If this node already has topics, fails only if the other cluster has a quorum. The
+    /// operator must resolve the conflict.
     pub(super) async fn check_second_cluster(&self) -> Result<(), Error> {
         let mut callers = self.0.raft.foreign_callers().take_recent();
         let Some(own) = self.cluster_id() else { return Ok(()) };
@@ -84,14 +84,15 @@ impl Cluster {
     }
 
     async fn occupant(&self, member: &NodeSpec) -> Occupant {
-        // Half the timeout, so that the response reaches the joining node before its own timeout.
+        // Wait only half the call timeout for the existing member, so that the joining node gets an
+        // answer before its own call times out.
         let timeout = self.0.options.call_timeout() / 2;
         let probe = tokio::time::timeout(timeout, self.identify(&member.peer_address)).await;
         let cluster_id = self.cluster_id().unwrap_or_default();
         Occupant::of(probe.ok().and_then(Result::ok).as_ref(), member.node, &cluster_id)
     }
 
-    /// Rejects a joining node that has the id of a member that may still have its data.
+    /// Rejects a joining node if an existing member has the same id and may still have its data.
     pub(super) async fn check_replacement(
         &self,
         joining: &NodeSpec,
@@ -101,7 +102,8 @@ impl Cluster {
             return Err(super::not_ready("this node does not have the catalog yet"));
         }
         let timeout = self.0.options.call_timeout();
-        // A stale copy of the catalog may not know the member.
+        // Catch up with the catalog first, because a stale copy may not contain the existing
+        // member.
         self.0.shards.catalog_barrier(Instant::now() + timeout).await?;
         let member = self.member(joining.node).filter(|member| member.disk != joining.disk);
         let Some(member) = member else { return Ok(()) };
@@ -117,8 +119,8 @@ fn rejection(member: &NodeSpec, reason: &str) -> Error {
     Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail)
 }
 
-/// Whether a node that contacted this one shows that another cluster exists. Initial members are
-/// ignored, because they are queried directly before a bootstrap.
+/// Whether a request from node `caller` proves that another cluster already exists. The configured
+/// initial members do not count, because they are asked directly before a cluster is bootstrapped.
 fn indicates_other_cluster(
     caller: &ForeignCaller,
     bootstrapping: Option<&str>,
@@ -133,11 +135,11 @@ fn indicates_other_cluster(
 /// The kind of process found at a cluster member's peer address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Occupant {
-    /// The existing cluster member is running there.
+    /// The member itself is still running at its address.
     Member,
-    /// A node that has the member's id but no data.
+    /// The process at the member's address has the member's node id, but no data.
     Empty,
-    /// Nothing responds at the address, or an unrelated node does.
+    /// No process responds at the member's address, or an unrelated node does.
     Unknown,
 }
 
@@ -151,9 +153,9 @@ impl Occupant {
     }
 }
 
-/// Checks whether a new node may replace a member. That needs evidence that the member's data is
-/// lost: an empty node at its address, or an operator's request. If being unreachable sufficed, a
-/// misconfigured node could take over during the member's restart.
+/// Checks whether a new node may replace the member that has the same id. It may if it is empty and
+/// at the member's address, or if an operator invited it. An unreachable member alone is not
+/// enough, because it may just be restarting.
 fn may_replace(occupant: Occupant, same_address: bool, invited: bool) -> Result<(), &'static str> {
     match occupant {
         Occupant::Member => {

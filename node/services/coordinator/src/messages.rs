@@ -23,7 +23,7 @@ pub struct MemberInfo {
 }
 
 impl MemberInfo {
-    /// Returns a new member id: the client id followed by `name`, which must be unique.
+    /// Returns a new member id of the form `CLIENT_ID-NAME`. The caller must pass a unique `name`.
     #[must_use]
     pub fn new_id(&self, name: &str) -> String {
         const CLIENT_CHARS_MAX: usize = 64;
@@ -76,7 +76,8 @@ pub struct Protocol {
     /// Protocol name, such as `range`.
     #[n(0)]
     pub name: String,
-    /// Opaque metadata that is passed to the group leader.
+    /// The member's data for this protocol. The coordinator passes it to the group leader without
+    /// interpreting it.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub metadata: Vec<u8>,
 }
@@ -90,8 +91,8 @@ pub struct JoinRequest {
     /// Client id, host and instance id of the member.
     #[n(1)]
     pub info: MemberInfo,
-    /// Whether a new member first receives an id and then joins again with it (KIP-394), so that a
-    /// rebalance does not wait for a client that has disconnected.
+    /// Whether a new member must first obtain a member id and then join again with it (KIP-394).
+    /// This keeps a rebalance from waiting for clients that disconnected during their first join.
     #[n(2)]
     pub require_member_id: bool,
     /// Session timeout: the member is removed after this long without a heartbeat.
@@ -211,9 +212,9 @@ pub struct Heartbeat {
     /// assignment are unchanged.
     #[n(8)]
     pub wait_ms: u32,
-    /// Sequence number of the member's connection, for members that can reconnect. The first
-    /// heartbeat on a connection sends 0, and later ones send the number from its response.
-    /// Requests from an earlier connection are fenced.
+    /// Numbers the connections of a member that can reconnect, so that requests from its earlier
+    /// connections can be rejected. The first heartbeat on a connection sends 0; later ones send
+    /// the number from its response.
     #[n(9)]
     pub connection: Option<u32>,
     /// The part of `subscription` (topic names or pattern) that this heartbeat omits because it is
@@ -222,14 +223,15 @@ pub struct Heartbeat {
     pub unchanged: Option<UnchangedPart>,
 }
 
-/// The part of a subscription that a heartbeat omits. Kafka clients send only the changed part.
+/// Tells whether a heartbeat omits the subscribed topic names or the topic pattern. Kafka clients
+/// send only the one that changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum UnchangedPart {
-    /// The topic names.
+    /// The heartbeat omits the topic names, because they are unchanged.
     #[n(0)]
     Topics,
-    /// The pattern that selects topics.
+    /// The heartbeat omits the topic pattern, because it is unchanged.
     #[n(1)]
     Pattern,
 }

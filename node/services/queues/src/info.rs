@@ -22,7 +22,7 @@ pub struct QueueInfo {
     pub settings_version: u64,
     /// Maximum size of a batch, in bytes.
     pub message_bytes_max: u32,
-    /// The queue's settings and labels.
+    /// The queue's settings, including its free-form labels.
     pub settings: Arc<QueueSettings>,
 }
 

@@ -17,7 +17,8 @@ use crate::{NewTopic, Topics, settings};
 /// The settings version of a new topic.
 const INITIAL_SETTINGS_VERSION: u64 = 1;
 
-/// A topic that is in the catalog and whose partitions still have to be created.
+/// Partitions that the catalog has added to a topic, but that still have to be created on their
+/// shards.
 struct PartitionPlan {
     topic: TopicId,
     partitions: Vec<PartitionPlacement>,
@@ -61,7 +62,8 @@ impl Topics {
             validate_only: create.validate_only,
             queue: create.queue.clone(),
         });
-        // Retry only if the command was not applied: otherwise it could recreate a deleted topic.
+        // Retry only if the command certainly was not applied. Otherwise a retry could recreate the
+        // topic after another client has deleted it.
         let proposal = node.propose_to_catalog(command, RetryPolicy::IfNotApplied, deadline).await;
         let plan = match proposal.into_result() {
             Ok(Reply::Valid) => return Ok((0, partitions)),
@@ -84,7 +86,8 @@ impl Topics {
                 return Err(entity.name_in_use(&create.topic, owner, error));
             }
             Err(error) if error.kind == Kind::Unknown => {
-                // The command may have been committed before the leader failed.
+                // The leader may have committed the command before it failed, so check whether this
+                // request created the topic.
                 let found = self.created_by(request, &create.topic, deadline).await;
                 found.ok_or(error)?
             }
@@ -124,8 +127,8 @@ impl Topics {
         let RetryOutcome { outcome, maybe_applied: maybe_before } = proposal;
         let reply = outcome.map_err(|error| {
             if maybe_before && error.kind == Kind::Invalid {
-                // The count may be rejected because an earlier attempt succeeded and another client
-                // has added more partitions since.
+                // The outcome is unknown: an earlier attempt may have succeeded, and this retry was
+                // rejected only because another client has added more partitions since.
                 return Error::outcome_unknown("the catalog");
             }
             entity.named(topic, error)
@@ -137,7 +140,8 @@ impl Topics {
             return Err(unexpected_reply(topic));
         };
         if partitions.is_empty() && maybe_before {
-            // An earlier attempt has already added the partitions.
+            // An earlier attempt already added the partitions, so this reply lists none. Read them
+            // from the catalog.
             let all =
                 node.with_current_topic(topic, deadline, |topic| topic.partitions.clone()).await?;
             partitions = all.into_iter().skip(before).collect();
@@ -224,7 +228,8 @@ impl Topics {
                  be created in the background: {}",
                 error.detail
             );
-            // The catalog has committed the change, so report an unknown outcome, not a failure.
+            // The partitions are already in the catalog and will be created later, so report an
+            // unknown outcome rather than a failure.
             Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
         })
     }

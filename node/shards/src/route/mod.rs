@@ -1,14 +1,13 @@
 //! Routes proposals and reads to the leader of a shard. Proposals keep the order of the calls.
 //!
-//! Each shard has a [pipeline](Pipeline). While the leader is known and stable, a proposal goes
-//! straight to it: to the local replica, or over the single stream to the leader's node ([`link`]).
-//! If the leader changes, is unknown, or answers "not leader", rejected and new proposals wait
-//! until the in-flight ones have completed. Then all go to the new leader in their original order.
+//! Each shard has a [`Pipeline`] that sends proposals to its leader, either locally or over a
+//! stream to the leader's node ([`link`]). After a leader change, the pipeline waits for all
+//! proposals in flight. It then sends the rejected and the new ones to the new leader, in their
+//! original order.
 //!
-//! If a leader stops responding, its in-flight proposals are resolved as soon as another node
-//! leads: idempotent ones are retried ([`Retries::Safe`]), and the others fail as
-//! [unknown](Kind::Unknown). While a shard has no quorum ([`quorum`]), nothing more is appended to
-//! its log.
+//! If a leader stops responding and another node takes over, idempotent proposals are retried
+//! ([`Retries::Safe`]), and the others fail with an [unknown outcome](Kind::Unknown). While a shard
+//! has no quorum ([`quorum`]), no proposals are appended to its log.
 
 mod connections;
 mod leaders;
@@ -65,18 +64,18 @@ pub enum Ack {
 /// Options for a proposal or a read.
 #[derive(Debug, Clone, Copy)]
 pub struct ProposeOptions {
-    /// No attempt is started after this time.
+    /// No attempt to send the request to a leader is started after this time.
     pub deadline: Instant,
     /// The point at which the proposal is acknowledged.
     pub ack: Ack,
     /// Whether the request may be forwarded to another node.
     pub routing: Routing,
-    /// How this command affects consumers that wait on a queue, so that a command to lease messages
-    /// to them can be proposed right after it.
+    /// Set if this command may let consumers that wait on a queue receive messages. The command
+    /// that leases those messages can then be proposed right after this one.
     pub brings: Option<ConsumerWakeup>,
     /// Whether the request may be retried after a lost response.
     pub retries: Retries,
-    /// The time until which the request waits for a shard that has no quorum.
+    /// If the shard has no quorum, the request waits for one until this time, and then fails.
     pub quorum_deadline: Instant,
 }
 
@@ -88,8 +87,8 @@ impl ProposeOptions {
         Self { deadline, ack, routing, brings, retries, quorum_deadline: deadline }
     }
 
-    /// Makes the request fail immediately if the shard has no quorum. For callers that have not set
-    /// their own timeout.
+    /// Makes the request fail immediately if the shard has no quorum, instead of waiting for one.
+    /// Use it when the client has not set a timeout.
     pub fn fail_fast(self) -> Self {
         Self { quorum_deadline: Instant::now(), ..self }
     }
@@ -210,15 +209,15 @@ impl Router {
         self.0.connections.register(broker);
     }
 
-    /// Returns a client for calls to another node on behalf of clients, other than shard reads and
-    /// proposals.
+    /// Returns a gRPC client for forwarding client requests to another node. Shard reads and
+    /// proposals do not use it.
     pub fn peer(&self, node: NodeId) -> Option<PeerClient<PeerChannel>> {
         let address = self.peer_address(node)?;
         Some(self.dedicated_client(node, &self.0.connections.shared(node, &address)))
     }
 
-    /// Returns a client for internal control calls, on the connection that Raft uses. Do not use it
-    /// for calls whose number grows with client traffic.
+    /// Returns a gRPC client for administrative calls to another node. It shares Raft's connection,
+    /// so do not use it for calls whose number grows with client traffic.
     pub(crate) fn control_peer(&self, node: NodeId) -> Option<PeerClient<PeerChannel>> {
         self.peer_address(node).map(|address| self.client(node, &address))
     }
@@ -239,15 +238,15 @@ impl Router {
     }
 }
 
-/// A command with its options. Kept while in flight, because it may be rejected and resent to
-/// another leader; payloads are shared, not copied.
+/// A proposal with its options. It is kept until it is answered, so that it can be resent to a new
+/// leader.
 #[derive(Debug, Clone)]
 struct Request {
     command: Bytes,
     payloads: Vec<Bytes>,
     options: ProposeOptions,
-    /// Whether an earlier attempt to propose the command reached a leader and has an unknown
-    /// outcome.
+    /// Whether an earlier attempt may have been applied: it reached a leader, but its outcome is
+    /// unknown.
     maybe_applied: bool,
 }
 
@@ -272,8 +271,8 @@ impl Request {
         retry
     }
 
-    /// Returns the final result over all attempts. A failure becomes "outcome unknown" if an
-    /// earlier attempt may have been applied.
+    /// Returns the result to report to the caller. If the last attempt failed but an earlier one
+    /// may have been applied, that is "outcome unknown".
     fn final_result(&self, shard: ShardId, result: Result<Bytes, Error>) -> Result<Bytes, Error> {
         let is_rejection =
             |reply: &Bytes| !reply.is_empty() && !matches!(decode_outcome(reply), Ok(Ok(_)));

@@ -35,21 +35,21 @@ pub enum Command {
     /// Marks a node as draining: it gets no new replicas, and its replicas are moved away.
     #[n(3)]
     DrainNode {
-        /// The node.
+        /// The node to drain.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
     },
     /// Cancels the draining of a node, so that it can get new replicas again.
     #[n(4)]
     ActivateNode {
-        /// The node.
+        /// The draining node that becomes active again.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
     },
     /// Removes a node from the cluster. Rejected while the node has replicas.
     #[n(5)]
     RemoveNode {
-        /// The node.
+        /// The node to remove.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
     },
@@ -57,10 +57,10 @@ pub enum Command {
     /// healthy.
     #[n(6)]
     MarkReplicaLost {
-        /// The replica's shard.
+        /// The shard that the lost replica belongs to.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
-        /// The replica.
+        /// The replica whose data is lost or corrupt.
         #[cbor(n(1), with = "crate::codec::id")]
         replica: ReplicaId,
     },
@@ -73,7 +73,7 @@ pub enum Command {
     /// Adds partitions to a topic.
     #[n(9)]
     AddPartitions {
-        /// The topic.
+        /// The topic to which partitions are added.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
         /// The new partition count. If it equals the current count, nothing changes.
@@ -87,14 +87,14 @@ pub enum Command {
     /// Idempotent.
     #[n(10)]
     DeleteTopic {
-        /// The topic.
+        /// The topic to delete.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
     },
     /// Records that the shards have removed the data of these partitions of a deleted topic.
     #[n(11)]
     PartitionsPurged {
-        /// The topic.
+        /// The deleted topic that the partitions belonged to.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
         /// The partitions whose data has been removed.
@@ -104,30 +104,30 @@ pub enum Command {
     /// Sets the nodes that should host a shard's replicas.
     #[n(12)]
     PlaceShard {
-        /// The shard.
+        /// The shard whose replicas are placed.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
-        /// The expected version of the shard's placement, so that a decision based on an outdated
-        /// placement is rejected.
+        /// The version of the shard's placement that the caller saw. The command is rejected if the
+        /// placement has changed since.
         #[n(1)]
         version: PlacementVersion,
         /// The nodes that get one replica each. A node whose replica is lost gets a new one.
         #[cbor(n(2), with = "crate::codec::id")]
         nodes: Vec<NodeId>,
     },
-    /// Reports the current voters of a shard's Raft group, during or after a move. The first report
-    /// also marks the group as initialized. Only the group's leader reports, and only after a read
-    /// barrier; otherwise a former leader could report stale voters.
+    /// Records the current voters of a shard's Raft group. The first such command also marks the
+    /// group as initialized. The shard's leader sends it only after confirming that it still leads,
+    /// so that the voters are not stale.
     #[n(13)]
     CommitPlacement {
-        /// The shard.
+        /// The shard whose voters are reported.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
-        /// The version of the shard's placement that the leader last saw, so that a delayed report
-        /// of voters cannot undo a newer one.
+        /// The version of the shard's replica placement that its leader last saw. It keeps a
+        /// delayed report from overwriting a newer one.
         #[n(1)]
         version: PlacementVersion,
-        /// All voters, in any order.
+        /// All current voters of the shard's Raft group, in any order.
         #[cbor(n(2), with = "crate::codec::id")]
         voters: Vec<ReplicaId>,
     },
@@ -141,14 +141,15 @@ pub enum Command {
     /// Raises the feature level.
     #[n(15)]
     SetFeatureLevel {
-        /// The new level.
+        /// The cluster's new feature level.
         #[n(0)]
         level: FeatureLevel,
     },
-    /// Changes the limits. Existing resources are kept even if they exceed a new limit.
+    /// Changes the cluster-wide limits, such as the maximum number of topics. Existing resources
+    /// are kept even if they exceed a new limit.
     #[n(16)]
     SetLimits {
-        /// The new limits.
+        /// The new cluster-wide limits, such as the maximum number of topics.
         #[n(0)]
         limits: Limits,
     },
@@ -171,14 +172,14 @@ pub enum Command {
     /// Removes a binding. A no-op if it does not exist.
     #[n(20)]
     Unbind {
-        /// The binding.
+        /// The source, destination and match criteria of the binding to remove.
         #[n(0)]
         route: Route,
     },
     /// Creates a durable subscription.
     #[n(21)]
     CreateSubscription(#[n(0)] CreateSubscription),
-    /// Deletes a durable subscription. The shards then delete its positions.
+    /// Deletes a durable subscription. The data shards then delete its committed offsets.
     #[n(22)]
     DeleteSubscription {
         /// The subscription name.
@@ -212,14 +213,14 @@ pub enum Command {
         #[n(0)]
         name: String,
     },
-    /// Adds a rule. A no-op if an identical rule exists.
+    /// Adds an access rule. A no-op if an identical rule exists.
     #[n(28)]
     AddRule {
-        /// The rule.
+        /// The access rule to add.
         #[n(0)]
         rule: Rule,
     },
-    /// Deletes a rule.
+    /// Deletes an access rule.
     #[n(29)]
     DeleteRule {
         /// The number that identifies the access rule.
@@ -236,14 +237,14 @@ pub enum Command {
     /// deletes its contents.
     #[n(32)]
     ClearParameter(#[n(0)] ParameterKey),
-    /// Binds an SNS subscription whose queue was deleted to a new queue with the same name. Does
-    /// nothing if the subscription or the new queue no longer exists.
+    /// Reattaches an SNS subscription, whose queue was deleted, to a new queue with the same name.
+    /// Does nothing if the subscription or the new queue no longer exists.
     #[n(40)]
     ResumeBinding {
-        /// The binding that represents the SNS subscription.
+        /// The id of the binding that implements the SNS subscription.
         #[n(0)]
         binding: super::BindingId,
-        /// The queue.
+        /// The new queue to which the SNS subscription delivers.
         #[cbor(n(1), with = "crate::codec::id")]
         queue: TopicId,
     },
@@ -261,7 +262,7 @@ pub struct CreateUser {
     /// The user's roles, which must exist.
     #[n(2)]
     pub roles: Vec<String>,
-    /// The user's own limits; `None` uses the nodes' configured defaults.
+    /// The user's own quota; `None` uses the default quota configured on the nodes.
     #[n(3)]
     pub quota: Option<Quota>,
 }
@@ -281,7 +282,7 @@ pub struct AlterUser {
     /// Whether authentication as this user is denied.
     #[n(3)]
     pub disabled: Option<bool>,
-    /// The user's new limits.
+    /// The user's new quota.
     #[n(4)]
     pub quota: Option<Quota>,
     /// An access key to add: id and secret.
@@ -290,21 +291,22 @@ pub struct AlterUser {
     /// The id of an access key to remove.
     #[n(6)]
     pub remove_key: Option<String>,
-    /// Changes to individual limits. Replaces `quota` if the user already has one, so that
-    /// concurrent changes to different limits all take effect. Requires
+    /// Changes individual limits in the user's quota, so that concurrent changes to different
+    /// limits all take effect. If the user has no quota yet, `quota` is used instead. Requires
     /// `FeatureLevel::QUOTA_CHANGES`.
     #[n(7)]
     pub quota_change: Option<QuotaChange>,
 }
 
 impl fmt::Debug for AlterUser {
-    /// Omits secrets.
+    /// Prints only the user name, so that passwords and keys are never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AlterUser").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
-/// See [`Command::CreateSubscription`]. The proposer checks that the pattern and filter compile.
+/// Arguments of [`Command::CreateSubscription`]. The node that proposes it must check that the
+/// pattern and filter are valid.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CreateSubscription {
     /// The subscription name: 1 to 249 characters from `[a-zA-Z0-9._-]`, and not `.` or `..`.
@@ -319,7 +321,7 @@ pub struct CreateSubscription {
     /// The record filter; `None` selects all records.
     #[n(3)]
     pub filter: Option<FilterText>,
-    /// The start position in partitions that already exist.
+    /// Where the subscription starts reading in the partitions that already exist.
     #[n(4)]
     pub start: Start,
     /// Identifies the request, so that it can be retried after an unknown outcome.
@@ -345,11 +347,11 @@ pub struct InitCluster {
     /// The initial nodes. Nodes that join later get replicas through rebalancing.
     #[n(3)]
     pub nodes: Vec<NodeSpec>,
-    /// The nodes that host the catalog's initial replicas. They already form the Raft group that
-    /// commits this command.
+    /// The nodes that host the first replicas of the catalog. These are the members of the Raft
+    /// group that commits this command.
     #[cbor(n(4), with = "crate::codec::id")]
     pub catalog_nodes: Vec<NodeId>,
-    /// The initial limits.
+    /// The initial cluster-wide limits, such as the maximum number of topics.
     #[n(5)]
     pub limits: Limits,
     /// The initial feature level.
@@ -383,7 +385,7 @@ pub struct CreateTopic {
 /// See [`Command::AlterTopic`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AlterTopic {
-    /// The topic.
+    /// The topic whose settings are changed.
     #[cbor(n(0), with = "crate::codec::id")]
     pub topic: TopicId,
     /// The settings to override.
@@ -470,8 +472,8 @@ pub struct Bind {
     /// The source, destination and match criteria.
     #[n(0)]
     pub route: Route,
-    /// An additional content filter. Bindings to exchanges may have one only from
-    /// `FeatureLevel::EXCHANGE_FILTERS` on.
+    /// A filter that messages must also match. On a binding between two exchanges, it requires
+    /// `FeatureLevel::EXCHANGE_FILTERS`.
     #[n(1)]
     pub filter: Option<FilterText>,
     /// Free-form labels. If not empty, they replace the labels of an existing identical binding.

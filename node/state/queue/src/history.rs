@@ -1,8 +1,8 @@
 //! The failure history of a message, which is attached when the message is dead-lettered.
 //!
-//! A history exists only for messages with a failed delivery, in queues that have a dead-letter
-//! queue. It is one row of at most about 2.5 KiB (a 1 KiB error, and 16 attempts with a 64-byte
-//! class), and is never held in memory.
+//! A history is kept only in queues that have a dead-letter queue, and only once a delivery of the
+//! message has failed. It is stored as one row of at most about 2.5 KiB, and is not cached in
+//! memory.
 
 use bytes::Bytes;
 use kontiki_storage::Error;

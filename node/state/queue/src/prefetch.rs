@@ -1,5 +1,5 @@
-//! Reads ahead in a queue's indexes of ready and delayed messages. The rows are valid only during
-//! one command, in which nothing else removes those messages.
+//! Reads a queue's indexes of ready and delayed messages in pages, ahead of their use. The
+//! prefetched rows are valid only while the current command is applied.
 
 use std::collections::VecDeque;
 
@@ -19,16 +19,16 @@ const PAGE_ROWS_MAX: usize = 256;
 #[derive(Default)]
 pub(super) struct Prefetch {
     pub(super) rows: VecDeque<(Offset, MessageRow)>,
-    /// The part of the index's key range that has not been read yet.
+    /// The keys of the queue's message index that have not been read yet.
     rest: Option<KeyRange>,
-    /// Number of rows that the last scan requested. It starts small and grows, so that a command
-    /// that needs few messages reads few rows.
+    /// Number of index rows that the last read requested. It starts small and grows with each read,
+    /// so that a command that needs few messages reads few rows.
     page_rows: usize,
 }
 
 impl Prefetch {
-    /// Reads the next page of rows in the key range `all`. Also returns whether it is the first
-    /// page.
+    /// Reads the next page of rows from the key range `all`. Also returns whether this was the
+    /// first read of that range.
     fn read(
         &mut self,
         ctx: &mut QueueContext<'_>,
@@ -41,8 +41,8 @@ impl Prefetch {
             rows = ctx.scan(rest.clone(), self.page_rows)?;
         }
         if rows.is_empty() {
-            // Rescan the index from its start: a row may have been inserted before the rows already
-            // read.
+            // At the end of the index, start over: rows may have been inserted into the part that
+            // was already read.
             first = self.rest.is_none();
             rows = ctx.scan(all.clone(), self.page_rows)?;
         }

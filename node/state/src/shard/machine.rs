@@ -18,8 +18,8 @@ use crate::rejection::Rejection;
 use crate::restore::RestoreCommand;
 use crate::stamp::Stamp;
 
-/// Notifications that applied commands produce for the local node, such as to wake a long poll. A
-/// shard fills only one of the two lists.
+/// Notifications from a shard's state machine to the local node, for example to wake a long poll.
+/// The catalog uses one list, and data shards use the other.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// Notifications from the catalog's state machine to the local node.
@@ -30,8 +30,8 @@ pub struct Effects {
 
 /// The state machine that the Raft layer drives.
 ///
-/// Its in-memory state is ahead of the storage engine until the write batch is stored, so
-/// concurrent readers read rows with [`crate::partition::read`] instead.
+/// Its in-memory state includes changes that are not yet stored. Other threads must therefore read
+/// stored rows, with [`crate::partition::read`].
 #[derive(Debug, Clone)]
 pub enum ShardMachine {
     /// The catalog, on shard 0.
@@ -60,9 +60,9 @@ impl ShardMachine {
 
     /// Applies one committed command and returns its encoded [`Outcome`].
     ///
-    /// `view` and `batch` together must contain the changes of every earlier command, or replicas
-    /// diverge. So pass the same batch until it has been written to the engine. The payload of a
-    /// rejected or duplicate record batch is not retained.
+    /// Keep passing the same `batch` until it has been written: `view` and `batch` together must
+    /// hold the changes of all earlier commands, or replicas diverge. The payload of a rejected or
+    /// duplicate record batch is not kept.
     ///
     /// # Errors
     /// Returns storage errors. The replica must then stop or reload its state.
@@ -122,7 +122,8 @@ impl ShardMachine {
         Ok(encode_outcome(&outcome))
     }
 
-    /// Returns the feature level of the state, if it has one yet.
+    /// Returns the feature level that this shard has adopted; `None` before the cluster is
+    /// bootstrapped, or while the shard is being restored.
     pub fn feature_level(&self) -> Option<FeatureLevel> {
         match self {
             Self::Catalog(catalog) => catalog.cluster().map(|cluster| cluster.feature_level),
@@ -156,8 +157,8 @@ impl ShardMachine {
     }
 }
 
-/// Prepares the partition and queue state machines, which share one write batch. Must be called
-/// before each command of a data shard.
+/// Must be called before each command of a data shard, to tell the partition and queue state
+/// machines about the pending write batch.
 fn begin(partitions: &mut Partitions, queues: &mut Queues, batch: &WriteBatch) {
     partitions.begin(batch);
     queues.begin(batch);

@@ -189,7 +189,7 @@ fn filters_between_exchanges_require_their_feature_level() {
     assert!(changed(&mut shard, filtered("all", "direct", "body.n > 1")));
     assert!(!changed(&mut shard, filtered("all", "direct", "body.n > 1")));
     assert_eq!(rejection_of(&mut shard, filtered("all", "direct", "body.n > 2")).code(), 266);
-    // A filtered binding counts for loop detection like any other.
+    // A binding that would create a routing loop is rejected even if it has a filter.
     assert_eq!(rejection_of(&mut shard, filtered("direct", "all", "body.n > 1")).code(), 264);
     assert_eq!(rejection_of(&mut shard, to_exchange("direct", "all")).code(), 264);
     assert_eq!(rejection_of(&mut shard, filtered("all", "topics", "")).code(), 3);
@@ -333,7 +333,8 @@ fn suspended_subscriptions_are_tracked_separately_and_reported_at_the_limit() {
     assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(1) }), (1, 0));
     let rejection = rejection_of(&mut shard, to_queue("direct", 3, "a")).to_string();
     assert!(rejection.contains("2 bindings (1 of them are SNS subscriptions"), "{rejection}");
-    // The SNS subscription resumes only for a new queue of the same name, not for a topic.
+    // Recreating the deleted queue reactivates its SNS subscription, but creating a topic with that
+    // name does not.
     assert_eq!(counts_after(&mut shard, topic("jobs", None)), (1, 1));
     assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(4) }), (1, 0));
     assert_eq!(counts_after(&mut shard, topic("jobs", Some(QueueSettings::default()))), (2, 0));
@@ -411,7 +412,7 @@ fn a_chain_of_auto_delete_exchanges_is_deleted_with_its_last_queue() {
     }
 }
 
-/// Changing these bytes breaks existing data.
+/// The encoding of runtime parameters is stored on disk, so it must never change.
 #[test]
 fn parameter_encoding_is_frozen() {
     let (mut shard, command) = (catalog(), parameter(Component::Policy, "/", "p"));
@@ -423,7 +424,8 @@ fn parameter_encoding_is_frozen() {
     assert_eq!((&key[9..], &value[1..]), (&b"\x02/\0p"[..], &row[..]));
 }
 
-/// Changing a line of the frozen file breaks existing logs: add lines, never edit them.
+/// Compares the encodings with a file of expected bytes. Stored data depends on them, so only add
+/// lines to that file; never edit one.
 #[test]
 fn command_row_and_rejection_encoding_is_frozen() {
     let hash = ExchangeKind::ConsistentHash { header: Some("h".to_owned()) };

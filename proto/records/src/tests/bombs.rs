@@ -108,7 +108,7 @@ fn declared_sizes_are_not_trusted() {
         });
         validate_records(&parse(bytes).unwrap(), &Limits::default()).unwrap_err()
     };
-    // A snappy block that declares 2^28 bytes, and a five-byte block that declares 32 MiB.
+    // Tiny snappy blocks that claim to decompress to 256 MiB and to 32 MiB are both rejected.
     assert_eq!(limit_of(with(2, &[0x80, 0x80, 0x80, 0x80, 0x01, 0])), "decompressed_bytes_max");
     assert!(matches!(with(2, &[0x80, 0x80, 0x80, 0x10, 0]), Error::Codec { .. }));
     // A single-segment zstd frame that declares 2^32 bytes.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::views::{logs, name, record, running_maxima, sent, violation};
 use super::{Check, Evidence, Violation};
 
-/// Checks that records are stored in send order: per idempotent producer, and whenever one was
-/// acknowledged before the other was sent.
+/// Checks that an idempotent producer's records are stored in send order, and that a record is
+/// stored after all those acknowledged before it was sent.
 pub const PRODUCER_ORDER: Check = Check {
     name: "producer_order",
     guarantee: "the records of an idempotent producer are stored in send order; a record that was \

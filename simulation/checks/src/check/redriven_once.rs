@@ -7,7 +7,7 @@ use super::{Check, Evidence, Violation};
 use crate::history::{Action, OpId, RecordName};
 use crate::names::{AGAIN, AGAIN_DEAD};
 
-/// Checks that a redriven message is acknowledged under exactly one id.
+/// Checks that a message moved back from a dead-letter queue is neither lost nor duplicated.
 pub const REDRIVEN_ONCE: Check = Check {
     name: "redriven_once",
     guarantee: "a message that is dead-lettered and redriven is eventually acknowledged in exactly \
@@ -17,9 +17,10 @@ pub const REDRIVEN_ONCE: Check = Check {
 
 #[derive(Default)]
 struct MessageFate<'e> {
-    /// Each (queue, message id) pair under which the message was delivered, with one such delivery.
+    /// Each queue and message id with which this message was delivered, mapped to one operation
+    /// that received it.
     ids: BTreeMap<(&'e str, &'e str), OpId>,
-    /// The (queue, message id) pairs under which the message was definitely acknowledged.
+    /// Each queue and message id with which this message was certainly acknowledged.
     acknowledged: BTreeMap<(&'e str, &'e str), OpId>,
     maybe_acknowledged: BTreeSet<(&'e str, &'e str)>,
 }

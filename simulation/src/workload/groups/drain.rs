@@ -15,14 +15,14 @@ use crate::history::{
 };
 use crate::workload::Context;
 
-/// Pause between two steps of a member.
+/// How long a simulated group member pauses between two steps of reading and committing.
 const PAUSE: Duration = Duration::from_millis(30);
 
 /// Progress shared by the clients that read each consumer group's remaining records at the end of a
 /// run.
 #[derive(Debug, Default)]
 pub struct DrainProgress {
-    /// The high watermark of each partition.
+    /// The final high watermark of each partition, up to which the groups must read.
     ends: BTreeMap<PartitionName, u64>,
     groups: Mutex<BTreeMap<&'static str, GroupProgress>>,
 }
@@ -35,13 +35,14 @@ type Readers = Vec<(PartitionName, Vec<String>)>;
 struct GroupProgress {
     owned: BTreeMap<ClientId, (String, Vec<PartitionName>)>,
     committed: BTreeMap<PartitionName, u64>,
-    /// The members that read each partition, recorded once all records were committed and each
-    /// partition had one reader.
+    /// Which members read each partition at the moment when the group finished: all records were
+    /// committed, and each partition had exactly one reader.
     complete: Option<Readers>,
 }
 
 impl DrainProgress {
-    /// Creates the progress tracker for the given topics and their final logs.
+    /// Creates the tracker of how far the consumer groups have read. `logs` holds the final
+    /// contents of the topics.
     #[must_use]
     pub fn new(
         topics: &[(String, u32)],
@@ -69,8 +70,8 @@ impl DrainProgress {
         self.ends.keys().map(|at| (at.clone(), readers(at))).collect()
     }
 
-    /// Records a member's assignment and committed offsets. Returns whether the group has committed
-    /// all records and each partition has one reader.
+    /// Records a member's assignment and committed offsets. Returns whether its group is finished:
+    /// all records are committed, and each partition has exactly one reader.
     fn update(&self, group: &'static str, client: ClientId, member: &Member) -> bool {
         let mut groups = self.groups();
         let state = groups.entry(group).or_default();
@@ -93,8 +94,8 @@ impl DrainProgress {
         state.complete.is_some()
     }
 
-    /// Returns the members that read each partition when the group had committed all records, or
-    /// the current ones if it has not yet.
+    /// Returns which members read each partition at the moment when the group finished reading. If
+    /// it has not finished, returns the current readers.
     fn final_readers(&self, group: &'static str) -> Readers {
         let mut groups = self.groups();
         let state = groups.entry(group).or_default();

@@ -1,6 +1,5 @@
-//! Overfills queues that have a length or byte limit, by sending batches and bursts of single
-//! messages. Each round uses a new queue, because a failed request leaves a queue's contents
-//! unknown.
+//! Workload that sends more messages to queues than their length or byte limits allow. It uses a
+//! new queue for each round, because after a failed request the queue's contents are unknown.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +15,8 @@ use crate::workload::direct::failure;
 use crate::workload::outcome;
 
 const DEAD_LETTERS: &str = "limited-dead";
-/// Maximum body padding, chosen so that a single message fits every byte limit.
+/// Maximum number of filler bytes in a message body. It is small enough that one message fits into
+/// any queue of this workload.
 const PADDING_MAX: usize = 1_500;
 
 pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
@@ -46,8 +46,8 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
     ledger.list(DEAD_LETTERS, &dead_letters).await.map(drop)
 }
 
-/// Overfills one queue, stopping at the first failed request. Returns the messages that are stored
-/// and not settled.
+/// Sends more messages to a queue than its limit allows, stopping at the first failed request.
+/// Returns the messages that were stored and not acknowledged by a consumer.
 async fn fill(ledger: &mut Ledger, queue: &str) -> BTreeSet<RecordName> {
     let node = ledger.any_node();
     let mut unsettled = BTreeSet::new();
@@ -74,7 +74,8 @@ async fn fill(ledger: &mut Ledger, queue: &str) -> BTreeSet<RecordName> {
     unsettled
 }
 
-/// Sends messages as separate requests of one stream. Returns those that were acknowledged.
+/// Sends each message as its own request on one stream. Returns the messages that the broker
+/// confirmed as stored.
 async fn burst(
     ledger: &Ledger,
     node: u32,
@@ -115,7 +116,8 @@ async fn burst(
     stored
 }
 
-/// Acknowledges the oldest messages. Returns whether the contents of the queue are still known.
+/// Receives and acknowledges up to `count` messages. Returns false if a failure has left it
+/// uncertain which messages the queue holds.
 async fn consume(
     ledger: &Ledger,
     node: u32,
@@ -129,8 +131,8 @@ async fn consume(
     let mut are_leases_known = true;
     let work = async {
         let response = ledger.try_settle(node, queue, &leases, settlement).await?;
-        // Check that nothing is still leased. A response lost between nodes leaves messages leased
-        // without this client's knowledge, and queue limits never drop leased messages.
+        // Check that no message is still leased. If a response was lost between nodes, messages may
+        // be leased without this client knowing, which changes what a full queue drops.
         let request = v1::DescribeQueueRequest { queue: queue.to_owned() };
         let described = ledger.context.client.admin().describe_queue(request).await;
         are_leases_known = described.is_ok_and(|described| described.leased == 0);
@@ -138,8 +140,8 @@ async fn consume(
     };
     let is_settled = ledger.op(settle_call(queue, &leases, settlement), work).await.is_some();
     if !are_leases_known {
-        // Other messages may be leased. Record that as a separate receive with an unknown outcome,
-        // so that the settlement keeps its own outcome.
+        // Messages may have been leased without this client's knowledge. Record that possibility in
+        // the history as a receive with an unknown outcome.
         let call = LedgerCall::Receive { queue: queue.to_owned() };
         let op = ledger.context.invoke(Call::Ledger(call));
         let error = failure(v1::ErrorKind::Unknown, "other messages may be leased");

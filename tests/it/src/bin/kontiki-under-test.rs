@@ -1,5 +1,6 @@
-//! The same program as `kontiki`. Cargo builds only a package's own binaries for its tests, so
-//! without this one they could run a missing or stale executable.
+//! A second build of the `kontiki` program, for the integration tests. Cargo builds only this
+//! package's binaries before its tests, so the real `kontiki` executable could be missing or
+//! outdated.
 
 use std::process::ExitCode;
 

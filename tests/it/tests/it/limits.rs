@@ -90,7 +90,7 @@ async fn request_quota_throttles_only_its_user() {
     while let Some(result) = calls.join_next().await {
         result.unwrap().expect("the client retries throttled requests");
     }
-    // The first 50 requests are an immediate burst; the other 100 take two seconds.
+    // The quota lets the first 50 requests through at once; the other 100 take two seconds.
     assert!(started.elapsed() >= Duration::from_secs(2), "{:?}", started.elapsed());
     let metrics =
         http::get(cluster.nodes[0].spec.http, "/metrics").await.expect("the node responds").1;
@@ -139,7 +139,7 @@ async fn byte_quota_throttles_only_its_user() {
     // minutes.
     let calm = tokio::time::timeout(wait::TIMEOUT, produce("calm", 1_024));
     let (busy, calm) = tokio::join!(produce("busy", 24), calm);
-    // One second of quota is available as a burst; the rest takes two seconds.
+    // The quota lets one second's worth of bytes through at once; the rest takes two seconds.
     assert!(busy >= Duration::from_secs(2), "768 KiB took {busy:?}");
     calm.expect("a user without a limit is not throttled");
 }

@@ -77,7 +77,7 @@ pub struct ProduceArgs {
     input: InputArg,
     #[arg(long, value_name = "NAME", conflicts_with = "file", help = ENCODING)]
     encoding: Option<InputEncoding>,
-    /// Write this file unchanged, in chunks, to one partition (-: standard input)
+    /// Write this file's bytes to one partition, split into records (use - for standard input)
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// Size of each chunk (one record) of --file, at most 32MiB

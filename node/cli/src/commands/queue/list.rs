@@ -7,7 +7,8 @@ use v1::list_queues_response::{Counts, Queue};
 use crate::commands::CommandError;
 use crate::commands::output;
 
-/// The largest page size that the API allows, because every page queries the shard leaders.
+/// Use the largest page size that the API allows, because each page costs a query to the shard
+/// leaders.
 const PAGE_SIZE: u32 = 10_000;
 
 pub(super) async fn run(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandError> {

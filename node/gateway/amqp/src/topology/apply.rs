@@ -1,6 +1,6 @@
-//! Applies RabbitMQ-style policies to the settings of queues and exchanges that were declared
-//! through AMQP. Each queue or exchange records the policy last applied, so repeating this is
-//! harmless and keeps unrelated setting changes.
+//! Applies RabbitMQ-style policies to queues and exchanges that were declared through AMQP. Only
+//! what differs from the previously applied policy is changed, so applying a policy again is
+//! harmless.
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::exchanges::AlterExchange;
@@ -18,7 +18,8 @@ const ATTEMPTS: usize = 8;
 const DEAD_LETTER_ROUTE: [&str; 2] = ["dead_letter_exchange", "dead_letter_routing_key"];
 
 impl VirtualHost {
-    /// Whether a queue of this type can apply its limits to ready messages only, as RabbitMQ does.
+    /// Whether a queue of this type can count only ready (not unacknowledged) messages toward its
+    /// length and size limits, as RabbitMQ does.
     pub(super) fn supports_ready_limits(&self, kind: QueueType) -> bool {
         kind != QueueType::Stream && self.session.has_feature_level(FeatureLevel::MESSAGE_LIMITS)
     }
@@ -72,8 +73,8 @@ impl VirtualHost {
         self.apply_once(&name).await
     }
 
-    /// Makes one update attempt. Rereads the queue and the policies, which may have changed while
-    /// the update was queued.
+    /// Makes one attempt to apply the policies to a queue. Reads the queue and the policies anew,
+    /// because they may have changed since the update was requested.
     async fn apply_once(&self, name: &str) -> Result<(), Error> {
         let Some(queue) = self.find(name)?.filter(Queue::is_declared) else { return Ok(()) };
         let policy = self.policies().of_queue(name, queue.kind).definition;
@@ -81,8 +82,8 @@ impl VirtualHost {
         let limits_ready = queue.declaration.limits_ready || self.supports_ready_limits(queue.kind);
         let declaration = Declaration { policy, limits_ready, ..queue.declaration };
         let mut set = declaration.settings(self.name());
-        // Replace the dead-letter exchange and routing key together. Keeping one that was set
-        // through another protocol could form a destination that nobody authorized.
+        // If the policy changes the dead-letter exchange or routing key, replace both. Mixing a new
+        // one with an old one could route dead letters somewhere that nobody authorized.
         let is_rerouted = DEAD_LETTER_ROUTE.iter().any(|name| before.get(*name) != set.get(*name));
         let route: &[&str] = if is_rerouted { &DEAD_LETTER_ROUTE } else { &[] };
         let others = before.keys().map(String::as_str).filter(|name| !route.contains(name));

@@ -1,5 +1,5 @@
-//! `Join`: one task per group member. Requests are processed sequentially, because another member
-//! may read a partition as soon as it is released.
+//! The `Join` stream, served by one task per group member. It handles requests one at a time, so
+//! that a partition's offset is committed before the partition is released to another member.
 
 use futures_util::{Stream, StreamExt as _};
 use kontiki_broker::groups::membership::{Membership, MembershipEvent};
@@ -70,7 +70,8 @@ async fn run(
             member.linger();
             Ok(())
         }
-        // The session timed out, so leave without waiting for the client to reconnect.
+        // The member's session has timed out, so remove it from the group now instead of waiting
+        // for it to reconnect.
         Err(error) if error.code == Code::GROUP_UNKNOWN_MEMBER => {
             tokio::spawn(member.leave());
             Err(error)
@@ -93,8 +94,8 @@ async fn serve_member(
     let bytes_max = service.options.answer_bytes_max;
     loop {
         let next_event = async {
-            // If the client has disconnected, wait forever: the `closed` branch of the `select!`
-            // below handles that.
+            // This fails only if the client has disconnected. Never complete then, because the
+            // `select!` below handles the disconnect.
             let Ok(permit) = responses.reserve().await else { return std::future::pending().await };
             Ok::<_, Error>((permit, member.next().await?))
         };
@@ -146,16 +147,19 @@ async fn handle_request(
         let offsets = commit.into_iter().map(wire::offset_from_wire).collect();
         let failures = self::commit(service, member, offsets).await;
         let committed = Some(Committed { commit_id, failures });
-        // A disconnect is detected by the caller's loop.
+        // Ignore a send error: the loop that calls this function notices when the client has
+        // disconnected.
         let _ = responses.send(Ok(v1::JoinGroupResponse { committed, assignment: None })).await;
     }
     member.release(released.into_iter().map(wire::partition_from_wire));
-    // Restart the session timeout, so that the time spent on this request does not count.
+    // Restart the member's session timeout, so that it does not expire because this node was slow
+    // to handle the request.
     member.renew_session();
     Ok(())
 }
 
-/// Commits offsets of partitions that the member owns, and returns the failures.
+/// Commits the offsets of partitions that the member owns. Returns an error for each offset that
+/// was not committed.
 async fn commit(service: &Service, member: &mut Membership, offsets: Vec<Offset>) -> Vec<Failure> {
     let mut failures = Vec::new();
     let mut fail = |(topic, partition): (String, u32), error: Error| {

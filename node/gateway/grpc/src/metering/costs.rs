@@ -1,8 +1,8 @@
 //! Estimates the decoded size of a request from its encoded bytes, as they arrive.
 //!
-//! A decoded protobuf message occupies the size of all its fields, even if it is two bytes on the
-//! wire: a request of 32 MiB may hold 16 million empty records and decode to 2 GiB. The sizes are
-//! derived from the protobuf descriptors, so new message types are covered automatically.
+//! A protobuf message can be far larger in memory than on the wire: a request of 32 MiB with 16
+//! million empty records decodes to 2 GiB. The estimates come from the protobuf descriptors, so
+//! they cover new message types automatically.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -13,18 +13,21 @@ use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
 /// The protobuf package of the client API.
 const PACKAGE: &str = "kontiki.v1";
-/// Overhead of a string or list item: pointer, length and allocator overhead.
+/// Memory that a decoded string or list item takes besides its data: pointer, length and allocator
+/// overhead.
 const ITEM_BYTES: usize = 48;
-/// Size of a fixed-size field.
+/// In-memory size of a numeric field in a decoded protobuf message.
 const NUMBER_BYTES: usize = 8;
-/// Size of a `bytes` field, which shares the request's buffer.
+/// In-memory size of a decoded `bytes` field. Its data is not copied, but refers to the request's
+/// buffer.
 const SHARED_BYTES: usize = 40;
-/// Size of an empty list or map.
+/// In-memory size of an empty repeated or map field of a decoded protobuf message.
 const LIST_BYTES: usize = 24;
-/// Maximum depth to which nested messages are counted.
+/// Maximum nesting depth of protobuf messages that the size estimate follows.
 const DEPTH_MAX: usize = 16;
 
-/// Decoded sizes of all message types, and the request type of each method.
+/// A table for estimating how much memory a gRPC request needs when decoded: the size of each
+/// protobuf type, and the request type of each method.
 #[derive(Debug)]
 pub(crate) struct DecodeCosts {
     methods: HashMap<String, Method>,
@@ -36,12 +39,12 @@ pub(crate) struct DecodeCosts {
 pub(super) struct Method {
     /// Index of the request type in `DecodeCosts::layouts`.
     pub(super) request: usize,
-    /// Whether the client or the server streams.
+    /// Whether this is a streaming gRPC method, in either direction.
     pub(super) streams: bool,
 }
 
-/// The in-memory size of a decoded protobuf message type, and the extra bytes of each field, by
-/// field number.
+/// The memory cost of decoding one protobuf message type: its own size, and what each field adds,
+/// indexed by field number.
 #[derive(Debug, Default)]
 struct MessageLayout {
     bytes: usize,
@@ -50,17 +53,19 @@ struct MessageLayout {
 
 #[derive(Debug, Clone, Copy, Default)]
 enum Field {
-    /// The field adds no bytes: it is included in the size of the containing message.
+    /// The protobuf field needs no extra memory, because it is stored inside the struct of its
+    /// message.
     #[default]
     Inline,
-    /// Each occurrence of the field adds this many bytes to the decoded size.
+    /// Each occurrence of this protobuf field takes this many extra bytes of memory when decoded.
     Item(usize),
-    /// Each occurrence of the field is a nested message of the type with this index.
+    /// The protobuf field holds a nested message. The number is the index of its type in
+    /// `DecodeCosts::layouts`.
     Message(usize),
 }
 
 impl DecodeCosts {
-    /// Builds the table from the protobuf descriptors.
+    /// Computes the decoded size of each message type from the protobuf descriptors.
     pub(crate) fn new() -> Self {
         let set = FileDescriptorSet::decode(DESCRIPTORS)
             .expect("the descriptors are generated with the code");
@@ -134,7 +139,8 @@ fn message_layout(
     MessageLayout { bytes: inline_size(message, all, indexes, 0), fields }
 }
 
-/// Returns the size of a decoded message, without its heap allocations.
+/// Returns the in-memory size of the struct for a protobuf message type, without its heap
+/// allocations.
 fn inline_size(
     message: &DescriptorProto,
     all: &[(String, &DescriptorProto)],
@@ -159,7 +165,8 @@ fn inline_size(
 /// decoder rejects it later.
 #[derive(Debug)]
 pub(super) struct SizeScanner {
-    /// The stack of enclosing messages: type index and end position.
+    /// The nested protobuf messages that contain the current byte, outermost first. Each has the
+    /// index of its type and the offset at which it ends.
     enclosing: Vec<(usize, u64)>,
     at: u64,
     state: ScanState,
@@ -170,24 +177,26 @@ pub(super) struct SizeScanner {
 
 #[derive(Debug, Clone, Copy)]
 enum ScanState {
-    /// The scanner expects a protobuf tag: a field number and wire type.
+    /// The next bytes of the request are a protobuf tag: a field number and wire type.
     Tag,
-    /// The scanner expects a varint value, which adds nothing to the decoded size.
+    /// The next bytes of the request are a varint value, which needs no extra memory when decoded.
     Number,
-    /// The scanner expects the length prefix of a field.
+    /// The next bytes of the request are the length prefix of this protobuf field.
     Length(Field),
-    /// The scanner must skip this many more bytes.
+    /// This many more bytes of the request are to be skipped without parsing.
     Skip(u64),
 }
 
 impl SizeScanner {
-    /// Starts scanning a request of `length` bytes whose message type has the index `layout`.
+    /// Starts estimating the decoded size of a request of `length` bytes. `layout` is the index of
+    /// its protobuf type in `DecodeCosts::layouts`.
     pub(super) fn new(layout: usize, length: u64) -> Self {
         let enclosing = vec![(layout, length)];
         Self { enclosing, at: 0, state: ScanState::Tag, value: 0, shift: 0, decoded_bytes: 0 }
     }
 
-    /// Returns the decoded size so far, excluding the encoded bytes.
+    /// Returns the estimated memory needed to decode the bytes scanned so far, not counting those
+    /// bytes themselves.
     pub(super) fn decoded_bytes(&self) -> usize {
         self.decoded_bytes
     }
@@ -211,13 +220,15 @@ impl SizeScanner {
                 self.shift = 0;
                 self.state = self.on_varint(costs, value);
             } else if self.shift >= 64 {
-                // The varint is too long: skip the rest of the request.
+                // The varint is malformed, so stop estimating. The protobuf decoder will reject the
+                // request.
                 self.state = ScanState::Skip(u64::MAX);
             }
         }
     }
 
-    /// Processes a complete varint and returns the next state.
+    /// Handles a protobuf varint (a tag, length or value) once all its bytes are read. Returns what
+    /// to expect next.
     fn on_varint(&mut self, costs: &DecodeCosts, value: u64) -> ScanState {
         match self.state {
             ScanState::Tag => {
@@ -230,7 +241,8 @@ impl SizeScanner {
                     0 => ScanState::Number,
                     1 => ScanState::Skip(8),
                     2 => ScanState::Length(field().unwrap_or_default()),
-                    // Protobuf groups: their contents have tags too.
+                    // Start or end of a protobuf group. Its contents are ordinary tagged fields, so
+                    // just continue with the next tag.
                     3 | 4 => self.end_field(),
                     5 => ScanState::Skip(4),
                     _ => ScanState::Skip(u64::MAX),
@@ -251,7 +263,8 @@ impl SizeScanner {
         }
     }
 
-    /// Closes the messages that end at the current position, and expects the next tag.
+    /// Finishes a protobuf field: leaves every nested message that ends here. The next bytes are a
+    /// field tag.
     fn end_field(&mut self) -> ScanState {
         while self.enclosing.len() > 1
             && self.enclosing.last().is_some_and(|(_, end)| *end <= self.at)
@@ -268,7 +281,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the decoded size of a produce request that is scanned in chunks of `chunk` bytes.
+    /// Returns the estimated in-memory size of a produce request, feeding its encoding to the size
+    /// scanner `chunk` bytes at a time.
     fn decoded_size(request: &v1::ProduceRequest, chunk: usize) -> usize {
         let costs = DecodeCosts::new();
         let method = costs.method("/kontiki.v1.Log/Produce").expect("the method exists");
@@ -300,7 +314,8 @@ mod tests {
     #[test]
     fn value_bytes_are_not_parsed_as_fields() {
         let header = v1::Header { name: "h".to_owned(), value: Some(vec![0x0a; 50].into()) };
-        // These bytes would parse as 100 empty records.
+        // A record value that would look like 100 empty records if it were wrongly parsed as
+        // protobuf.
         let value = Some([0x0a, 0].repeat(100).into());
         let record = v1::Record { value, headers: vec![header; 3], ..Default::default() };
         let request = request(vec![record.clone(), record]);

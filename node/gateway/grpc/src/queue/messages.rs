@@ -227,8 +227,8 @@ pub(crate) fn message_from_wire(message: v1::OutgoingMessage) -> Result<NewMessa
     })
 }
 
-/// Converts a lease expiry from cluster time to wall-clock time, which clients use. 0 (no lease) is
-/// unchanged.
+/// Converts a lease expiry time from the cluster's internal clock to wall-clock time, for clients.
+/// 0 means no lease, and stays 0.
 fn wall_ms(until_ms: i64, skew_ms: i64) -> i64 {
     if until_ms == 0 { 0 } else { until_ms.saturating_add(skew_ms) }
 }

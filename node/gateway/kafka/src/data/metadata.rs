@@ -46,8 +46,8 @@ impl Api for Metadata {
         match load_metadata(&call, &request).await {
             Ok((found, unknown)) => build_response(response, &call, &request, found, unknown),
             Err(error) => {
-                // Only version 13 and later have a top-level error code. Older clients see no
-                // brokers and retry.
+                // Metadata responses have a top-level error code only from version 13 on. Older
+                // clients get an empty broker list, and retry.
                 let error_code = code(&error, ResourceKind::Cluster).code();
                 response.with_error_code(if call.version >= 13 { error_code } else { 0 })
             }
@@ -98,7 +98,7 @@ async fn load_metadata(
     let mut unknown = Vec::new();
     if !requested.ids.is_empty() {
         let cluster = ClusterId::new(&found.cluster_id);
-        // Topic numbers start at 1, so 0 matches no topic.
+        // Look up a UUID that is not from this cluster as topic number 0, which no topic has.
         let numbers =
             requested.ids.iter().map(|id| cluster.topic_number(*id).unwrap_or(0)).collect();
         let identified = session.metadata(TopicSelector::ById(numbers))?.topics;
@@ -153,8 +153,8 @@ async fn auto_create(call: &RequestContext, found: &mut metadata::Metadata) {
             for topic in &mut found.topics {
                 let Some(refreshed) = now.remove(&topic.topic) else { continue };
                 *topic = refreshed;
-                // Report a creation error only if the topic is still missing: another client may
-                // have created it with a different partition count.
+                // Report that creating the topic failed only if it is still missing. Another client
+                // may have created it at the same time.
                 if let (Err(reason), Some(Some(error))) =
                     (&mut topic.outcome, created.get(&topic.topic))
                 {

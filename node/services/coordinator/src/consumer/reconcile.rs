@@ -7,14 +7,14 @@ use super::ConsumerGroup;
 use crate::context::Context;
 use crate::partitions::Partitions;
 
-/// How long a member still counts as owning a newly assigned partition that its heartbeats omit. A
-/// heartbeat may have been sent before the member learned of the assignment.
+/// For this long, a group member counts as the owner of a newly assigned partition even if its
+/// heartbeats do not list it. They may have been sent before it learned of the assignment.
 const ASSIGNMENT_GRACE_MS: u64 = 5_000;
 
 impl ConsumerGroup {
-    /// Advances a member by one step: revokes partitions outside its target, or assigns target
-    /// partitions that are free. `reported` holds the epoch and partitions that the member
-    /// reported. Returns whether its assignment changed.
+    /// Moves a group member one step toward its target assignment: revokes partitions that it
+    /// should not have, or else assigns those that have become free. `reported` is the epoch and
+    /// partitions from its heartbeat. Returns whether its assignment changed.
     pub(super) fn reconcile(
         &mut self,
         context: &mut Context<'_>,
@@ -27,8 +27,8 @@ impl ConsumerGroup {
             |at: &TopicPartition| reported.is_some_and(|(_, owned)| owned.0.contains(at));
         member.recently_assigned.retain(|at, until| now < *until && !is_reported(at));
         let (row, recent) = (&mut member.row, &member.recently_assigned);
-        // A gRPC member's heartbeat may be delayed. It then says nothing about partitions that were
-        // assigned after the epoch that it reports.
+        // A gRPC member's heartbeat may arrive late. Such a heartbeat cannot list partitions that
+        // were assigned after it was sent.
         let may_be_late = row.connection > 0;
         let is_unreported = |since: u32| {
             reported.is_none_or(|(known, _)| may_be_late && known.cast_unsigned() < since)
@@ -73,8 +73,8 @@ impl ConsumerGroup {
         }
         *context.changed = true;
         let member = self.members.get_mut(id).expect("the caller passes an existing member");
-        // Only gRPC members get time to report new partitions. A Kafka client has one heartbeat in
-        // flight at a time, and reports its partitions only once.
+        // A gRPC member's heartbeats may not list the new partitions at first, so give it a grace
+        // period. Kafka clients need none, because they send one heartbeat at a time.
         if member.row.connection > 0 {
             member.recently_assigned.extend(free.iter().map(|at| (*at, now + ASSIGNMENT_GRACE_MS)));
         }

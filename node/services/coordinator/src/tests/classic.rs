@@ -147,7 +147,8 @@ fn failover_during_a_rebalance_restarts_it() {
     let leaving = LeavingMember { member: second.member, instance: None };
     group.call(CoordinatorRequest::Leave(vec![leaving])).expect("the member can leave");
     group.fail_over();
-    // The partitions of the member that left are still unassigned.
+    // The new coordinator must still rebalance, because the partitions of the member that left are
+    // unassigned.
     assert_eq!(group.call(heartbeat(&first)), Err(GroupRejection::Rebalancing));
     let again = group.submit(CoordinatorRequest::Join(join(&first.member, None)));
     assert_eq!(joined(&mut group, again).generation, first.generation + 1);

@@ -1,5 +1,6 @@
-//! Completes receive requests that have timed out or whose caller has gone. This scans all pending
-//! requests, so if there are many it runs on a schedule, not after each event.
+//! Ends waiting receive requests that have timed out or whose caller has disconnected. Finding them
+//! takes a scan of all waiting requests, so with many of them it runs periodically, not after each
+//! event.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,9 +16,9 @@ pub(super) const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 /// Schedules the scans for timed-out receive requests while many are pending.
 #[derive(Debug, Default)]
 pub(super) struct SweepSchedule {
-    /// Lower bound on the earliest receive deadline.
+    /// No waiting receive request times out before this time.
     first_deadline: Option<Instant>,
-    /// Time of the next scan for timed-out receives; `None`: at once.
+    /// Time of the next scan for timed-out receive requests; `None` means that it is due now.
     next: Option<Instant>,
 }
 
@@ -26,7 +27,8 @@ impl SweepSchedule {
         self.first_deadline
     }
 
-    /// Records a receive's deadline, and makes sure that the next scan for timeouts runs no later.
+    /// Records when a receive request times out, and makes sure that a scan for timeouts runs by
+    /// then.
     pub(super) fn add(&mut self, until: Instant) {
         self.first_deadline = Some(self.first_deadline.map_or(until, |first| first.min(until)));
         self.next = self.next.map(|next| next.min(until));
@@ -36,8 +38,8 @@ impl SweepSchedule {
         self.next.is_none_or(|next| next <= now)
     }
 
-    /// Schedules the next scan for timed-out receives. It is due at once if `first_deadline`, the
-    /// earliest remaining deadline, has already passed.
+    /// Schedules the next scan for timed-out receive requests. `first_deadline` is the earliest
+    /// deadline of those still waiting; if it has passed, the scan is due at once.
     fn swept(&mut self, now: Instant, first_deadline: Option<Instant>) {
         self.first_deadline = first_deadline;
         self.next = first_deadline.is_none_or(|first| first > now).then(|| now + SWEEP_INTERVAL);
@@ -53,8 +55,8 @@ impl Dispatcher {
             return;
         }
         let gone: BTreeSet<Arc<str>> = gone.into_iter().collect();
-        // Even a receive with a wait time of 0 must get one attempt to lease messages before it
-        // times out.
+        // Let receive requests time out only after an attempt to lease messages, so that even those
+        // with a wait time of 0 get a chance.
         let has_attempted = self.empty_at.is_some() || self.blocked;
         for _ in 0..self.waiting.len() {
             let waiter = self.waiting.pop_front().expect("the loop runs once per element");

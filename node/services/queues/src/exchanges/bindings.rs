@@ -22,7 +22,7 @@ pub enum BindingTarget {
     Queue(String),
     /// The exchange of this name.
     Exchange(String),
-    /// The topic of this name, used as a stream: messages are appended to its first partition.
+    /// The topic with this name. Routed messages are appended to its first partition.
     Topic(String),
 }
 
@@ -109,8 +109,8 @@ impl Queues {
         Ok(changed.is_new)
     }
 
-    /// Returns the routing keys of up to `limit` bindings of an exchange. Skips suspended bindings,
-    /// whose queue was deleted.
+    /// Returns the routing keys of up to `limit` bindings of an exchange. Skips bindings whose
+    /// queue was deleted.
     ///
     /// # Errors
     /// The catalog is not current.
@@ -122,8 +122,8 @@ impl Queues {
         }))
     }
 
-    /// Returns an exchange's SNS subscriptions whose queue was deleted and has since been created
-    /// again.
+    /// Returns the bindings of an exchange that are SNS subscriptions to a deleted queue, where a
+    /// queue with that name exists again.
     #[must_use]
     pub fn resumable_bindings(&self, source: &str) -> Vec<BindingInfo> {
         self.node.catalog.read(|catalog| {
@@ -200,8 +200,8 @@ fn route(catalog: &Catalog, spec: BindingSpec) -> Result<Route, Error> {
     Ok(Route { source, destination, key, syntax, arguments })
 }
 
-/// Finds an SNS subscription whose queue was deleted. Such a subscription can still be changed or
-/// deleted.
+/// If `spec` names a deleted queue to which its exchange still has an SNS subscription, returns
+/// that destination, so that the subscription can be changed or deleted.
 fn suspended(catalog: &Catalog, spec: &BindingSpec) -> Option<Destination> {
     let BindingTarget::Queue(name) = &spec.to else { return None };
     let destination = Destination::Suspended(name.clone());
@@ -240,8 +240,8 @@ fn listed(catalog: &Catalog, binding: &Binding) -> Option<BindingInfo> {
     Some(BindingInfo { id: id.0, spec, created_ms })
 }
 
-/// Replaces an unknown-topic error with an unknown-queue error that has the queue's name, because
-/// clients do not know internal topic ids.
+/// Rewrites the catalog's "unknown topic id" error as "unknown queue", with the queue's name.
+/// Clients know queues only by name.
 fn by_name(to: &BindingTarget, error: Error) -> Error {
     let gone = Rejection::UnknownTopic { topic: TopicId(0) }.code();
     match to {

@@ -1,7 +1,7 @@
 //! The exchanges and bindings of the catalog, compiled for routing.
 //!
-//! Only this node's catalog replica updates the routes, in log order. The read lock is held during
-//! the table lookup for one message, but not while filters are evaluated.
+//! The routing table is updated only by this node's catalog replica, in log order. Routing a
+//! message locks the table for the lookup, but not while binding filters are evaluated.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, RwLock};
@@ -20,13 +20,13 @@ use kontiki_storage::id::TopicId;
 
 use crate::exchanges::errors::unknown_exchange;
 
-/// Flag that marks a queue id in the routing table as the id of a filtered binding instead. Real
-/// queue ids never reach this bit. Filtered bindings to exchanges use a `GateId` instead.
+/// The routing table knows nothing of filters, so a binding with a filter is entered with a fake
+/// queue id: the binding's id with this bit set. Real queue ids never have this bit.
 const FILTERED: u64 = 1 << 63;
 /// Maximum number of scratch buffers cached for reuse.
 const SCRATCHES_MAX: usize = 64;
-/// CPU cost charged for routing one message or finding one of its queues, in filter evaluation
-/// steps. The task yields after 1,000 such charges.
+/// The CPU cost charged for routing a message, and for each queue that it reaches. It is chosen so
+/// that the task yields after 1,000 such charges.
 const FOUND_STEPS: u64 = YIELD_STEPS / 1_000;
 
 pub(crate) struct CompiledRoutes {
@@ -42,7 +42,7 @@ struct Routing {
 }
 
 struct BindingFilter {
-    /// The destination queue; `None` for a binding to an exchange.
+    /// The queue to which this filtered binding routes; `None` if it routes to an exchange.
     queue: Option<TopicId>,
     /// The compiled filter; `None` if this release cannot compile it, in which case it matches
     /// nothing.
@@ -53,8 +53,8 @@ struct BindingFilter {
 #[derive(Default)]
 struct Scratch {
     routed: RouteOutput,
-    /// Random number for exchanges that pick a random destination. It stays the same when a message
-    /// is routed again after filter evaluation.
+    /// The random number for exchanges that pick a random destination. It is drawn once per
+    /// message, because a message with binding filters is routed in several passes.
     draw: u64,
     /// Filter results by binding id.
     verdicts: HashMap<u64, Verdict>,
@@ -147,8 +147,8 @@ impl CompiledRoutes {
         scratch.verdicts.clear();
         scratch.draw = scratch.draw.wrapping_add(self.seed | 1);
         let mut filter_errors = 0;
-        // The loop terminates: each iteration evaluates at least one more binding filter, and none
-        // twice.
+        // Route the message, evaluate the binding filters that it reached, and repeat. This ends
+        // because each filter is evaluated at most once.
         let mut queues = loop {
             if let Some(queues) = self.route_round(exchange, keys, content, scratch)? {
                 break queues;
@@ -165,8 +165,8 @@ impl CompiledRoutes {
         Ok(Destinations { queues, filter_errors })
     }
 
-    /// Routes a message with the filter results known so far. Returns its queues, or `None` if more
-    /// filters must be evaluated first; those are added to `pending`.
+    /// Tries to route a message, using the results of the binding filters evaluated so far. Returns
+    /// its queues, or `None` after adding the filters that are still needed to `scratch.pending`.
     fn route_round(
         &self,
         exchange: &str,
@@ -180,7 +180,8 @@ impl CompiledRoutes {
         let routing = self.routing.read().expect("no routing table update panics");
         let accept = |candidate: Candidate| {
             let Some(binding) = filtered(candidate) else { return Verdict::Accepted };
-            // Evaluate each filter only once, although several routing keys may match its binding.
+            // Queue the binding's filter for evaluation only once, even if several of the message's
+            // routing keys match the binding.
             *verdicts.entry(binding).or_insert_with(|| {
                 let filtered = routing.filters.get(&binding);
                 pending.push((binding, filtered.and_then(|filtered| filtered.filter.clone())));
@@ -202,12 +203,12 @@ impl CompiledRoutes {
 }
 
 impl Scratch {
-    /// Evaluates pending filters for about `left` steps. Returns the steps used and the number of
-    /// filters that failed.
+    /// Evaluates the pending binding filters, until they have used about `left` steps of CPU cost.
+    /// Returns the steps used and the number of filters that returned an error.
     ///
-    /// Each call parses the message body again, because a parsed body can be 100 times larger and
-    /// must not be held across a yield. If parsing uses more than `left` steps, the filters get as
-    /// many steps again.
+    /// The message body is parsed anew in each call: parsed, it can be 100 times larger, so it is
+    /// not kept while the task yields. If parsing is expensive, the call may use twice its cost,
+    /// even beyond `left`.
     fn evaluate_pending(&mut self, exchange: &str, content: Content<'_>, left: u64) -> (u64, u64) {
         let meta = Meta {
             topic: exchange,
@@ -224,7 +225,8 @@ impl Scratch {
             let evaluation = filter.map(|filter| filter.evaluate_with_cost(&message));
             let (matches, taken) = evaluation.map_or((Ok(false), 0), |it| (it.matches, it.steps));
             errors += u64::from(matches.is_err());
-            // Count at least one step of CPU cost, even for a filter that returns at once.
+            // Charge one extra step of CPU cost, so that even trivial filters count toward the
+            // limit.
             steps += taken + 1;
             self.verdicts.insert(binding, matches.unwrap_or(false).into());
         }
@@ -251,7 +253,8 @@ impl Routing {
     }
 
     fn delete(&mut self, exchange: &Exchange) {
-        // Fails only for the default exchange, which is not in the catalog.
+        // Ignore the error: only the default exchange cannot be deleted, and the catalog never
+        // contains it.
         let _ = self.table.delete_exchange(&exchange.name);
     }
 
@@ -290,13 +293,14 @@ fn is_suspended(binding: &catalog::Binding) -> bool {
     matches!(binding.route.destination, Destination::Suspended(_))
 }
 
-/// Returns the binding's id if it has a filter. Filters are stored under that id.
+/// Returns the key under which a binding's filter is stored (the binding's id), or `None` if it has
+/// no filter.
 fn filter_of(binding: &catalog::Binding) -> Option<u64> {
     binding.filter.is_some().then_some(binding.id.0)
 }
 
-/// Returns the id of the filtered binding that leads to this destination; `None` if the binding has
-/// no filter.
+/// Returns the id of the binding whose filter decides whether a message reaches this destination;
+/// `None` if there is no such filter.
 fn filtered(candidate: Candidate) -> Option<u64> {
     match candidate {
         Candidate::Queue(QueueId(queue)) => (queue & FILTERED != 0).then_some(queue & !FILTERED),
@@ -321,8 +325,8 @@ pub(super) fn declaration(exchange: &Exchange) -> Declaration {
     Declaration { kind, internal: exchange.internal, alternate }
 }
 
-/// Converts a catalog binding to the routing table's form and passes it to `take`. `filter` is the
-/// binding's id if it has a filter.
+/// Converts a binding from its catalog form to its routing table form, and calls `take` with it. If
+/// the binding has a filter, pass the binding's id as `filter`.
 pub(super) fn with_binding<T>(
     route: &catalog::Route,
     filter: Option<u64>,
@@ -336,7 +340,8 @@ pub(super) fn with_binding<T>(
     let destination = match (&route.destination, filter) {
         (Destination::Queue(topic), None) => End::Queue(QueueId(topic.0)),
         (Destination::Queue(_), Some(binding)) => End::Queue(QueueId(FILTERED | binding)),
-        // A binding whose queue is currently absent is only validated, so use a placeholder id.
+        // This binding's queue was deleted. The binding is only validated and never added to the
+        // routing table, so any queue id will do.
         (Destination::Suspended(_), _) => End::Queue(QueueId(0)),
         (Destination::Exchange(name), None) => End::Exchange(name),
         (Destination::Exchange(name), Some(binding)) => End::Gate(GateId(binding), name),

@@ -8,7 +8,7 @@ pub(super) fn unknown_exchange(name: &str) -> Error {
     kontiki_state::Rejection::from(rejection).into()
 }
 
-/// Returns the error for a catalog reply of the wrong type.
+/// Returns the internal error for a catalog reply whose type does not match the command.
 pub(super) fn unexpected_reply(name: &str) -> Error {
     Error::internal(format!("exchange {name:?}: unexpected reply from the catalog"))
 }

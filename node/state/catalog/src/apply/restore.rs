@@ -16,7 +16,8 @@ use crate::restoring::{BackupCatalog, RestoreState, VERSION};
 use crate::state::Counters;
 use crate::{BindingId, Catalog, Cluster, Command, FeatureLevel, Topic};
 
-/// Rejects commands that would conflict with a restore in progress.
+/// While a backup is being restored, rejects the commands that would conflict with it, such as
+/// creating a topic.
 pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejection> {
     let creates = matches!(
         command,
@@ -70,8 +71,8 @@ pub(super) fn apply(
     Ok(progress.done)
 }
 
-/// Checks that the cluster is unused. Every cluster allocates ids from 1, so ids allocated here,
-/// even for deleted resources, would collide with those in the backup.
+/// Checks that nothing was ever created in this cluster. Ids that it has issued, even for resources
+/// deleted since, would collide with those in the backup.
 fn check_unused(catalog: &Catalog) -> Result<(), Rejection> {
     let Counters { next_topic, next_partition, next_producer, last_binding, .. } = catalog.counters;
     let fresh = Counters::default();
@@ -99,8 +100,8 @@ fn finish(
     let parts = catalog.restoring.as_ref().map(|restoring| &restoring.parts);
     let rows = parts.into_iter().flatten().flatten();
     let mut contents = BackupCatalog::read(catalog.space, rows.clone())?;
-    // Restore users and access rules only if all replicas support them; otherwise the replicas
-    // would diverge.
+    // Restore users and access rules only if the cluster's feature level guarantees that every node
+    // supports them. Otherwise the replicas would diverge.
     let has_access = current.feature_level >= FeatureLevel::SQS_AMQP;
     let access = AccessRows::read(catalog.space, rows.filter(|_| has_access))?;
     let (Some(backup), Some(counters)) = (contents.cluster, contents.counters) else {
@@ -129,8 +130,8 @@ fn finish(
     Ok(())
 }
 
-/// Advances the id counters past every id that the old cluster may have issued after the backup.
-/// This includes the catalog version, from which subscription ids and access rule numbers derive.
+/// After a restore, advances the id counters past all ids that the original cluster may have issued
+/// since the backup. The catalog version is advanced too, because some ids are derived from it.
 fn skip_ids(counters: &mut Counters, era: Era) {
     let Counters { version, next_topic, next_partition, next_producer, last_binding } = counters;
     let binding = &mut last_binding.get_or_insert(BindingId(0)).0;

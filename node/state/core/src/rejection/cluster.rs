@@ -14,8 +14,8 @@ pub enum NodeState {
     /// The node gets no new replicas, and its replicas are being moved away.
     #[n(1)]
     Draining,
-    /// The node was removed. The catalog keeps its row, so that its id is not mistaken for a new
-    /// node's.
+    /// The node was removed from the cluster. The catalog remembers it, so that it is not mistaken
+    /// for a new node.
     #[n(2)]
     Removed,
 }
@@ -30,8 +30,8 @@ impl fmt::Display for NodeState {
     }
 }
 
-/// The version of a shard's placement. A command that changes the placement names the version that
-/// it is based on.
+/// The version of a shard's assignment to nodes. A command that changes the assignment includes the
+/// version that it expects, so that stale commands are detected.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct PlacementVersion(#[n(0)] pub u64);

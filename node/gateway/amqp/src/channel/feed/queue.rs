@@ -15,8 +15,8 @@ use crate::channel::settler::RETRY_BACKOFF;
 use crate::channel::unacked::DeliveryOrigin;
 use crate::message::outbound::OutboundMessage;
 
-/// How long to wait for an in-flight receive to finish after each attempt to unregister the
-/// consumer.
+/// After unregistering a consumer, how long to wait for its pending receive request to end before
+/// unregistering it again.
 const FINAL_RECEIVE_TIMEOUT: Duration = Duration::from_millis(100);
 const DETACH_ATTEMPTS_MAX: usize = 20;
 
@@ -24,16 +24,17 @@ type ReceiveFuture = BoxFuture<'static, Result<Vec<Message>, Error>>;
 
 /// An AMQP consumer that is registered with the queue's leader.
 pub(in crate::channel) struct QueueConsumer {
-    /// Detects that the queue was deleted and recreated under the same name.
+    /// The queue's id, used to notice if the queue is deleted and another is created with the same
+    /// name.
     queue_id: u64,
     consumer: String,
     priority: i32,
     exclusive: bool,
-    /// The receive request in flight. It is still awaited after the consumer is canceled, because
-    /// it may return leased messages.
+    /// The pending request for messages from the queue. It is awaited even after the consumer is
+    /// canceled, because it may already have leased messages.
     pending_receive: Option<ReceiveFuture>,
-    /// Messages leased by the first receive, in [`Self::report_credit`]. The AMQP channel must take
-    /// them immediately, because their leases are not renewed here.
+    /// Messages that [`Self::report_credit`] received. The AMQP channel must take them at once,
+    /// because nothing renews their leases until it does.
     pub(in crate::channel) initial_messages: Vec<Message>,
 }
 
@@ -67,9 +68,9 @@ impl QueueConsumer {
         })
     }
 
-    /// Reports the consumer's credit to the leader with a short first receive, if the queue's
-    /// limits exempt messages that a waiting consumer can take. This covers messages published
-    /// right after `consume-ok`.
+    /// Tells the queue's leader how many messages the consumer can take, by making a short receive
+    /// before `consume-ok`. This is done only for queues whose limits do not count messages that a
+    /// waiting consumer can take.
     pub(in crate::channel) async fn report_credit(
         &mut self,
         session: &Session,
@@ -79,8 +80,8 @@ impl QueueConsumer {
     ) {
         if credit > 0 && session.queue_info(queue).is_ok_and(|it| it.settings.exempts_demand()) {
             let receive = self.request(queue, credit.min(MESSAGES_MAX), lease_ms, 1);
-            // Errors are ignored here: a permanent error recurs on the consumer's next receive and
-            // is reported then.
+            // Ignore an error: if it is permanent, the consumer's next receive gets it again and
+            // reports it.
             self.initial_messages = session.receive(receive).await.unwrap_or_default();
         }
     }
@@ -163,8 +164,8 @@ impl QueueConsumer {
         .boxed()
     }
 
-    /// Unregisters the consumer from the queue, which completes its in-flight receive. Dropping the
-    /// receive instead could leave messages leased but undelivered.
+    /// Unregisters the consumer from the queue, and waits for its pending receive request to end.
+    /// Simply dropping that request could leave messages leased but never delivered.
     async fn detach(&mut self, sink: &FeedSink) {
         let host = sink.conn.host();
         for _ in 0..DETACH_ATTEMPTS_MAX {
@@ -175,8 +176,8 @@ impl QueueConsumer {
                     self.pending_receive = None;
                     send_messages(sink, messages).await;
                 }
-                // Unregister the consumer again: its receive request may have reached the leader
-                // after the first attempt.
+                // The receive request is still pending. It may have reached the leader after the
+                // consumer was unregistered, so unregister again.
                 Err(_) if detached.is_ok() => {}
                 Ok(_) | Err(_) => return,
             }

@@ -46,7 +46,7 @@ impl SettingChanges {
         Ok(changes)
     }
 
-    /// Resets every setting that is not being set.
+    /// Resets to its default every topic setting that the request does not set.
     pub(super) fn reset_unlisted(&mut self) {
         let native_name = table::TOPIC.iter().filter_map(|row| match row.mapping {
             ConfigMapping::Native(name, _) => Some(name.to_owned()),
@@ -75,7 +75,8 @@ impl SettingChanges {
                     row.name
                 )));
             }
-            // Each list config supports exactly one value.
+            // Each list-valued config accepts only one value, so appending can change nothing. Just
+            // check the value.
             ConfigChange::Append(value) => return check_item(row, value),
             ConfigChange::Subtract(value)
                 if check_item(row, value).is_err() || value.is_empty() =>
@@ -150,7 +151,7 @@ fn translate_value(
     }
 }
 
-/// Checks a value against the config's fixed value or its allowed list items.
+/// Checks that `value` is supported for this Kafka config, without changing any setting.
 fn check_item(row: &ConfigDefinition, value: &str) -> Result<(), AdminError> {
     match row.mapping {
         ConfigMapping::Fixed(only, _) if only.eq_ignore_ascii_case(value) => Ok(()),

@@ -80,7 +80,8 @@ async fn settings(
     }
 }
 
-/// Returns a config's synonyms: the explicitly set value, if any, then the default.
+/// Returns the `synonyms` of a config in a DescribeConfigs response: its explicitly set value, if
+/// any, and then its default.
 fn synonyms(one: &ConfigEntry) -> Vec<DescribeConfigsSynonym> {
     let synonym = |name: &str, value: &str, source: ConfigSource| {
         DescribeConfigsSynonym::default()
