@@ -37,7 +37,8 @@ async fn start(node: u32, disk: &Disk, leader: Option<&RaftNode>) -> RaftNode {
     node
 }
 
-/// With `by_append`, heartbeats are disabled, so an AppendEntries request detects the loss.
+/// Tests a follower that loses acknowledged entries. With `by_append`, the leader finds out from an
+/// append instead of a heartbeat.
 async fn lose_entries(by_append: bool) {
     let (old, new) = (replica(2, 1), replica(2, 2));
     let one = start(1, &Disk::new(), None).await;

@@ -161,8 +161,8 @@ const COLUMNS: [Column; 11] = [
     ("RSS MiB", 0, |report| report.rss_mb_max),
 ];
 
-/// Metrics that few workloads have. The notes column shows each as its value followed by the suffix
-/// given here.
+/// Metrics that only a few workloads report. They share the table's notes column, each followed by
+/// the text given here.
 const NOTES: [Column; 4] = [
     ("% of one core", 1, |report| report.cluster_cpu_share.map(|share| share * 100.0)),
     ("x the CPU of gRPC", 2, |report| report.cpu_of_grpc),
@@ -170,8 +170,8 @@ const NOTES: [Column; 4] = [
     (" KiB each", 1, |report| report.kib_each),
 ];
 
-/// Formats the runs as a Markdown table. Each workload has one row, plus a result row and a ratio
-/// row for each `--compare` value.
+/// Formats the runs as a Markdown table with one row per workload. Each `--compare` value adds two
+/// rows per workload: its results, and the ratios.
 pub fn table(runs: &[Run]) -> String {
     let mut rows = vec![vec!["workload".to_owned()]];
     rows[0].extend(COLUMNS.map(|(heading, _, _)| heading.to_owned()));
@@ -236,8 +236,8 @@ fn row(label: &str, reports: &[&Report]) -> Vec<String> {
     cells
 }
 
-/// Returns the row of ratios. They are computed per repetition, so that a temporary slowdown of the
-/// machine affects both sides.
+/// Returns the table row that compares two configurations. Each ratio is taken within one
+/// repetition, so that a temporary slowdown affects both alike.
 fn ratios(label: &str, primary: &[&Report], others: &[&Report]) -> Vec<String> {
     let mut cells = vec![label.to_owned()];
     cells.extend(COLUMNS.map(|(_, _, metric)| {
@@ -246,7 +246,7 @@ fn ratios(label: &str, primary: &[&Report], others: &[&Report]) -> Vec<String> {
         Spread::of(ratios.filter(|ratio| ratio.is_finite()))
             .map_or_else(String::new, |spread| format!("{}x", spread.show(2)))
     }));
-    // Omit the ratio of the in-flight column, which is always 1.
+    // Leave the in-flight column empty: both configurations use the same limit.
     cells[1].clear();
     cells.push(String::new());
     cells

@@ -59,7 +59,7 @@ impl Secret {
     /// Performs the connecting side of the handshake. The listener proves the secret first.
     ///
     /// # Errors
-    /// The peer does not know the secret, or the connection fails.
+    /// Fails if the peer does not know the secret, or on a connection error.
     pub async fn dial(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
         let dialer = nonce();
         stream.write_all(&hello(&dialer)).await?;
@@ -74,7 +74,7 @@ impl Secret {
     /// Performs the listening side of the handshake: proves the secret, then verifies the peer.
     ///
     /// # Errors
-    /// The peer does not know the secret, or the connection fails.
+    /// Fails if the peer does not know the secret, or on a connection error.
     pub async fn accept(
         &self,
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),

@@ -93,8 +93,8 @@ pub(crate) fn queue_identity(queue: u64) -> u64 {
     xxh64(&bytes, 0)
 }
 
-/// Returns the stable hash that determines the positions of a conditional binding to `exchange` on
-/// a consistent-hash ring. `gate` identifies the binding.
+/// Returns the stable hash that places a binding on a consistent-hash ring, for a binding to
+/// `exchange` that has a condition. `gate` is the binding's id.
 pub(crate) fn gate_identity(gate: u64, exchange: &str) -> u64 {
     let mut bytes = vec![b'g'];
     bytes.extend_from_slice(&gate.to_le_bytes());

@@ -1,9 +1,8 @@
 //! Leases that guarantee to a node that its catalog copy has every acknowledged change.
 //!
-//! A node renews its lease in the background with a linearizable read at the catalog's leader, and
-//! reports its applied index each time. A change is acknowledged only when every node has applied
-//! it or lost its lease. So a node with a valid lease knows, without a round trip, that a binding,
-//! queue or rule does not exist.
+//! A node renews its lease in the background at the catalog's leader, and reports its applied index
+//! each time. A catalog change is acknowledged only after every node has applied it or lost its
+//! lease. So a node with a valid lease can answer "not found" from its own copy.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,36 +16,38 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::error::Error;
 use crate::node::Node;
 
-/// Duration of a node's lease on its catalog copy, counted from when the request is sent. It
-/// outlasts an election, and limits how long a failed node delays catalog changes. Not
-/// configurable: all nodes must agree on it.
+/// Duration of the lease that lets a node trust its copy of the catalog, counted from its request.
+/// Long enough to outlast an election; a failed node can delay catalog changes by this much. Not
+/// configurable, because all nodes must agree on it.
 pub(crate) const LEASE: Duration = Duration::from_secs(2);
-/// How long a node relies on its catalog lease. Shorter than the lease itself, to allow for clock
-/// drift.
+/// How long a node trusts its copy of the catalog after renewing its lease. Shorter than the lease,
+/// to allow for clock drift.
 const LEASE_USED: Duration = Duration::from_millis(1_800);
-/// The time between renewals while the catalog does not change.
+/// Time between renewals of a node's lease on its catalog copy, while the catalog does not change.
 const RENEW_INTERVAL: Duration = Duration::from_millis(400);
 
-/// The leases that this node has granted as the catalog's leader.
+/// The leases that this node, as the catalog's leader, has granted. A lease lets a node trust its
+/// own copy of the catalog.
 pub(crate) struct LeaseTable(watch::Sender<Grants>);
 
 #[derive(Default)]
 struct Grants {
     holders: BTreeMap<NodeId, Holder>,
-    /// The latest term in which this node led, and when the leases of earlier leaders expire.
+    /// The latest term in which this node led the catalog, and the time by which all leases granted
+    /// by earlier leaders have expired.
     inherited: Option<(u64, Instant)>,
 }
 
 struct Holder {
-    /// The catalog index that the lease holder last reported as applied. Its later leases always
-    /// include this index, even after it restarts.
+    /// The highest catalog log index that the node has reported as applied. It catches up to at
+    /// least this index before using a new lease, even after a restart.
     applied: u64,
     expires: Instant,
 }
 
 impl Grants {
-    /// Returns the time until which one of `nodes` may use a copy of the catalog that lacks the
-    /// entry `index`.
+    /// Returns until when any of `nodes` may still trust a copy of the catalog that lacks log entry
+    /// `index`.
     fn stale_until(&self, nodes: &[NodeId], index: u64) -> Option<Instant> {
         let inherited = self.inherited.map(|(_, expires)| expires);
         let until = |node: &NodeId| match self.holders.get(node) {
@@ -62,8 +63,8 @@ impl LeaseTable {
         Self(watch::Sender::default())
     }
 
-    /// Records a node's lease on its catalog copy. Call it before reading the commit index for that
-    /// node, or a change committed in between would not wait for the node.
+    /// Records that a node may trust its catalog copy for one lease period. Call it before reading
+    /// the commit index for that node, so that every later change waits for the node.
     pub(crate) fn grant(&self, lease: CatalogLease) {
         let expires = Instant::now() + LEASE;
         self.0.send_modify(|grants| {
@@ -73,8 +74,8 @@ impl LeaseTable {
         });
     }
 
-    /// Records that this node leads the catalog in `term`. Leases granted by earlier leaders are
-    /// unknown, so they are assumed to last one more lease period.
+    /// Records that this node leads the catalog in `term`. It cannot know which leases earlier
+    /// leaders granted, so it assumes that every node has one for a full lease period.
     pub(crate) fn observe_term(&self, term: u64) {
         self.0.send_if_modified(|grants| {
             let is_new = grants.inherited.is_none_or(|(known, _)| known < term);
@@ -88,7 +89,8 @@ impl LeaseTable {
     /// Waits until every node in `nodes` has applied the catalog entry `index`, or its lease on its
     /// catalog copy has expired.
     pub(crate) async fn wait_for_holders(&self, nodes: &[NodeId], index: u64) {
-        // Wait at most one lease period: any lease granted from now on already includes `index`.
+        // Wait at most one lease period: a node that gets a lease from now on must apply `index`
+        // before using it.
         let limit = Instant::now() + LEASE;
         let mut grants = self.0.subscribe();
         loop {
@@ -105,7 +107,7 @@ impl Node {
     /// Contacts the catalog's leader only if the lease has expired.
     ///
     /// # Errors
-    /// The lease has expired, and no leader responded in time.
+    /// Fails if this node's lease on its catalog copy has expired and no leader responds in time.
     pub async fn ensure_current_catalog(&self, deadline: Instant) -> Result<(), Error> {
         if self.catalog.is_current() {
             return Ok(());
@@ -114,7 +116,7 @@ impl Node {
         Box::pin(self.catalog_barrier(deadline)).await
     }
 
-    /// Renews this node's lease. Never returns.
+    /// Keeps renewing the lease that lets this node trust its copy of the catalog. Never returns.
     pub(crate) async fn renew_catalog_lease(&self) {
         loop {
             if self.renew_once().await.is_none() {
@@ -130,8 +132,8 @@ impl Node {
         let lease = Some(CatalogLease { node: self.id.0, applied_index });
         let request = BarrierRequest { lease, ..BarrierRequest::default() };
         let index = self.catalog_index(request, sent + LEASE).await?;
-        // Do not request another lease until this replica has caught up. Each lease held by a stuck
-        // replica delays every catalog change.
+        // Catch up before renewing the lease again. Otherwise a stuck replica would keep its lease
+        // and delay every catalog change.
         loop {
             let reached = timeout(RENEW_INTERVAL, replica.wait_applied(LogIndex(index))).await;
             self.is_catalog_replica(&replica).then_some(())?;
@@ -140,16 +142,16 @@ impl Node {
             }
         }
         self.catalog.extend_lease(sent + LEASE_USED);
-        // Renew the lease as soon as a catalog change is applied. The renewal reports the change to
-        // the leader, which waits for that before it acknowledges the change.
+        // Renew early if the catalog changes. The leader acknowledges a change only after renewals
+        // report it as applied.
         let changed = replica.wait_applied(LogIndex(applied_index + 1));
         let _ = timeout_at(sent + RENEW_INTERVAL, changed).await;
         Some(())
     }
 
     fn is_catalog_replica(&self, replica: &Shard) -> bool {
-        // Also check for failure: a replica that is restarted after a failure keeps its id, but
-        // this handle to it is dead.
+        // A failed replica is restarted under the same id, so comparing ids alone would accept a
+        // dead handle.
         !replica.has_failed()
             && self
                 .raft

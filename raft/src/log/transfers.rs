@@ -1,7 +1,7 @@
 //! Tracks snapshots sent to followers that have not caught up yet.
 //!
-//! openraft ignores snapshot transfers when it purges the log, so the purge policy checks them
-//! here.
+//! A follower needs the log entries that come after its snapshot. openraft does not keep them from
+//! being purged, so the purge policy consults this module.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};

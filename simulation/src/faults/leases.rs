@@ -14,7 +14,7 @@ use crate::history::Ms;
 
 const LEASES: FaultKind = FaultKind { leases: true, ..DEFAULTS };
 
-/// A follower restarts and loses its in-memory record of the leader's lease.
+/// A fault in which a follower restarts, and so forgets that the leader's lease is still running.
 pub const RESTART_IN_LEASE: FaultKind = FaultKind {
     name: "restart-in-lease",
     description: "some nodes lose contact with the leader and start an election; a follower that \
@@ -33,7 +33,7 @@ struct RestartInLease {
 struct PendingRestart {
     shard: u32,
     leader: u32,
-    /// The followers that the leader needs for a quorum.
+    /// The followers that the leader can still reach, and needs for its quorum.
     followers: Vec<u32>,
     /// The time at which one of `followers` restarts.
     at: Ms,
@@ -57,15 +57,15 @@ impl Fault for RestartInLease {
                 cluster.cut(&host(*rival), &host(leader), number);
             }
         }
-        // Cut writing clients off from the leader's side, so that the isolated followers' logs stay
-        // up to date and they can win an election.
+        // Keep writes from reaching the leader. The isolated followers' logs then stay up to date,
+        // so they can win an election.
         for writer in cluster.writer_hosts() {
             for node in others.iter().chain([&leader]) {
                 cluster.cut(&writer, &host(*node), number);
             }
         }
-        // Wait until the leader's lease has expired on the isolated followers, and then for their
-        // election timeout.
+        // Schedule the restart for when the isolated followers start an election: after the
+        // leader's lease and their election timeout.
         let raft = &cluster.params.raft;
         let at = cluster.now() + 2 * raft.election_timeout_ms_max + raft.heartbeat_ms + 200;
         let detail =

@@ -1,8 +1,8 @@
 //! The `mutants` command: verifies that the checks detect each mutant (deliberate bug). A seed that
 //! fails in the same way without the mutant does not count as detecting it.
 //!
-//! Each mutant is first replayed with its seed from `mutant-seeds.txt`. Any code change can alter
-//! the run of a seed, so if that seed no longer detects the mutant, other seeds are searched.
+//! Each mutant is first run with its known seed from `mutant-seeds.txt`. Code changes can make that
+//! seed miss the bug; other seeds are then tried.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -126,7 +126,8 @@ fn replay<'a>(
         .iter()
         .filter_map(|name| Some((name.as_str(), *known.get(name.as_str())?)))
         .collect();
-    // Mutants with the same profile and seed share one control run without a mutant.
+    // Each seed is also run without a bug, for comparison. Bugs with the same profile and seed
+    // share that run.
     let key = |(name, seed): (&str, u64)| (names::profile_of(name), seed);
     let controls: BTreeMap<_, _> = jobs.iter().map(|job| (key(*job), OnceLock::new())).collect();
     let work = |(name, seed): (&'a str, u64), stop: &CancelFlag| {
@@ -161,8 +162,8 @@ enum Trial {
 }
 
 impl Trial {
-    /// Classifies a run with the mutant. If it failed, `control` runs the same seed without the
-    /// mutant.
+    /// Decides whether a run detected its deliberate bug. If the run failed, `control` reruns the
+    /// seed without the bug for comparison.
     fn classify(with: ChildOutcome, control: impl FnOnce() -> ChildOutcome) -> Self {
         match with {
             ChildOutcome::Finished(with) if with.failure().is_some() => {

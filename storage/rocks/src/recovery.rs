@@ -1,5 +1,5 @@
-//! Checks for lost data before RocksDB opens a store. A background thread persists what they rely
-//! on: the highest synced sequence number and the list of required files.
+//! Detects lost data before RocksDB opens a store. For this, a background thread saves the highest
+//! synced sequence number and the list of files that must exist.
 
 use std::io;
 use std::path::Path;
@@ -21,8 +21,8 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// stops: it could no longer detect lost writes.
 const FAILURES_MAX: u32 = 3;
 
-/// Restores the end of the WAL from its copy in the journal file, and records in `mark` the highest
-/// sequence number known to be synced. RocksDB must recover at least up to that number.
+/// Prepares a store for opening. Restores the end of the WAL from the journal file, and saves in
+/// `mark` the highest synced sequence number, which RocksDB must then recover.
 pub fn prepare(
     dir: &Path,
     mark: &mut DurabilityMark,
@@ -36,16 +36,16 @@ pub fn prepare(
     journal::restore(dir, &copies)?;
     if let Some(markers) = SyncMarkers::load(dir)? {
         let synced = markers.scan_logs(dir)?.max(markers.highest_in(&copies));
-        // Persist the highest synced sequence number now. RocksDB is about to delete the WAL, the
-        // only other evidence of it, and lost writes must still be detected at the next open.
+        // Save the highest synced sequence number now, because RocksDB is about to delete the WAL
+        // that it was read from. The next open needs it to detect lost writes.
         mark.advance(synced).and_then(|()| mark.sync()).map_err(failed)?;
     }
     wal_links::link(dir);
     inventory.set_journal(false).and_then(|()| journal::remove(dir)).map_err(failed)
 }
 
-/// A thread that periodically persists the highest synced sequence number and the list of required
-/// files, so that commits need not wait for that. Dropping this value stops the thread.
+/// A background thread that saves the data needed to detect lost writes: the highest synced
+/// sequence number and the list of required files. Dropping this value stops the thread.
 pub struct BackgroundSync {
     stop: SyncSender<()>,
     thread: Option<JoinHandle<()>>,
@@ -84,7 +84,7 @@ impl BackgroundSync {
 
 impl Drop for BackgroundSync {
     fn drop(&mut self) {
-        // These fail only if the thread already exited with an error, which was reported.
+        // Ignore errors: they mean that the thread has already exited and reported its failure.
         let _ = self.stop.send(());
         let _ = self.thread.take().map(JoinHandle::join);
     }

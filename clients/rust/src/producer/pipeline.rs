@@ -2,15 +2,14 @@
 //!
 //! This module uses no clock, task or connection. The rules for an idempotent producer:
 //!
-//! - A node detects duplicates among a producer's last five batches. The distance from the oldest
-//!   unfinished batch to the newest batch therefore never exceeds the window: a finished batch
-//!   occupies its slot until all earlier batches have finished.
+//! - A node detects duplicates only among a producer's last five batches. So a new batch is
+//!   admitted only within a fixed window that starts at the oldest unfinished batch.
 //! - After a failure, nothing is sent until every in-flight attempt has a result. The remaining
 //!   batches are then resent in order with their original sequence numbers. Batches that were
 //!   stored are detected as duplicates, and batches that were out of sequence now succeed.
-//! - A batch that fails permanently leaves a gap in the sequence. The producer then starts a new
-//!   epoch and renumbers the later batches from 0. A batch that may have been stored in the old
-//!   epoch could be duplicated that way, so it fails with an unknown outcome instead.
+//! - A batch that fails permanently leaves a gap in the sequence numbers. The producer then starts
+//!   a new epoch and renumbers the later batches from 0. A batch that may already be stored is not
+//!   resent, which could duplicate it: it fails with an unknown outcome.
 
 use std::collections::VecDeque;
 
@@ -75,9 +74,9 @@ pub(crate) enum PipelineStep {
     Send,
     /// Wait for the responses to all in-flight batches.
     Drain,
-    /// Find the leader, then call [`Pipeline::resume`].
+    /// Find the partition's leader again, then call [`Pipeline::resume`].
     Resume,
-    /// Get a new epoch, then call [`Pipeline::restart`].
+    /// Get a new producer epoch, then call [`Pipeline::restart`].
     NewEpoch,
     /// Stop permanently: the producer is fenced.
     Stop,
@@ -214,11 +213,12 @@ impl<T> Pipeline<T> {
             AttemptResult::Stored => Some(BatchOutcome::Stored),
             AttemptResult::NotStored => None,
             AttemptResult::Unknown => (!idempotent).then_some(failed),
-            // The sequence gap may be due to earlier batches that are unfinished, so retry after
-            // them.
+            // The batch was out of sequence, possibly because an earlier batch is unfinished. Retry
+            // it after that one.
             AttemptResult::Gap if index > 0 => None,
-            // No earlier batch is outstanding, so the partition has lost this producer's state.
-            // This batch was not stored, so it can be resent in a new epoch.
+            // Out of sequence although all earlier batches are finished: the partition has
+            // forgotten this producer. The batch was not stored, so resend it under a new producer
+            // epoch.
             AttemptResult::Gap if idempotent && !entry.maybe_stored => {
                 self.has_gap = true;
                 None
@@ -261,8 +261,8 @@ impl<T> Pipeline<T> {
         self.stalled = false;
     }
 
-    /// Continues after [`PipelineStep::NewEpoch`]: the remaining batches are renumbered from 0 and
-    /// resent. Batches that may already be stored are removed and returned instead.
+    /// Renumbers the remaining batches from 0 under a new producer epoch, so that they are resent.
+    /// Batches that may already be stored are not resent, but returned.
     pub(crate) fn restart(
         &mut self,
         (producer_id, epoch): (u64, u32),

@@ -127,8 +127,8 @@ impl Sample {
                 let Some((earlier, _)) = before.queue(*queue) else { continue };
                 let flow = flows.entry(*queue).or_default();
                 flow.records_in = now.stored.saturating_sub(earlier.stored) as f64 / seconds;
-                // `delivered` can decrease, because deliveries that reached no consumer are
-                // subtracted from it.
+                // The `delivered` counter can decrease: a delivery that never reached its consumer
+                // is subtracted again.
                 flow.records_out = now.delivered.saturating_sub(earlier.delivered) as f64 / seconds;
             }
         }

@@ -1,9 +1,9 @@
 //! Audit logging of session calls: which operations make changes, and how their entries are
 //! written.
 //!
-//! Every session method that checks a permission gets a [`Call`] and passes its result through it.
-//! A call that makes a change is logged exactly once, with its outcome, even if it is rejected or
-//! its client disconnects. Other calls allocate nothing, and are logged only when denied.
+//! Every session method that checks a permission reports its result through a [`Call`]. A request
+//! that changes something is logged exactly once with its outcome, even if it is rejected or its
+//! client disconnects. Other requests are logged only when denied.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ impl Verb {
             | Self::Bind
             | Self::Unbind => Some("exchange"),
             Self::SetParameter | Self::ClearParameter => Some("parameter"),
-            // A backup changes nothing, but exposes all data.
+            // A backup changes nothing, but is audited like a change because it exposes all data.
             Self::BeginBackup
             | Self::AddNode
             | Self::RemoveNode
@@ -115,7 +115,8 @@ impl<'a> Call<'a> {
         call
     }
 
-    /// Adds an audit entry, for an operation that changes something only with certain arguments.
+    /// Adds an audit entry to a request that is usually not audited, because this time it changes
+    /// something.
     pub(super) fn add(&mut self, kind: &'static str, name: &str, detail: impl FnOnce() -> String) {
         if self.caller.auth.is_audited() {
             self.entries.push(AuditEntry { kind, name: name.to_owned(), detail: detail() });
@@ -127,14 +128,14 @@ impl<'a> Call<'a> {
         self.entries.iter_mut().for_each(|entry| entry.name = name.to_string());
     }
 
-    /// Sets the detail text of the call's audit entries, for information that is known only from
-    /// the result.
+    /// Sets the detail text of the request's audit entries. Use it for details that are known only
+    /// once the request has run.
     pub(super) fn set_detail(&mut self, detail: &str) {
         self.entries.iter_mut().for_each(|entry| detail.clone_into(&mut entry.detail));
     }
 
-    /// Returns the call if `checked` is `Ok`; otherwise records it as rejected in the metrics and
-    /// the audit log.
+    /// Returns `self` if `checked` is `Ok`. Otherwise records the request as rejected in the
+    /// metrics and the audit log, and returns the error.
     pub(super) fn ensure(mut self, checked: Result<(), Error>) -> Result<Self, Error> {
         let Err(error) = checked else { return Ok(self) };
         self.write(|_| (false, Some(&error)));
@@ -161,11 +162,13 @@ impl<'a> Call<'a> {
         results
     }
 
-    /// Writes the call's audit entries. `outcome` maps an entry's index to (allowed, error).
+    /// Writes the request's audit entries. For each entry's index, `outcome` returns whether it was
+    /// allowed, and its error if any.
     fn write<'e>(&mut self, outcome: impl Fn(usize) -> (bool, Option<&'e Error>)) {
         for (index, mut entry) in self.entries.drain(..).enumerate() {
             let (allowed, failure) = outcome(index);
-            // The error names the missing permission, which may be on a different object.
+            // Add the error text of a denial: it names the missing permission, which may concern
+            // another object.
             if let Some(error) = failure.filter(|error| error.kind == ErrorKind::Denied) {
                 let separator = if entry.detail.is_empty() { "" } else { "; " };
                 entry.detail = format!("{}{separator}{}", error.detail, entry.detail);
@@ -218,8 +221,8 @@ impl Caller {
     }
 }
 
-/// Audit logging for permission checks and changes that a gateway makes itself. `verb` is the
-/// operation name to log.
+/// Lets a protocol gateway check permissions and write audit entries for operations that it handles
+/// itself. `verb` is the operation name to log.
 impl Session {
     /// Checks a permission, and audits a denial.
     ///
@@ -234,7 +237,7 @@ impl Session {
         self.caller.audit_denial(verb, kind, name);
     }
 
-    /// Audits a completed change of the gateway's own state.
+    /// Writes an audit entry for a change that a protocol gateway made to its own state.
     pub fn audit_change(&self, verb: &str, kind: &str, name: &str) {
         if self.caller.auth.is_audited() {
             self.caller.audit(verb, (kind, name), true, "ok", "");
@@ -248,7 +251,7 @@ pub(super) fn settings(
     reset: &[String],
     validate_only: bool,
 ) -> String {
-    // `label.*` settings have the longest values, so they come last and are truncated first.
+    // Put the long `label.*` settings last, so that truncating the audit entry cuts them first.
     let (labels, others): (Vec<_>, Vec<_>) = set.iter().partition(|it| it.0.starts_with("label."));
     let pair = |(name, value): (&String, &String)| format!("{name:?}={value:?}");
     let mut parts = Vec::from_iter(validate_only.then(|| "validate_only".to_owned()));

@@ -28,7 +28,8 @@ impl Session {
     /// Whether a virtual host exists.
     ///
     /// # Errors
-    /// The node is not ready, or the cluster's feature level is too low.
+    /// Fails if the node is not ready, or if the cluster's feature level is too low for virtual
+    /// hosts.
     pub fn has_host(&self, name: &str) -> Result<bool, Error> {
         let catalog = &self.services.node.catalog;
         self.services.queues.check_amqp_level("a virtual host")?;
@@ -63,7 +64,8 @@ impl Session {
     /// Creates or replaces a parameter. The change is in effect on every node on return.
     ///
     /// # Errors
-    /// An unknown virtual host, an invalid value, an exceeded limit, or an unavailable catalog.
+    /// Fails if the virtual host is unknown, the value is invalid, a limit is exceeded, or the
+    /// catalog is unavailable.
     pub async fn set_parameter(&self, parameter: Parameter) -> Result<(), Error> {
         let (verb, component) = (Verb::SetParameter, parameter.key.component);
         // Global parameters may contain credentials, so their values are not audited.
@@ -84,7 +86,8 @@ impl Session {
     /// Deletes a parameter, if it exists. A virtual host is deleted with everything in it.
     ///
     /// # Errors
-    /// The key is the virtual host `/`, which cannot be deleted, or the catalog is unavailable.
+    /// Fails if `key` names the virtual host `/`, which cannot be deleted, or if the catalog is
+    /// unavailable.
     pub async fn clear_parameter(&self, key: ParameterKey) -> Result<(), Error> {
         let call = self.start_change(Verb::ClearParameter, &key, "")?;
         call.finish(self.change_parameters(Command::ClearParameter(key)).await)
@@ -118,7 +121,7 @@ impl Session {
     /// Deletes the queue or topic with this id, if it exists; never a later one of the same name.
     ///
     /// # Errors
-    /// The client lacks permission to delete it, or the catalog is unavailable.
+    /// Fails if the client lacks permission to delete it, or if the catalog is unavailable.
     pub async fn delete_by_id(&self, id: u64) -> Result<(), Error> {
         let (node, id) = (&self.services.node, TopicId(id));
         let found = node
@@ -137,8 +140,9 @@ impl Session {
         self.services.node.catalog.read(|catalog| catalog.version().0)
     }
 
-    /// The ids of the topics and queues that changed after a catalog version, each with its name
-    /// unless it is deleted or hidden from the client. `None` if the changes are not known.
+    /// Returns the ids and names of the topics and queues that changed after catalog version
+    /// `version`; `None` if that is unknown. Deleted ones, and those hidden from the client, have
+    /// no name.
     #[must_use]
     pub fn topics_changed_since(&self, version: u64) -> Option<Vec<(u64, Option<String>)>> {
         let visible = self.caller.visible(Right::Describe, &[Kind::Queue, Kind::Topic]);
@@ -161,8 +165,8 @@ impl Session {
         self.services.node.catalog_barrier(self.services.node.default_deadline()).await
     }
 
-    /// Waits until every serving node has this node's catalog version. Call it before confirming a
-    /// declaration of an existing object, whose creation may not have reached all nodes yet.
+    /// Waits until every serving node has caught up with this node's catalog. Call it before
+    /// telling a client that an object already exists, so that all nodes know the object.
     pub async fn await_catalog_sync(&self) {
         Box::pin(self.services.node.sync_catalog_all()).await;
     }

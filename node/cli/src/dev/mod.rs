@@ -101,7 +101,7 @@ fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {
             format!("--peer-listen={}", local(port + 1)),
             format!("--http-listen={}", local(port + 2)),
             format!("--initial-members={members}"),
-            // All nodes are initial members, so there is no existing cluster to wait for.
+            // All nodes start together, so skip the wait for an existing cluster to contact them.
             "--set=cluster.founding_wait_ms=0".to_owned(),
         ];
         for (gateway, ports) in &ports.gateways {

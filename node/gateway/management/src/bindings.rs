@@ -53,8 +53,8 @@ impl BindingEndpoints {
         Ok(host.unbind(self.find(host, key)?).await?)
     }
 
-    /// Finds a binding by its properties key. Tools also identify a binding without arguments by
-    /// its unescaped routing key.
+    /// Finds a binding by its RabbitMQ `properties_key`. A binding without arguments is also found
+    /// by its plain routing key, which some tools send.
     fn find(&self, host: &VirtualHost, key: &str) -> Result<Binding> {
         let all = between(host, Some(&self.source), Some(&self.destination))?;
         let plain = || all.iter().find(|one| one.key == key && one.arguments.is_empty());

@@ -44,11 +44,10 @@ impl Table {
         self.route_where(exchange, keys, headers, output, |_| Verdict::Accepted)
     }
 
-    /// Like [`Table::route_keys`], but asks `accept` before routing to a queue or following a
-    /// conditional binding. A rejected binding does not count as a match. An undecided binding is
-    /// not followed but counts as a match, so the alternate exchange is skipped and the result is
-    /// provisional. `accept` is called once per matching binding and key, until it accepts that
-    /// destination.
+    /// Like [`Table::route_keys`], but `accept` decides on each matching binding that leads to a
+    /// queue or has a condition. A rejected binding counts as not matching. An undecided one is not
+    /// followed, but suppresses the alternate exchange, so the result is provisional. `accept` is
+    /// called once per binding and key, until it accepts that destination.
     ///
     /// # Errors
     /// Same as [`Table::route`].

@@ -37,9 +37,9 @@ fn parse_mem_total(meminfo: &str) -> Option<u64> {
     kib.checked_mul(1_024)
 }
 
-/// Returns the memory limits of a cgroup and its ancestors. `line` is `0::/path` in cgroup v2 and
-/// `9:memory:/path` in v1. In a container the path may be the host's; the limit is then at the root
-/// of the hierarchy.
+/// Returns the memory limits of a cgroup and its ancestors. `line` is from `/proc/self/cgroup`:
+/// `0::/path` (v2) or `9:memory:/path` (v1). The root is included, because a container's limit may
+/// be there.
 fn cgroup_limits(root: &Path, line: &str) -> Vec<u64> {
     let mut parts = line.splitn(3, ':').skip(1);
     let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else { return Vec::new() };

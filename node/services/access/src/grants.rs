@@ -34,8 +34,8 @@ pub fn readable_topics(access: &Access, user: &str, roles: &[String]) -> NameFil
     NameFilter::matching(move |topic| grants.allow(Right::Read, Kind::Topic, topic))
 }
 
-/// Whether `prefix` ends inside the `vhost:` marker, like `v`. Such a prefix is meant for plain
-/// names, and must not match the names of all virtual hosts.
+/// Whether `prefix` is an incomplete `vhost:`, such as `v`. A rule with such a prefix must not
+/// match the resources of virtual hosts, whose names all start with `vhost:`.
 fn is_partial_vhost_prefix(prefix: &str) -> bool {
     !prefix.is_empty()
         && prefix.len() < host::NATIVE_PREFIX.len()
@@ -47,7 +47,7 @@ fn is_partial_vhost_prefix(prefix: &str) -> bool {
 pub(crate) struct Grants {
     /// Whether everything is allowed, regardless of rules.
     everything: bool,
-    /// Cluster-wide rights. Only the entries for the kinds of a [`Scope`] are used.
+    /// Rights on cluster-wide kinds of resource ([`Scope`]), which have no names.
     scopes: Masks,
     names: BTreeMap<String, Masks>,
     prefixes: Vec<(String, Masks)>,
@@ -75,7 +75,8 @@ impl Grants {
                 &[Right::Read, Right::Describe]
             };
             for kind in Kind::ALL.iter().filter(|kind| **kind != Kind::Access) {
-                // The built-in reader and writer roles may only describe the cluster.
+                // On the cluster resource itself, the built-in reader and writer roles get only
+                // `Describe`.
                 let of_cluster: &[Right] = &[Right::Describe];
                 let rights = if *kind == Kind::Cluster { of_cluster } else { rights };
                 grants.add(&Rule {
@@ -127,7 +128,8 @@ impl Grants {
         }
     }
 
-    /// Returns the bit masks of allowed and denied rights. For a [`Scope`], `name` is ignored.
+    /// Returns the bit masks of allowed and denied rights on a resource. `name` is ignored for
+    /// cluster-wide kinds of resource ([`Scope`]).
     fn rights(&self, kind: Kind, name: &str) -> (u32, u32) {
         let of = |masks: &Masks| (masks.allowed[kind as usize].0, masks.denied[kind as usize].0);
         if Scope::of(kind).is_some() {
@@ -183,9 +185,9 @@ impl Grants {
             })
     }
 
-    /// Whether publishing through the default exchange is allowed. This requires a RabbitMQ-style
-    /// write permission. Any rule that denies writes in the virtual host forbids it, because the
-    /// default exchange could bypass that rule.
+    /// Whether the user may publish through the default exchange. This needs a RabbitMQ-style write
+    /// permission. That exchange reaches every queue, so any rule that denies writes in the virtual
+    /// host forbids it.
     pub(crate) fn may_use_default_exchange(&self, host: &str) -> bool {
         let is_denied = |kind: &Kind| self.is_denied_any(Right::Write, *kind, Some(host));
         let permits = |permission: &Permission| permission.rights("amq.default").has(Right::Write);

@@ -105,7 +105,7 @@ impl Usage {
     /// Counts a request.
     ///
     /// # Errors
-    /// `Throttled`, if the request rate quota is exceeded.
+    /// Fails with `Throttled` if the request rate quota is exceeded.
     pub fn request(&self) -> Result<(), Error> {
         let rate = lock(&self.quota).requests_per_s;
         if rate == 0 {

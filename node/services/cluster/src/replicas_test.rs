@@ -20,8 +20,8 @@ fn placement(bootstrapped: bool, voters: &[ReplicaId]) -> Placement {
     }
 }
 
-/// All placements for this node: none, no replica here, or a replica of incarnation 2 as a voter,
-/// as a target or as lost; each before and after bootstrap.
+/// Returns test cases for every way in which the catalog can assign a shard to this node: not at
+/// all, as a voter, as the target of a move, or as lost.
 fn placements() -> Vec<(&'static str, Option<Placement>, Option<ReplicaId>)> {
     let (mine, others) = (id(1, 2), [id(2, 1), id(3, 1)]);
     let all = [mine, others[0], others[1]];
@@ -55,15 +55,16 @@ fn every_combination_has_its_step() {
         for present in here {
             let expected = match (wanted, present) {
                 (None, None) => None,
-                // An unwanted replica is dropped, whether it has failed or not.
+                // A replica that the catalog does not assign to this node is dropped, whether or
+                // not it has failed.
                 (None, Some((replica, _))) => Some(Step::Drop(replica)),
-                // A voter added after bootstrap had to catch up first, so it once existed here and
-                // is now lost.
+                // A replica added after bootstrap becomes a voter only once it has data. If it is
+                // missing now, that data was lost.
                 (Some(wanted), None) if bootstrapped && what == "a voter" => {
                     Some(Step::Report(wanted))
                 }
-                // A wanted replica that never existed here is created; its group is bootstrapped
-                // only if the catalog lists it as not bootstrapped.
+                // A missing replica that never existed on this node is created. It gets initial
+                // voters only if its Raft group is not bootstrapped yet.
                 (Some(wanted), None) => Some(Step::Create(wanted, initial_voters.clone())),
                 (Some(wanted), Some((replica, _))) if replica != wanted => {
                     Some(Step::Drop(replica))
@@ -79,26 +80,28 @@ fn every_combination_has_its_step() {
     assert_eq!(seen, 9 * 5);
 }
 
-/// Spells out the cases in which a wrong step would lose data or split a Raft group.
+/// Covers the cases in which wrongly creating or dropping a replica would lose data or split a Raft
+/// group.
 #[test]
 fn no_step_loses_data_or_splits_a_group() {
     let (mine, former) = (id(1, 2), id(1, 1));
     let voters = [mine, id(2, 1), id(3, 1)];
     let (young, old) = (placement(false, &voters), placement(true, &voters));
-    // A group is never bootstrapped twice, even by an empty replica.
+    // An empty replica must not bootstrap a Raft group that was already bootstrapped.
     let first = placement(true, &[former, id(2, 1), id(3, 1)]);
     assert_eq!(step(Some(&first), NODE, None), Some(Step::Create(former, None)));
-    // If a node starts from an older disk that lacks its voter, the voter is reported as lost
-    // instead of being recreated empty.
+    // A voter that is missing, for example because the node started from an old disk, is reported
+    // as lost and not recreated empty.
     assert_eq!(step(Some(&old), NODE, None), Some(Step::Report(mine)));
     assert_eq!(step(Some(&old), NODE, Some((mine, false))), None);
-    // A missing voter that was moved here is also reported as lost, unless the shard needs it for a
-    // majority.
+    // A voter that was moved to this node and is missing is reported as lost too. If the shard
+    // needs it for a majority, it is recreated instead.
     let moved = Placement { version: PlacementVersion(4), ..first };
     assert_eq!(step(Some(&moved), NODE, None), Some(Step::Report(former)));
     let needed = Placement { lost: vec![id(2, 1)], ..moved };
     assert_eq!(step(Some(&needed), NODE, None), Some(Step::Create(former, None)));
-    // A replica created just before a crash bootstraps its group after the restart.
+    // If the node crashed between creating a replica and bootstrapping its Raft group, it
+    // bootstraps after the restart.
     let bootstraps = Some(Step::Initialize(voters.to_vec()));
     assert_eq!(step(Some(&young), NODE, Some((mine, false))), bootstraps);
     // A failed replica is reported as lost and never votes again. It is dropped once the catalog
@@ -108,15 +111,17 @@ fn no_step_loses_data_or_splits_a_group() {
     let lost = Placement { lost: vec![mine], ..old.clone() };
     assert_eq!(step(Some(&lost), NODE, Some((mine, true))), Some(Step::Drop(mine)));
     assert_eq!(step(Some(&lost), NODE, None), None);
-    // Too many voters are lost: this replica's data is kept, although it is corrupt.
+    // With a majority of the voters lost, a corrupt replica is kept instead of being dropped.
     let most = Placement { lost: vec![mine, id(2, 1)], ..old.clone() };
     assert_eq!(step(Some(&most), NODE, Some((mine, true))), None);
     let alone = Placement { voters: vec![mine], lost: vec![mine], ..old.clone() };
     assert_eq!(step(Some(&alone), NODE, Some((mine, true))), None);
-    // After a restart the corruption is not yet detected, and the only copy must not be dropped.
+    // A replica marked as lost may look healthy after a restart. It is still kept, because the
+    // shard has no majority without it.
     assert_eq!(step(Some(&alone), NODE, Some((mine, false))), None);
     assert_eq!(step(Some(&most), NODE, Some((mine, false))), None);
-    // The old replica is dropped first; the new one is created in the next round.
+    // If the node still has an older replica of the shard, that is dropped before the new one is
+    // created.
     assert_eq!(step(Some(&old), NODE, Some((former, false))), Some(Step::Drop(former)));
     assert_eq!(step(Some(&old), NODE, Some((former, true))), Some(Step::Drop(former)));
 }
@@ -152,7 +157,8 @@ fn a_corrupt_majority_is_kept_although_replacements_are_planned() {
     let one = Placement { lost: vec![mine], ..both.clone() };
     assert!(!drops_needed_replica(&one, &planned, &[]));
 
-    // The second replica has been replaced, but the catalog does not show that yet.
+    // Node 2's replica has been replaced: the nodes report the new one, but the catalog still lists
+    // the old one.
     let report = |replica: ReplicaId, role: Role| status_response::Shard {
         shard: both.shard.0,
         replica: replica.0,

@@ -31,8 +31,8 @@ pub(crate) fn should_retry(error: &Error) -> bool {
 }
 
 impl Groups {
-    /// Reserves a slot for a long-polling heartbeat. Returns `None` if the coordinator is on
-    /// another node and all slots are in use; a local coordinator needs no slot.
+    /// Reserves one of the limited slots for heartbeats that long-poll another node; `None` if all
+    /// are in use. Always succeeds if this node is the group's coordinator.
     pub(crate) fn reserve_long_poll(&self, group: &str) -> Option<OwnedSemaphorePermit> {
         let is_local = self.coordinator(group).is_ok_and(|node| node == Some(self.node.id));
         Arc::clone(&self.long_polls).try_acquire_many_owned(u32::from(!is_local)).ok()
@@ -52,8 +52,8 @@ impl Groups {
         Ok(response)
     }
 
-    /// Sends a heartbeat and resolves the returned assignment. Retries transient errors until the
-    /// deadline.
+    /// Sends a group member's heartbeat, and returns its assignment with topic names and committed
+    /// offsets. Retries transient errors until the deadline.
     pub(crate) async fn poll_assignment(
         &self,
         group: &str,

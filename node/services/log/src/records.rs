@@ -27,7 +27,7 @@ impl Log {
     /// Deletes records. Returns the new log start offset of each target, in request order.
     ///
     /// # Errors
-    /// There are no targets, or more than [`bounds::PARTITIONS_MAX`].
+    /// Fails if `targets` is empty or has more than [`bounds::PARTITIONS_MAX`] entries.
     pub async fn delete_records(
         &self,
         targets: Vec<DeleteTarget>,
@@ -47,7 +47,7 @@ impl Log {
     async fn delete_below(&self, target: &DeleteTarget, deadline: Instant) -> Result<u64, Error> {
         let DeleteTarget { topic, partition, before } = target;
         let location = self.node.catalog.locate(topic, *partition)?;
-        // Batches beyond `limit` are removed later by retention.
+        // One command removes at most `limit` batches. Retention removes the rest later.
         let command = partition::Command::DeleteRecords {
             partition: location.partition,
             before: before.map(Offset),

@@ -1,8 +1,8 @@
 //! Buffers the requests to a queue while a Raft command is in flight, to combine them into the next
 //! one.
 //!
-//! There is no linger time: a call on an idle queue is proposed at once. Each queue has one command
-//! of each kind in flight, so a node proposes in call order even if some calls are rejected.
+//! A request to an idle queue is proposed at once. A queue has at most one Raft command in flight
+//! per kind of request (send or settle), so requests keep their order even if some are rejected.
 //!
 //! Memory: at most `broker.queues.waiting_max` buffered messages of each kind, each about 100 bytes
 //! plus its record. Records count against the node's memory limit for client requests.
@@ -30,7 +30,8 @@ pub(crate) struct Size {
 pub(crate) struct PendingCalls<T>(Mutex<CallBuffer<T>>);
 
 pub(crate) struct CallBuffer<T> {
-    /// A queue has an entry while one of its commands is in flight.
+    /// The buffered requests of each queue. A queue is in this map exactly while it has a Raft
+    /// command in flight.
     queues: HashMap<PartitionId, VecDeque<T>>,
     /// Buffered messages over all queues.
     messages: usize,

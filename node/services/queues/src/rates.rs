@@ -21,8 +21,8 @@ struct RateWindow {
 }
 
 impl SendRates {
-    /// Counts the messages of a send, or rejects it if the limit was already reached. A single send
-    /// may therefore exceed the limit.
+    /// Counts a send toward the queue's rate limit, or rejects it if the limit was already reached.
+    /// The send that crosses the limit is accepted whole.
     pub(crate) fn take(
         &self,
         queue: PartitionId,

@@ -39,8 +39,9 @@ pub struct Receive {
     pub consumer: String,
     /// Consumers of a higher priority are served first.
     pub priority: i32,
-    /// For five minutes, a retry with the same id gets the same messages and receipts, if their
-    /// leases are unchanged. At most [`ID_BYTES_MAX`] bytes; empty: none.
+    /// Makes the receive retryable: for five minutes, a retry with this id returns the same
+    /// messages and receipts, if their leases are unchanged. At most [`ID_BYTES_MAX`] bytes; empty
+    /// for no id.
     pub attempt_id: String,
     /// Whether to receive without counting as a consumer of the queue, so that the receive cannot
     /// trigger `auto_delete`.
@@ -70,7 +71,8 @@ pub struct Message {
     pub headers: Vec<Header>,
     /// When the message was stored, in milliseconds since 1970.
     pub sent_ms: i64,
-    /// Time of the first delivery; 0: never delivered, or not recorded by an earlier release.
+    /// Time of the first delivery, in milliseconds since 1970. 0 if there was none, or if an older
+    /// release did not record it.
     pub first_received_ms: i64,
     /// Number of deliveries, including this one.
     pub acquired: u32,
@@ -89,9 +91,10 @@ impl Queues {
     /// the response is limited by `broker.queues.receive_bytes_max`.
     ///
     /// # Errors
-    /// Unknown queue, field out of range, node limit, or no leader in time; nothing is leased.
-    /// [`Kind::Unknown`](crate::Kind::Unknown): the response was lost, and any leased messages are
-    /// redelivered when their leases expire.
+    /// Fails without leasing anything if the queue is unknown, a field is out of range, a node
+    /// limit is reached, or no leader is found in time. After
+    /// [`Kind::Unknown`](crate::Kind::Unknown), messages may have been leased; they are redelivered
+    /// when their leases expire.
     pub async fn receive(self: &Arc<Self>, receive: Receive) -> Result<Vec<Message>, Error> {
         let Receive { queue, max, lease_ms, wait_ms, consumer, priority, .. } = receive;
         if max == 0 || max as usize > MESSAGES_MAX {
@@ -120,8 +123,8 @@ impl Queues {
             refuse_at_limit: receive.fail_at_limit.then_some(true),
             sole: receive.sole.then_some(true),
         };
-        // Look up the data for building message ids before waiting, because the queue may be deleted
-        // meanwhile.
+        // Look up what is needed to build message ids now: the queue may be deleted while the
+        // receive waits.
         let ids = self.ids(location.partition);
         let request = wire::Request::Receive(request);
         let read = self.node.read(location.shard, request, deadline, Routing::Forward).await;

@@ -60,8 +60,7 @@ pub(super) async fn run(queues: &Arc<Queues>) {
     }
 }
 
-/// Returns how many of a queue's leases have expired in total. Only timer commands (ticks) expire
-/// leases.
+/// Returns the total number of a queue's leases that have expired.
 fn leases_ended(shard: &Shard, queue: PartitionId) -> u64 {
     let (view, space) = shard.view();
     let state = rows::queue(view.as_ref(), space, queue).ok().flatten();

@@ -1,10 +1,10 @@
 //! Background task that moves messages between queues, for example to dead-letter them. Each source
-//! queue's outbox (its pending moves) is scheduled separately. Messages that a target rejects are
-//! parked (set aside) and scheduled per target.
+//! queue is scheduled separately. Messages that a target queue does not accept are parked (set
+//! aside) and retried later.
 //!
-//! A target that rejects messages is retried with exponential backoff, for one source at a time.
-//! Once it accepts, the sources are served round-robin. The cost is independent of the number of
-//! parked messages.
+//! A target queue that does not accept messages is retried with exponential backoff, from one
+//! source queue at a time. Once it accepts them, its source queues are served round-robin. The cost
+//! does not grow with the number of waiting messages.
 //!
 //! Memory: about 100 bytes per paused outbox, and per pair of source and target with parked
 //! messages.
@@ -29,23 +29,23 @@ use crate::state::Queues;
 
 /// The longest pause between two scans for messages to move.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// Maximum number of queues per shard that one scan examines for messages that their target queue
-/// rejected.
+/// Maximum number of queues per shard that one scan checks for messages whose move to another queue
+/// must be retried.
 const QUEUES_PER_SCAN: usize = 256;
-/// Page size for listing the target queues for which a queue has rejected messages waiting.
+/// Page size for listing the target queues to which a queue must retry moving messages.
 const TARGETS_PER_PAGE: usize = 1_000;
 
 /// One unit of work in moving messages between queues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TransferJob {
-    /// The pending moves of a source queue to other queues.
+    /// Move a queue's outgoing messages, such as dead letters, to their target queues.
     Outbox(PartitionId),
-    /// The messages of a source queue that were set aside because this target did not accept them.
+    /// Retry moving the messages of a queue that the given target did not accept earlier.
     Parked(Target, PartitionId),
 }
 
-/// Where waiting messages are to be moved: a queue, or, if they have no destination,
-/// `MISSING_TARGET` and their source queue.
+/// The queue to which messages must be moved. For messages without a destination, it is
+/// `MISSING_TARGET` paired with their source queue.
 type Target = (PartitionId, Option<PartitionId>);
 
 type JobFuture<'a> = BoxFuture<'a, (TransferJob, Result<(Step, u64), Error>)>;
@@ -105,14 +105,14 @@ pub(super) async fn run(queues: &Arc<Queues>) {
     }
 }
 
-/// What is known about a source queue that has messages waiting because their target rejected them.
+/// The state of a queue that has messages to retry because their target queue did not accept them.
 #[derive(Debug, Clone, Copy)]
 struct ParkedSource {
     shard: ShardId,
-    /// The Raft term in which this node read which target queues this queue has messages waiting
-    /// for; `None`: they must be read again.
+    /// The Raft term in which this queue's list of retry targets was last loaded; `None` if it must
+    /// be reloaded.
     term: Option<u64>,
-    /// Number of target queues for which this queue has rejected messages waiting.
+    /// Number of target queues to which this queue must retry moving messages.
     targets: usize,
 }
 
@@ -127,11 +127,12 @@ struct RetryBackoff {
 struct TransferState {
     /// Source queues that have a move to another queue in flight.
     busy: HashSet<PartitionId>,
-    /// Source queues whose outgoing moves are paused, with the time at which each resumes.
+    /// Queues that must wait before moving more messages to other queues, and until when.
     paused: HashMap<PartitionId, Instant>,
-    /// The source queue that was served last on each shard, for round-robin order.
+    /// For each shard, the queue whose outgoing messages were moved most recently. Used for
+    /// round-robin order.
     last: HashMap<ShardId, PartitionId>,
-    /// Counts scheduling rounds, so that each starts with a different shard.
+    /// Number of scheduling passes so far. Rotates the shard that is served first.
     round: usize,
     known: HashMap<PartitionId, ParkedSource>,
     retries: ParkedTargets,
@@ -143,8 +144,8 @@ impl TransferState {
         Self { busy, paused, last, round: 0, known, retries: ParkedTargets::new(backoff) }
     }
 
-    /// For queues with messages that were set aside because their target rejected them, rereads
-    /// those targets if they may have changed.
+    /// Finds the queues of a shard that have messages to retry, and schedules retries for the
+    /// target queues that did not accept them.
     async fn find_parked(&mut self, queues: &Arc<Queues>, shard: &Shard) {
         let term = Some(shard.role().term);
         let changed =
@@ -173,8 +174,8 @@ impl TransferState {
 
     fn finish(&mut self, job: TransferJob, done: Result<(Step, u64), Error>, now: Instant) {
         let (TransferJob::Outbox(source) | TransferJob::Parked(_, source)) = job;
-        // Decide whether to reread which target queues this source has messages waiting for. Even a
-        // command that timed out may have changed that.
+        // The set of target queues that this source must retry may have changed, even if the
+        // command timed out. If so, reload it.
         let changed = match &done {
             Ok((step, _)) => step.parked || !step.more,
             Err(_) => matches!(job, TransferJob::Outbox(_)),
@@ -187,7 +188,8 @@ impl TransferState {
                 self.busy.remove(&queue);
                 match done {
                     Ok((Step { more: true, .. }, _)) => return,
-                    // Another node leads the queue now, or it is not in the local catalog (yet).
+                    // Nothing more can be moved now: another node leads the queue, or this node's
+                    // catalog does not list it.
                     Ok(_) => {}
                     Err(error) => tracing::warn!(
                         %queue, %error,
@@ -208,8 +210,8 @@ impl TransferState {
         }
     }
 
-    /// Decrements the number of targets for which `source` has messages waiting, and forgets
-    /// `source` at zero.
+    /// Records that `source` has one target queue fewer to retry. Forgets `source` when none
+    /// remain.
     fn remove_target(&mut self, source: PartitionId) {
         let Some(known) = self.known.get_mut(&source) else { return };
         known.targets -= 1;
@@ -224,16 +226,17 @@ impl TransferState {
 struct ParkedTargets {
     backoff: RetryBackoff,
     queues: HashMap<Target, TargetState>,
-    /// The next retry time of each target queue, except those with an attempt in flight.
+    /// When to retry moving messages to each target queue. A target is absent while its retry is
+    /// running.
     due: BTreeSet<(Instant, Target)>,
 }
 
 #[derive(Debug)]
 struct TargetState {
-    /// The source queues with messages waiting for this target, each with the number of its next
-    /// message.
+    /// The queues that have messages to retry for this target queue, each with the position of its
+    /// next such message.
     sources: BTreeMap<PartitionId, u64>,
-    /// The source queue that was served last, for round-robin order.
+    /// The source queue whose messages were retried most recently. Used for round-robin order.
     last: PartitionId,
     /// Number of messages to send to the target queue in the next attempt.
     batch_size: usize,
@@ -246,8 +249,8 @@ impl ParkedTargets {
         Self { backoff, queues, due }
     }
 
-    /// Records that `source` has messages waiting because `target` did not accept them. Returns
-    /// whether this pair is new.
+    /// Records that the queue `source` has messages to retry, which the queue `target` did not
+    /// accept. Returns whether this pair is new.
     fn add(&mut self, target: Target, source: PartitionId) -> bool {
         let Self { backoff: RetryBackoff { first, .. }, queues, due } = self;
         let queue = queues.entry(target).or_insert_with(|| {
@@ -261,13 +264,13 @@ impl ParkedTargets {
         is_new
     }
 
-    /// Whether the limit on concurrent retries of rejected moves is reached.
+    /// Whether the maximum number of retries to move messages between queues is already running.
     fn is_busy(&self) -> bool {
         self.queues.len() - self.due.len() >= PROPOSALS_MAX
     }
 
-    /// Picks the next source and target queue for which to retry moving messages, if a retry is due
-    /// and the in-flight limit allows it.
+    /// Picks the source and target queue for the next retry of moving messages. Returns `None` if
+    /// no retry is due or too many are running.
     fn next(&mut self, now: Instant) -> Option<(Target, PartitionId, ParkedCursor)> {
         if self.is_busy() {
             return None;
@@ -286,9 +289,9 @@ impl ParkedTargets {
         self.due.first().filter(|_| !self.is_busy()).map(|(at, _)| *at)
     }
 
-    /// Records the result of retrying a move from `source` to `target`. `done` is the number of the
-    /// next waiting message, `None` if none remain, or an error if the target rejected them.
-    /// Returns whether `source` was removed from the schedule.
+    /// Records the result of retrying a move from `source` to `target`, and returns whether that
+    /// pair was removed from the schedule. `done` is the next message's position, `None` if none
+    /// remain, or `Err` if the target did not accept them.
     fn finish(
         &mut self,
         target: Target,

@@ -14,7 +14,8 @@ use crate::leased::LeaseGuard;
 /// A pending receive.
 pub(crate) struct ReceiveWaiter {
     pub(crate) wanted: Acquire,
-    /// Whether the caller receives without registering as a consumer.
+    /// Whether this receive does not count as a consumer of the queue, and so cannot trigger
+    /// `auto_delete`.
     pub(crate) unregistered: bool,
     /// Whether to share the available messages evenly with receives of equal priority.
     pub(crate) evenly: bool,

@@ -18,7 +18,8 @@ impl Topics {
     /// the settings that would result. If a setting is in both `set` and `reset`, `set` wins.
     ///
     /// # Errors
-    /// The topic does not exist or is a queue, a setting is invalid, or the catalog is unavailable.
+    /// Fails if the topic does not exist or is a queue, a setting is invalid, or the catalog is
+    /// unavailable.
     pub async fn alter_topic(
         &self,
         topic: &str,
@@ -48,8 +49,8 @@ impl Topics {
     /// settings, or `None` with `validate_only`.
     ///
     /// # Errors
-    /// The topic or queue does not exist or was modified concurrently, or the catalog is
-    /// unavailable.
+    /// Fails if the topic or queue does not exist or was modified concurrently, or if the catalog
+    /// is unavailable.
     pub async fn apply_alter(
         &self,
         name: &str,
@@ -78,7 +79,8 @@ impl Topics {
                  will be updated in the background: {}",
                 error.detail
             );
-            // The catalog has committed the change, so report an unknown outcome, not a failure.
+            // The change is already committed in the catalog and will still reach the partitions,
+            // so do not report a definite failure.
             Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
         })?;
         Ok(Some(settings))

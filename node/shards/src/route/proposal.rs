@@ -29,7 +29,8 @@ enum State {
     Queued(Queued),
 }
 
-/// A proposal that was queued on this node to await a leader; it may have been sent since.
+/// A proposal that had to wait on this node for its shard to have a leader. It may have been sent
+/// by now.
 pub(super) struct Queued {
     pub(super) router: Router,
     pub(super) pipeline: Arc<Pipeline>,
@@ -47,14 +48,15 @@ pub(super) struct InFlight {
     pub(super) receiver: Option<ResponseReceiver>,
 }
 
-/// The position of a proposal among the ordered proposals that this node sends to one shard.
+/// The position of a proposal in the order in which this node sends proposals to a shard.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PipelinePosition {
     pub(super) number: u64,
     pub(super) round: u64,
 }
 
-/// The source of a proposal's response: the local replica, or the stream to another node.
+/// The channel or future that delivers a proposal's response, from the local replica or from
+/// another node.
 pub(super) enum ResponseReceiver {
     Local(Pending),
     Accepted(BoxFuture<'static, Result<(), ProposeError>>),
@@ -86,7 +88,7 @@ impl ResponseReceiver {
 
 /// Whether the proposal was certainly not accepted, so that it can be sent to another leader.
 pub(super) fn is_reroutable(error: &Error) -> bool {
-    // `NO_LEADER` means that the wait for a leader has already timed out.
+    // Do not retry after `NO_LEADER`: the proposal has already waited for a leader and timed out.
     error.is_failover() && error.code != Code::NO_LEADER
 }
 
@@ -156,7 +158,8 @@ impl Future for ProposalFuture {
 }
 
 impl InFlight {
-    /// Handles the response: returns it, or queues the proposal again for a retry.
+    /// Returns the final result of a proposal, or `Err` with the requeued proposal if it must be
+    /// retried.
     fn complete(&mut self, response: Result<Bytes, Error>) -> Result<Result<Bytes, Error>, Queued> {
         self.receiver = None;
         let mut request =

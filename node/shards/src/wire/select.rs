@@ -10,11 +10,11 @@ use super::PartFailure;
 pub struct Select {
     #[n(0)]
     pub partitions: Vec<SelectPart>,
-    /// `None` matches all records.
+    /// The filter that records must match; `None` matches all records.
     #[n(1)]
     pub filter: Option<FilterText>,
-    /// The maximum bytes of batches to scan (at least one batch). If only some records match, it
-    /// also limits the bytes returned (at least one record).
+    /// Maximum bytes to scan, and to return if only some records match. At least one batch is
+    /// scanned, and at least one matching record is returned.
     #[n(2)]
     pub max_bytes: u32,
     /// Long-poll timeout: how long to wait if there are no new records.
@@ -27,7 +27,7 @@ pub struct Select {
 pub struct SelectPart {
     #[n(0)]
     pub partition: u64,
-    /// The first offset to scan. An offset below the log start means the log start.
+    /// The first offset to scan. If it was already deleted, the scan begins at the log start.
     #[n(1)]
     pub offset: u64,
 }
@@ -57,8 +57,8 @@ pub struct SelectedRecords {
     /// The high watermark.
     #[n(2)]
     pub end_offset: u64,
-    /// The offsets of the records in each returned batch, in order. An empty list means that the
-    /// offsets in the batch itself apply.
+    /// For each returned batch, the original offsets of its records. An empty list means that the
+    /// offsets stored in the batch are correct.
     #[n(3)]
     pub batches: Vec<Vec<u64>>,
     /// The number of records that did not match.
@@ -96,16 +96,16 @@ pub struct Attach {
 /// The action of an [`Attach`] request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum AttachAction {
-    /// Attach, unless another consumer is attached.
+    /// Become the subscription's consumer, unless it already has one.
     #[n(0)]
     Begin,
-    /// Attach, replacing any other consumer.
+    /// Become the subscription's consumer, replacing any current one.
     #[n(1)]
     TakeOver,
-    /// Keep the current consumer attached to the subscription for another period.
+    /// Remain the subscription's consumer for another period.
     #[n(2)]
     Renew,
-    /// Detach.
+    /// Stop being the subscription's consumer.
     #[n(3)]
     End,
 }
@@ -113,11 +113,12 @@ pub enum AttachAction {
 /// The response to an [`Attach`] request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct AttachResponse {
-    /// The node of another consumer that holds the subscription; `None` if the caller holds it.
+    /// If another consumer holds the subscription, the node that it is connected to; otherwise
+    /// `None`.
     #[n(0)]
     pub other: Option<u32>,
-    /// After attaching or taking over: a fencing number, higher than that of any earlier consumer.
-    /// Earlier releases omit it.
+    /// A fencing token for a consumer that has just acquired the subscription, higher than that of
+    /// any earlier consumer. Older releases omit it.
     #[n(1)]
     pub generation: Option<u64>,
 }

@@ -60,8 +60,8 @@ pub enum RestoreCommand {
         /// The total number of parts (batches of backup rows) that were sent to the shard.
         #[n(1)]
         parts: u64,
-        /// The new era (the period between two restores). Set from the feature level
-        /// [`RESTORE_ERAS`](crate::level::FeatureLevel::RESTORE_ERAS) on.
+        /// The data that keeps ids issued after this restore distinct from earlier ones. `None`
+        /// below the feature level [`RESTORE_ERAS`](crate::level::FeatureLevel::RESTORE_ERAS).
         #[n(2)]
         era: Option<NewEra>,
     },
@@ -78,14 +78,15 @@ pub enum RestoreCommand {
 /// The next offset of each queue. Queues that never had a message are omitted.
 pub type QueueEnds = BTreeMap<PartitionId, Offset>;
 
-/// The [`Era`] (period until the next restore) that a restore starts.
+/// The data with which a restore starts a new [`Era`]: a period whose ids are distinct from those
+/// issued before the restore.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NewEra {
-    /// The id of the period that starts with this restore. The catalog gets a proposed id; data
-    /// shards get the id that the catalog chose.
+    /// The id of the era (the period until the next restore). In a command to the catalog it is a
+    /// proposal; data shards get the catalog's final choice.
     #[n(0)]
     pub era: Era,
-    /// The next offsets of the queues on all shards. Only the catalog uses them.
+    /// The next offset of every queue in the restored cluster. Only the catalog uses this field.
     #[cbor(n(1), with = "crate::codec::id")]
     pub ends: QueueEnds,
 }
@@ -118,7 +119,7 @@ pub struct RestoredRow {
     /// The value.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub value: Vec<u8>,
-    /// Whether the row refers to a payload. Such rows take the command's payloads in order.
+    /// Whether the row has a payload attached. The nth such row uses the command's nth payload.
     #[n(2)]
     pub payload: bool,
 }
@@ -140,11 +141,11 @@ pub struct Progress {
     /// The backup being restored.
     #[n(0)]
     pub backup: BackupId,
-    /// The progress so far.
+    /// How far the restore of this shard has progressed.
     #[n(1)]
     pub done: RestoreStatus,
-    /// The era (period between two restores) that this restore started. Set only on data shards,
-    /// once the restore has finished.
+    /// The id that keeps ids issued after this restore distinct from earlier ones. Set only on data
+    /// shards, once the restore has finished.
     #[n(2)]
     pub era: Option<Era>,
 }
@@ -154,7 +155,7 @@ pub struct Progress {
 pub enum Step {
     /// Do nothing: the command was already applied.
     AlreadyApplied,
-    /// Check that the shard is empty.
+    /// Start the restore, after checking that the shard is empty.
     Begin,
     /// Store the backup rows that the command carries.
     StorePart,
@@ -166,7 +167,7 @@ impl Progress {
     /// Returns the action that a command requires, and the progress after that action.
     ///
     /// # Errors
-    /// The command belongs to another backup or is out of order.
+    /// Fails if the command belongs to another backup or is out of order.
     pub fn step(
         current: Option<Self>,
         command: &RestoreCommand,

@@ -114,8 +114,8 @@ pub(super) fn check(
     let ProducerStamp { id: producer, epoch, base_sequence: got } = stamp;
     let first = got == Sequence(0);
     let Some(known) = known else {
-        // An unknown producer must start at sequence 0. Otherwise, if its first batch was rejected,
-        // its second in-flight batch would be stored out of order.
+        // An unknown producer must start at sequence 0. Otherwise its second batch could be stored
+        // although its first was rejected.
         let unknown = Rejection::UnknownProducerId { partition, producer, got };
         return if first { Ok(SequenceCheck::First) } else { Err(unknown) };
     };

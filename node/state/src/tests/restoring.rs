@@ -40,7 +40,7 @@ fn parts(from: &mut Shard) -> Vec<(RestoreCommand, Vec<PayloadRef>)> {
             let row = key::owns_payload(key).then(|| BatchRow::decode(value).unwrap().payload);
             let stored = row.filter(|payload| matches!(payload, PayloadRef::Stored(_)));
             let payload = stored.is_some();
-            // The restoring node stores the payload at a different location.
+            // Simulate the new cluster storing each payload in a different segment file.
             payloads.extend(stored.map(|stored| {
                 let PayloadRef::Stored(at) = stored else { panic!("{stored:?}") };
                 PayloadRef::Stored(PayloadLocation { segment: SegmentId(99), ..at })
@@ -84,7 +84,8 @@ impl Shard {
     }
 }
 
-/// Returns the partitions without their leader epochs, which depend on the Raft group.
+/// Returns a shard's partitions without their leader epochs, so that shards of different clusters
+/// can be compared.
 fn comparable(shard: &Shard) -> Partitions {
     let mut partitions = shard.machine.partitions().unwrap().clone();
     let ids: Vec<PartitionId> = partitions.iter().map(|(id, _)| id).collect();
@@ -149,7 +150,7 @@ fn a_restored_log_keeps_its_offsets_and_producer_state() {
         let mut old = shard_with_records();
         let mut new = old.restored_into(Shard::new(1), reload);
         assert!(same_state(&old, &new));
-        // Append in the first term of the new Raft group, possibly before the rows are written.
+        // Append right after the restore, when the restored rows may not be written to storage yet.
         let duplicate = append(&mut new, 14, PayloadRef::Inline("other".into()));
         assert_eq!((duplicate.duplicate, duplicate.base_offset), (true, Offset(14)));
         let next = append(&mut new, 16, PayloadRef::Inline("small".into()));

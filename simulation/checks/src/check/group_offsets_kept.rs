@@ -48,8 +48,9 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Checks that a new owner starts no earlier than the previous commits. Compares epochs, not times,
-/// because a client may read a response long after it arrived.
+/// Checks that a partition's new owner starts at or after the offsets that earlier owners
+/// committed. Owners are ordered by epoch, because a client may see a response long after it was
+/// sent.
 fn check_start_offsets(group: &str, members: &[&Membership<'_>]) -> Result<(), Violation> {
     // The highest committed offset, by partition and epoch.
     let mut committed: BTreeMap<&PartitionName, BTreeMap<i32, (u64, &Op)>> = BTreeMap::new();

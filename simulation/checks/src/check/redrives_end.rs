@@ -15,8 +15,8 @@ pub const REDRIVES_END: Check = Check {
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     for op in &evidence.history.ops {
         let Call::ListRedrives { queue } = &op.call else { continue };
-        // A redrive that never finishes is reported by the liveness check instead, because clients
-        // wait for it.
+        // Only failed redrives and unmoved messages are checked here. The liveness check reports a
+        // redrive that never finishes.
         let Some((_, OpResponse::Redrives { failed, stranded, .. })) = op.response() else {
             continue;
         };

@@ -21,7 +21,7 @@ const TICKS_MAX: usize = 1_500;
 pub(super) fn draw(canvas: &mut Canvas, finished: &RunResult, shown: &[TimedEvent]) {
     canvas.heading("faults");
     let times = FaultTimes::of(shown);
-    // For each row, the x coordinate from which it is free.
+    // For each row of fault bars, the x coordinate at which its free space begins.
     let mut rows: Vec<f64> = Vec::new();
     let mut faults: Vec<(Ms, Ms, &PlannedFault)> = finished
         .plan
@@ -61,8 +61,7 @@ pub(super) fn draw(canvas: &mut Canvas, finished: &RunResult, shown: &[TimedEven
     draw_ticks(canvas, shown);
 }
 
-/// Draws a tick mark for each fault event that was not planned in advance, such as a node start or
-/// a repair.
+/// Draws a tick mark for each unplanned fault event, such as a node start or a repair.
 fn draw_ticks(canvas: &mut Canvas, shown: &[TimedEvent]) {
     canvas.label("consequences");
     let ticks = shown.iter().filter_map(|timed| match &timed.event {

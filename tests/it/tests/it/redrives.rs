@@ -65,7 +65,7 @@ async fn redrive_survives_leader_failures() {
         );
         wait::until("the redrive to make progress", || async {
             let task = latest_redrive(&admin).await;
-            // On a slow machine the redrive may have finished during the previous restart.
+            // `min`: on a slow machine, the redrive may already have moved all messages.
             let has_progressed = task.progress.unwrap().moved > moved.min(MESSAGES as u64 - 1);
             has_progressed.then_some(()).ok_or_else(|| format!("{task:?}"))
         })
@@ -153,7 +153,8 @@ async fn redrive_stops_when_canceled_or_its_call_is_dropped() {
     ended(number).await;
     let counts = v1::DescribeQueueRequest { queue: DEAD.to_owned() };
     let counts = one.describe_queue(counts).await.unwrap();
-    // The redrives move one message per second, and each of the two moves one more when it starts.
+    // Upper bound on the messages moved: one per second, plus one at the start of each of the two
+    // redrives, plus one for rounding.
     let moved_max = start.elapsed().as_secs() + 3;
     assert!(counts.available + moved_max >= MESSAGES as u64, "{counts:?}");
 }

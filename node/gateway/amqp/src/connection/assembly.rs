@@ -94,7 +94,8 @@ impl FrameAssembler {
         Ok(None)
     }
 
-    /// Starts receiving a body. Without a reservation, the body is discarded.
+    /// Starts receiving a message body. If no memory was reserved for it (`reservation` is `None`),
+    /// the body is discarded.
     pub(super) fn header(
         &mut self,
         content_header: &ContentHeader<'_>,

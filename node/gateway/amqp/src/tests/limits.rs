@@ -81,8 +81,8 @@ async fn messages_that_a_waiting_consumer_can_take_do_not_count() {
             publisher.declare_limited(limit, overflow).await;
             consumer.qos(30, false).await;
             consumer.consume("limited", &[]).await;
-            // Wait until the consumer's first report of its free capacity has expired, so that it
-            // must be renewed.
+            // A consumer reports its free capacity to the queue, and that report expires. Wait long
+            // enough to test its renewal.
             tokio::time::sleep(Duration::from_secs(200)).await;
             assert_eq!(publisher.burst(100).await, confirmed, "{limit:?} {overflow}");
             consumer.expect_numbers(0..30).await;

@@ -172,7 +172,8 @@ fn responses_respect_the_size_limit_and_partitions_share_it() {
     };
     assert_eq!(read(1, 0), [29]);
     assert_eq!(read(3, 0), [9, 10, 10]);
-    // If not every partition gets a record, the next fetch starts at a different partition.
+    // When the response is too small for all partitions, starting at another partition changes
+    // which ones get records.
     let (first, second) = (read(40, 0), read(40, 20));
     assert!(first[0] > 0 && first[39] == 0, "{first:?}");
     assert!(second[20] > 0 && second[19] == 0, "{second:?}");

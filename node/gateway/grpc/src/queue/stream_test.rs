@@ -249,7 +249,8 @@ async fn a_failed_settlement_does_not_end_the_stream() {
     let settled = fake.with_state(|state| state.settled.clone());
     let expected = [(1_000, Action::Acknowledge), (500, Action::Acknowledge)];
     assert_eq!(settled[..2], expected);
-    // The failed settlements had no effect, so two messages were still unsettled at the end.
+    // Two messages stayed unsettled because settling them failed, so they were released when the
+    // stream ended.
     assert_eq!(settled[2..], [(1, Action::Acknowledge), (2, release_action(true))]);
 }
 
@@ -282,8 +283,7 @@ async fn a_node_that_stops_does_not_wait_for_a_client_that_does_not_read() {
     std::mem::replace(&mut fixture.stop, other).send(()).expect("the receiver is alive");
     (&mut fixture.shutdown_guard).await.expect_err("the guard is dropped");
     let settled = fixture.fake.with_state(|state| state.settled.clone());
-    // The stream took only one message from the queue, which the client never read, and released
-    // it.
+    // The stream leased only one message. The client never read it, so it was released at shutdown.
     assert_eq!(settled, [(1, release_action(false))]);
 }
 

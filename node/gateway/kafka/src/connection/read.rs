@@ -37,7 +37,7 @@ pub(super) struct RequestReader {
     reader: ReadHalf<Connection>,
     caller: Caller,
     memory: Arc<Memory>,
-    /// Resolves when the latest of the requests that must run one at a time has completed.
+    /// Some requests must run one at a time. Resolves when the most recent of those has completed.
     serial_tail: Option<oneshot::Receiver<()>>,
     /// Reading is paused until this time.
     muted_until: Option<Instant>,
@@ -206,12 +206,11 @@ impl RequestReader {
             (self.serial_tail.replace(next), done)
         });
         let response = async move {
-            // The in-flight marker and the memory reservation are released when the request
-            // completes.
+            // Keep the request counted as in flight, and its memory reserved, until it completes.
             let _guards = (in_flight, share);
             let Some((before, _done)) = serial_tail else { return response.await };
             if let Some(before) = before {
-                // Wait for the previous request that must run in order; it drops its sender when it
+                // This request must run after the previous one. The channel closes when that one
                 // completes.
                 let _ = before.await;
             }
@@ -307,8 +306,8 @@ impl RequestReader {
         loop {
             match self.memory.reserve(bytes, purpose).await {
                 Ok(share) => return Ok(share),
-                // A request's first reservation may wait indefinitely, because the request holds no
-                // memory yet.
+                // Retry a request's first memory reservation without limit: it holds no memory yet,
+                // so it blocks no one.
                 Err(error)
                     if error.kind == Kind::Throttled
                         && (first || retries < RESERVE_RETRIES_MAX) =>

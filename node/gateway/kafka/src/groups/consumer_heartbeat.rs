@@ -36,8 +36,8 @@ impl Api for ConsumerGroupHeartbeat {
             .with_member_epoch(request.member_epoch);
         match send_heartbeat(&call, &request).await {
             Ok((cluster, outcome)) => {
-                // A client sends all fields only when it joins or has lost its state, so it needs
-                // the assignment.
+                // A heartbeat with all fields set comes from a member that is joining or has lost
+                // its state. Send it its assignment even if unchanged.
                 let is_full_request = request.member_epoch == 0
                     || request.rebalance_timeout_ms >= 0 && request.topic_partitions.is_some();
                 let assignment = (is_full_request || outcome.changed).then(|| {

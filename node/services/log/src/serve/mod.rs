@@ -27,7 +27,7 @@ impl Log {
     /// Handles a fetch request.
     ///
     /// # Errors
-    /// This node does not lead the shard, or has reached a limit.
+    /// Fails if this node does not lead the shard, or if a limit on reads is reached.
     pub async fn serve_fetch(
         reading: &ReadContext<'_>,
         fetch: &Fetch,
@@ -49,7 +49,8 @@ impl Log {
     /// Handles a subscription's request for records that match a filter.
     ///
     /// # Errors
-    /// This node does not lead the shard or has reached a limit, or the filter is invalid.
+    /// Fails if this node does not lead the shard, a limit on reads is reached, or the filter is
+    /// invalid.
     pub async fn serve_select(
         &self,
         reading: &ReadContext<'_>,
@@ -72,8 +73,8 @@ impl Log {
     /// Handles a request to become, or stop being, the consumer of a durable subscription.
     ///
     /// # Errors
-    /// This node does not lead the catalog, or has not led it long enough to know the current
-    /// consumers.
+    /// Fails if this node does not lead the catalog, or became its leader too recently to know the
+    /// subscriptions' current consumers.
     pub async fn serve_attach(
         &self,
         reading: &ReadContext<'_>,

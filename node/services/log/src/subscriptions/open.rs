@@ -25,8 +25,9 @@ impl Log {
     /// the start position of every partition.
     ///
     /// # Errors
-    /// The pattern or filter is invalid; the durable subscription does not exist or has another
-    /// consumer; there are too many partitions or subscriptions; or no leader responds in time.
+    /// Fails if the pattern or filter is invalid, if the durable subscription is missing or has
+    /// another consumer, if there are too many partitions or subscriptions, or if no leader
+    /// responds in time.
     pub async fn subscribe(
         self: &Arc<Self>,
         subscribe: SubscribeParams,
@@ -35,8 +36,8 @@ impl Log {
         let deadline = self.node.default_deadline();
         let is_ready = self.node.catalog.read(|catalog| catalog.cluster().is_some());
         is_ready.then_some(()).ok_or_else(Error::not_ready)?;
-        // Bring this node's catalog up to date first. Any topic that appears later is then newly
-        // created, and is read from its first record.
+        // Bring this node's catalog up to date first. A topic that appears in it later is then
+        // known to be new, and can be read from its first record.
         let catalog = self.node.catalog.watch_streams();
         self.node.catalog_barrier(deadline).await?;
         let row = validate(self, &subscribe)?;
@@ -44,7 +45,7 @@ impl Log {
             Some(row) => (row.pattern.clone(), row.syntax, row.filter.clone()),
             None => (subscribe.pattern.clone(), subscribe.syntax, subscribe.filter.clone()),
         };
-        // An existing subscription keeps its topic pattern, even if it would be rejected for a new
+        // The rules for new topic patterns are stricter, and do not apply to an existing
         // subscription.
         let compile = if row.is_some() { compile_pattern } else { compile_new_pattern };
         let compiled = compile(&text, syntax)?;

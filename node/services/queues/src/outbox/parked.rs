@@ -1,5 +1,5 @@
-//! Retries the messages that a queue has parked (set aside) for one target: transfers them once the
-//! target accepts them, or reroutes them if their destination has changed.
+//! Retries moving messages that were set aside because their target queue did not accept them. If
+//! their destination has changed since, they go to the new one.
 
 use std::sync::Arc;
 
@@ -18,20 +18,20 @@ use crate::outbox::{
 };
 use crate::state::Queues;
 
-/// A position in the list of messages that a queue has set aside because one target queue did not
-/// accept them.
+/// A position in a queue's list of messages to retry for one target queue, which did not accept
+/// them earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ParkedCursor {
     /// The target queue that did not accept the messages.
     pub(crate) target: PartitionId,
-    /// The sequence number at which to resume. No remaining message has a lower one.
+    /// Position of the next message to retry. All earlier ones are gone.
     pub(crate) number: u64,
-    /// Number of messages to try in one attempt.
+    /// Maximum number of messages to move in one retry.
     pub(crate) batch_size: usize,
 }
 
-/// Retries moving the oldest messages that were set aside because their target queue did not accept
-/// them. Also returns the sequence number to resume from.
+/// Retries moving the oldest messages that their target queue did not accept earlier. Also returns
+/// the position at which the next retry resumes.
 ///
 /// # Errors
 /// The target does not accept the messages yet.
@@ -60,7 +60,7 @@ pub(crate) async fn retry_parked(
         return Ok((Step::done(), number + 1));
     };
     let MessageGroup { goal, edits, messages, kind: (is_manual, renumbered, shared) } = same;
-    // If the target is the source queue itself, the messages are being put back into it.
+    // The target may be the source queue itself, when messages are being returned to it.
     let goal = if from.target == queue { TransferGoal::Back } else { goal };
     let parked = Some(from.target);
     let route = TransferRoute { goal, parked, renumbered, shared, edits };
@@ -90,7 +90,7 @@ pub(crate) async fn retry_parked(
             }
             source.park(queues, &route, &messages, vec![MISSING_TARGET], None).await?
         }
-        // Retry without dead-letter headers: the record is then no larger than when it was sent.
+        // The dead-letter headers may have made the message too large, so retry without them.
         Err(error) if error.kind == Kind::Invalid => {
             let head = messages.into_iter().take(1).collect();
             plan::transfer_batch(queues, &source, &route, head, DeadLetterHeaders::Omit).await?
@@ -101,8 +101,8 @@ pub(crate) async fn retry_parked(
 }
 
 impl Source<'_> {
-    /// Drops a dead letter that was waiting for a retry, after its queue's dead-letter destination
-    /// was unset.
+    /// Drops a dead letter that was waiting for a retry, because its queue no longer has a
+    /// dead-letter destination.
     async fn drop_parked(
         &self,
         queues: &Arc<Queues>,

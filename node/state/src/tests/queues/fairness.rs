@@ -41,7 +41,7 @@ fn a_lower_priority_has_its_share_of_the_deliveries() {
             fixture.settle(&grant, Action::Acknowledge);
         }
     }
-    // The weights are 1, 4 and 10 out of 15.
+    // The three priorities share the 75 deliveries by their weights, 1:4:10.
     assert_eq!(delivered, BTreeMap::from([(0, 5), (1, 20), (2, 50)]));
     assert!(fixture.state().leads.len() <= 3, "{:?}", fixture.state());
     // With strict order, the highest priority gets all deliveries.
@@ -72,7 +72,8 @@ fn a_large_group_does_not_delay_the_others() {
     send(&mut fixture, 1, in_group(2));
     fixture.send(1);
     send(&mut fixture, 2, in_group(3));
-    // Group 1 is first, as it has no leases yet; then each other group and the ungrouped message.
+    // The large group 1 gets one delivery. Then the other groups and the ungrouped message get one
+    // each, before its second.
     assert_eq!(fixture.offsets(6), [0, 200, 201, 202, 1, 203]);
     assert_eq!(fixture.state().skipped_groups, 1);
     // A new group is served next.
@@ -156,8 +157,8 @@ fn is_unfair(in_flight: &BTreeMap<u64, u32>, waiting: &BTreeMap<u64, u32>, group
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// While the backlog fits in the lookahead, each delivery goes to the group with the fewest
-    /// leases among those with available messages.
+    /// Each delivery goes to the message group with the fewest leased messages. This holds as long
+    /// as the backlog is small enough for the queue to see all groups.
     #[test]
     fn the_group_with_the_fewest_leases_is_served_first(
         steps in prop::collection::vec((0..3_u8, 1..12_u32, 1..6_u64), 1..60),

@@ -26,9 +26,8 @@ pub trait Model {
     /// Returns the state after the operation, or `None` if its response is impossible in `state`.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
 
-    /// Whether the operation is read-only in every state, so that omitting it never makes another
-    /// operation impossible. The search applies such an operation as soon as it is consistent and
-    /// changes nothing, which prunes many branches.
+    /// Whether the operation never changes the state. The search can place such an operation as
+    /// early as its response allows, without trying other orders.
     fn is_read_only(&self, _op: &Self::Op) -> bool {
         false
     }
@@ -57,19 +56,20 @@ pub enum Verdict<S> {
     Undecided,
 }
 
-/// The point at which the longest valid partial order could not be extended.
+/// The furthest point that the search reached: a valid sequence of operations that cannot be
+/// extended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadEnd<S> {
     /// The model state after the longest valid sequence of operations.
     pub state: S,
-    /// Indexes of the operations that could come next by their times, but whose responses are
-    /// impossible.
+    /// Indexes of the operations that could have come next in time, but whose responses contradict
+    /// `state`.
     pub next: Vec<usize>,
 }
 
-/// Searches for a valid order. Events within one millisecond are unordered: an operation precedes
-/// another only if it returned in an earlier millisecond. Gives up after `limit` distinct pairs of
-/// state and set of applied operations.
+/// Searches for a linearization of the operations. Times have millisecond resolution, so operations
+/// that overlap in one millisecond count as concurrent. Gives up after `limit` distinct search
+/// states.
 pub fn check<M: Model>(model: &M, entries: &[Entry<M::Op>], limit: usize) -> Verdict<M::State> {
     let mut by_time: Vec<usize> = (0..entries.len()).collect();
     by_time.sort_by_key(|index| entries[*index].invoked);
@@ -106,7 +106,7 @@ struct Node<S> {
     state: S,
     /// A bitset of the operations that have been applied.
     done: Vec<u64>,
-    /// Number of applied operations that have a response.
+    /// Number of operations in `done` that got a response, and so certainly took effect.
     certain: usize,
 }
 
@@ -130,8 +130,9 @@ struct Search<'a, M: Model> {
 }
 
 impl<M: Model> Search<'_, M> {
-    /// Returns the operations that may come next: those invoked before any other unapplied
-    /// operation returned. Sorted by return time, with those that never returned last.
+    /// Returns the operations that may come next in the order: an operation qualifies unless
+    /// another remaining one returned before it was invoked. Sorted by return time; those without a
+    /// response come last.
     fn candidates(&self, node: &Node<M::State>) -> Vec<usize> {
         let (mut found, mut bound) = (Vec::new(), Ms::MAX);
         for index in &self.by_time {

@@ -9,8 +9,8 @@ use kontiki_broker::fetch::{FetchedPartition, Request};
 use kontiki_broker::options::bounds;
 use kontiki_broker::{Error, Session};
 
-/// Like [`Session::fetch`], for any number of partitions. Polls all chunks without waiting; if all
-/// are empty, waits for the first chunk that returns records or an error.
+/// Like [`Session::fetch`], but splits a request with too many partitions into chunks. If no chunk
+/// has records yet, waits for the first that returns records or an error.
 pub(super) async fn fetch(
     session: &Session,
     request: Request,
