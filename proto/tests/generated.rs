@@ -23,8 +23,8 @@ const FILES: [&str; 12] = [
 /// If this environment variable is set, the test rewrites the code instead of comparing it.
 const WRITE: &str = "KONTIKI_WRITE_PROTO";
 
-/// Top-level messages and enums of `kontiki.v1` that were released without `#[non_exhaustive]`.
-/// The list is frozen: every later type gets the attribute, so that it can be extended.
+/// Lists the types of `kontiki.v1` that were released without `#[non_exhaustive]`. Do not add to
+/// it: all newer types get the attribute.
 const RELEASED_TYPES: &str = include_str!("released_types.txt");
 
 fn generate(into: &Path, released_types: &str) {

@@ -1,4 +1,5 @@
-//! Shard copy tests on one in-memory node, whose state machine stores each command as a row.
+//! Tests of copying a shard's rows while its writes are paused. They use one in-memory node that
+//! stores each command as a row.
 
 use std::time::Duration;
 
@@ -98,7 +99,7 @@ async fn copy_contains_only_commands_applied_before_the_hold() {
 async fn expired_hold_resumes_commands_and_invalidates_the_copy() {
     let (node, shard) = leader().await;
     let held = node.hold(SHARD, Instant::now() + Duration::from_millis(50)).await.unwrap();
-    // The command proceeds when the write pause expires.
+    // Writes are paused for the copy, so this command completes only once the pause has timed out.
     submit(&shard, 1).await.unwrap();
     assert!(matches!(held.release().await, Err(HoldError::Timeout(SHARD))));
 }

@@ -14,7 +14,7 @@ pub use self::armed::{arm, is};
 pub enum Mutant {
     /// Log entries and votes are acknowledged before they are synced to disk.
     AckBeforeSync,
-    /// A snapshot omits the producer state.
+    /// A snapshot omits the sequence numbers of idempotent producers.
     ForgetProducersInSnapshot,
     /// A leader serves reads after its lease has expired.
     ServeOnExpiredLease,
@@ -22,28 +22,33 @@ pub enum Mutant {
     SkipTruncation,
     /// After a restart, the last entry that was applied is applied again.
     ApplyTwiceAfterCrash,
-    /// A learner's acknowledgment of an entry is counted for an unresponsive voter.
+    /// The leader counts a learner's acknowledgment toward the quorum, in place of an unresponsive
+    /// voter's.
     LearnerInQuorum,
     /// State machines receive their node's wall clock time instead of the entry's timestamp.
     WallClockInApply,
-    /// A restarted follower votes immediately, although it promised its leader not to vote for a
-    /// while.
+    /// A restarted follower votes immediately, although its leader's lease may still be valid.
     VoteAfterRestart,
     /// A leader keeps serving lease reads after it has started a leadership transfer.
     TransferWithinLease,
-    /// A leader uses its own wall clock instead of the cluster time for the shard.
+    /// A leader timestamps commands with its own wall clock instead of the time agreed across the
+    /// cluster.
     TrustOwnClock,
-    /// Neither a follower nor its leader detects that the follower has lost acknowledged entries.
+    /// A follower loses acknowledged entries, for example by starting from an old disk, and this
+    /// goes undetected.
     TrustOlderDisk,
-    /// The log is purged past a snapshot that is still being sent.
+    /// Log entries are purged although a follower will need them after the snapshot that it is
+    /// receiving.
     PurgeDuringSnapshot,
     /// A leader whose syncs hang keeps its leadership.
     LeadWhileStalled,
-    /// Timer ticks fill openraft's notification channel while a disk sync hangs.
+    /// While a disk sync hangs, timer ticks keep queuing up until openraft's internal channel is
+    /// full.
     TicksFillChannel,
-    /// Heartbeats time out after `heartbeat_ms`, whatever the round-trip time.
+    /// Heartbeats time out after `heartbeat_ms`, even if the network round trip takes longer.
     ShortHeartbeatTimeout,
-    /// A connection that leads to the wrong node is kept.
+    /// A node keeps using a connection to a peer's address, although a different node answers
+    /// there.
     KeepWrongConnection,
     /// A leader without a quorum never pauses its heartbeats, so the followers that it reaches
     /// never vote for another candidate.

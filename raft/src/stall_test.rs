@@ -17,14 +17,14 @@ use crate::conformance::Stateless;
 use crate::{Dialer, ProposeError, RaftNode, RaftNodeConfig, ReadError, testing};
 
 const SHARD: ShardId = ShardId(1);
-/// Duration of a disk hang: long enough for timer ticks to fill openraft's notification channel
-/// twice.
+/// How long the disk hangs in these tests. Timer ticks could fill openraft's internal channel twice
+/// in that time.
 const HANG: Duration = Duration::from_secs(300);
 const SOON: Duration = Duration::from_secs(10);
 
 const ECHO: Stateless = Stateless(|command| Ok(command.clone()));
 
-/// The listeners of all nodes, by address.
+/// An in-memory network: for each node address, a channel that hands new connections to that node.
 struct Pipes(BTreeMap<String, mpsc::Sender<DuplexStream>>);
 
 impl Dialer for Pipes {

@@ -118,8 +118,8 @@ pub trait Payloads: Send + Sync {
     /// Lists all segments, oldest first.
     fn segments(&self) -> Vec<SegmentInfo>;
 
-    /// Removes a sealed segment that nothing refers to. Returns false, and removes nothing, if a
-    /// pin that was taken while the segment existed is still held.
+    /// Removes a segment that is closed and no longer referenced. Returns false, and keeps the
+    /// segment, if a [`SegmentPin`] still protects it.
     ///
     /// # Errors
     /// I/O errors.

@@ -22,7 +22,8 @@ const WINDOW_BYTES: u32 = 8 << 20;
 /// How long calls to an unresponsive node fail without being sent. Ends early if the node responds
 /// to a background check.
 const QUARANTINE: Duration = Duration::from_secs(10);
-/// Minimum age of a connection before a redial, so that many NOT_LEADER errors cause only one.
+/// A connection younger than this is not replaced, so that a burst of NOT_LEADER errors causes only
+/// one reconnect.
 const REDIAL_AGE: Duration = Duration::from_secs(1);
 
 /// The connections of a client.
@@ -33,7 +34,8 @@ pub(crate) struct Pool {
     security: Security,
     channels: Mutex<HashMap<Arc<str>, Channel>>,
     metadata: Arc<MetadataCache>,
-    /// Unresponsive nodes, each with the end of its quarantine.
+    /// Nodes that stopped responding, each with the time until which calls to it fail without being
+    /// sent.
     quarantined: Mutex<HashMap<Arc<str>, Instant>>,
 }
 
@@ -56,8 +58,8 @@ impl Pool {
         if let Some(channel) = self.channels().get(address) {
             return Ok(channel.clone());
         }
-        // Do not connect to a node that recently stopped responding. Its kernel would still accept
-        // the connection, and the call's outcome would be unknown.
+        // Fail at once if the node recently stopped responding. Its kernel might still accept a
+        // connection, and the call would end with an unknown outcome.
         if self.quarantined().get(address).is_some_and(|end| *end > Instant::now()) {
             let message = format!("{address} is unreachable: the node has stopped responding");
             return Err(Error::new(v1::ErrorKind::Unavailable, message));
@@ -70,17 +72,18 @@ impl Pool {
         tokio::spawn(watchdog::run(Arc::downgrade(self), address.clone(), connection));
         let mut channels = self.channels();
         if channels.len() >= self.options.connections_max {
-            // Evict any connection; calls that use it keep it open until they finish.
+            // The pool is full, so evict an arbitrary connection. Calls that are using it can still
+            // finish.
             let any = channels.keys().next().cloned();
             any.and_then(|any| channels.remove(&any));
         }
-        // If a concurrent caller connected first, use its connection. With one connection per node,
-        // `redial` affects all callers.
+        // If a concurrent caller connected first, use its connection, so that there is only one per
+        // node.
         Ok(channels.entry(address.clone()).or_insert(channel).clone())
     }
 
-    /// Removes a broken connection. The next call reconnects first, so a connect failure can be
-    /// distinguished from a request with an unknown outcome.
+    /// Removes a broken connection, so that the next call connects anew. If that fails, the caller
+    /// knows that its request was not sent.
     pub(crate) fn discard(&self, address: &str) {
         if let Some(channel) = self.channels().remove(address) {
             channel.connection.retire();

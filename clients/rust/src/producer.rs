@@ -48,7 +48,8 @@ use crate::{Client, Error, NewRecord};
 
 /// Upper bound on the size of a produce request, excluding its batch.
 const REQUEST_OVERHEAD_BYTES: usize = 4 << 10;
-/// If `linger_ms` exceeds this, a full buffer causes lingering batches to be sent immediately.
+/// When the producer's buffer is full, batches are sent without waiting for `linger_ms`, but only
+/// if `linger_ms` is above this value.
 const LINGER_WHEN_FULL_MS: u64 = 100;
 
 /// State shared by all tasks of a producer.
@@ -94,7 +95,8 @@ impl ProducerCore {
         Err(Error::new(v1::ErrorKind::Throttled, message))
     }
 
-    /// Returns the job channel of the produce stream to a node, starting its task if needed.
+    /// Returns the channel for sending produce requests to a node. Starts the task that streams
+    /// them if it is not running.
     fn stream_to(&self, address: &Arc<str>) -> mpsc::Sender<Job> {
         let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(stream) = streams.get(address).filter(|stream| !stream.is_closed()) {

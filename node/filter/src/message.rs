@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::error::EvaluationError;
 use crate::limits::BODY_BYTES_MAX;
 
-/// Filter evaluation cost of parsing and freeing one JSON value in a message body.
+/// The cost that a filter is charged for each JSON value when it parses a message body.
 const STEPS_PER_VALUE: usize = 1;
 /// Number of body bytes that can be parsed for one unit of filter evaluation cost.
 const BYTES_PER_STEP: usize = 16;
@@ -104,8 +104,8 @@ impl<'a> Message<'a> {
         Self { headers, key, body, meta, json: OnceCell::new(), header_stats: OnceCell::new() }
     }
 
-    /// Returns the number of headers and the total bytes of their names. These determine the cost
-    /// of a header lookup, which scans all headers.
+    /// Returns the number of headers and the total length of their names, from which the cost of a
+    /// header lookup is computed.
     pub(crate) fn header_stats(&self) -> (usize, usize) {
         *self.header_stats.get_or_init(|| {
             let (mut count, mut bytes) = (0_usize, 0_usize);
@@ -140,8 +140,8 @@ impl<'a> Message<'a> {
         &self.meta
     }
 
-    /// Returns the cost of parsing the body, in the steps of [`COST_MAX`](crate::limits::COST_MAX).
-    /// It is 0 until a filter first reads the body, and constant afterward.
+    /// Returns how much parsing the body counts toward [`COST_MAX`](crate::limits::COST_MAX); 0
+    /// until a filter reads the body.
     #[must_use]
     pub fn parse_steps(&self) -> u64 {
         self.json.get().map_or(0, |parsed| parsed.steps)
@@ -178,9 +178,8 @@ impl ParsedBody {
     }
 }
 
-/// Estimates the cost of parsing `body`. The cost depends mostly on the number of JSON values, and
-/// each value but the first follows one of `,:[{`. Delimiters inside strings are counted too, which
-/// keeps the estimate much cheaper than parsing.
+/// Estimates the cost of parsing `body` as JSON, from its length and its number of values. Values
+/// are counted roughly, by counting the characters `,:[{`.
 fn steps_to_parse(body: &[u8]) -> u64 {
     let is_delimiter = |byte: &&u8| matches!(byte, b',' | b':' | b'[' | b'{');
     let value_steps = body.iter().filter(is_delimiter).count().saturating_mul(STEPS_PER_VALUE);

@@ -88,9 +88,8 @@ impl Pattern {
     pub fn matches(&self, key: &str) -> bool {
         let mut tokens = &self.tokens[..];
         let mut rest = words(key);
-        // Where to resume after a mismatch: the tokens after the last `#`, and the next key word
-        // for that `#` to consume. Only the last `#` needs a retry, because it can consume any
-        // words that an earlier one could.
+        // After a mismatch, backtrack to the most recent `#` and let it match one more word.
+        // Earlier `#`s never need backtracking. Holds the remaining pattern and key at that point.
         let mut resume = None;
         loop {
             let mut ahead = rest.clone();

@@ -4,7 +4,8 @@
 /// A set of IDs, stored as an array indexed by ID.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct VisitedSet {
-    /// For each ID, the round in which it was last marked. Clearing the set starts a new round.
+    /// For each ID, the value of `round` when it was last added. An ID is in the set if that is the
+    /// current value; clearing increments `round`.
     rounds: Vec<u32>,
     round: u32,
 }
@@ -14,7 +15,8 @@ impl VisitedSet {
     pub(crate) fn clear(&mut self, bound: usize) {
         self.round = self.round.wrapping_add(1);
         if self.round == 0 {
-            // The round counter wrapped around, so stale entries could match it again.
+            // The counter of clears has wrapped around. Erase old entries, which could otherwise
+            // appear to be in the set.
             self.rounds.fill(0);
             self.round = 1;
         }

@@ -16,13 +16,13 @@ use tokio::time::Instant;
 
 use crate::error;
 
-/// Interval at which the node checks whether its catalog copy is still known to be current, and
-/// otherwise notifies open streams.
+/// How often the node checks whether its copy of the catalog may be stale, so that it can notify
+/// open client streams.
 const LEASE_CHECK: Duration = Duration::from_millis(400);
 
-/// This node's copy of the catalog, which may be stale. If an object is listed, its shard's leader
-/// still checks that it exists. If it is missing, that is reliable only while
-/// [`is_current`](Self::is_current).
+/// This node's copy of the catalog, which may be stale. A listed topic or queue may have been
+/// deleted, which its shard's leader detects. An unlisted one is known not to exist only while
+/// [`is_current`](Self::is_current) is true.
 pub struct CatalogCopy {
     state: RwLock<CopyState>,
     version: watch::Sender<CatalogVersion>,
@@ -31,15 +31,15 @@ pub struct CatalogCopy {
     /// The time until which this catalog copy is known to be current (its lease), in milliseconds
     /// since `created`; 0 before the first lease.
     lease_end_ms: AtomicU64,
-    /// Wakes open streams when this catalog copy is no longer known to be current, so that they
-    /// need no timers of their own.
+    /// Notified when this copy of the catalog may have become stale. Open client streams wait on it
+    /// instead of each running a timer.
     expiry: Notify,
 }
 
 struct CopyState {
     machine: ShardMachine,
-    /// The catalog from before a rebuild of its replica, served until the new replica has caught
-    /// up. An empty catalog would deny all users and close peer connections.
+    /// The old catalog, which readers use while this node's catalog replica is rebuilt. Without it,
+    /// they would see no users or nodes.
     previous: Option<Box<ShardMachine>>,
 }
 
@@ -74,14 +74,14 @@ pub struct PartitionLocation {
 }
 
 impl CatalogCopy {
-    /// Creates an empty copy of the catalog, which is filled when the catalog's replica opens.
-    /// Corrupt rows therefore fail only that replica, not the whole node.
+    /// Creates an empty in-memory catalog. It is filled when this node's catalog replica opens, so
+    /// that corrupt rows fail only that replica and not the node.
     ///
     /// # Errors
     /// Storage fails.
     pub fn new(view: &dyn View) -> Result<Arc<Self>, Error> {
-        // Load from a key range that is always empty: the generation numbers of stored state start
-        // at 1.
+        // Start with an empty catalog by loading `generation` 0, under which nothing is ever
+        // stored.
         let empty = Space { shard: ShardId::CATALOG, generation: 0 };
         let state = CopyState { machine: ShardMachine::load(view, empty)?, previous: None };
         let version = watch::channel(CatalogVersion(0)).0;
@@ -131,8 +131,8 @@ impl CatalogCopy {
         self.state().previous.is_some()
     }
 
-    /// Called after the catalog's replica has applied entries. Returns whether a rebuilt replica
-    /// has just caught up, so that readers now see its state.
+    /// If this node's catalog replica is being rebuilt and has caught up, switches readers to it.
+    /// Returns whether it did. Called after entries are applied.
     pub(crate) fn catch_up(&self) -> bool {
         self.is_behind() && self.state_mut().catch_up()
     }
@@ -156,8 +156,8 @@ impl CatalogCopy {
         self.lease_end_ms.fetch_max(self.elapsed_ms(until), Ordering::AcqRel);
     }
 
-    /// Whether the copy has every change that has been acknowledged so far. Check it before reading
-    /// the copy, and not from within [`read`](Self::read).
+    /// Whether this copy of the catalog has every acknowledged change. Call it before
+    /// [`read`](Self::read), never inside the closure.
     #[must_use]
     pub fn is_current(&self) -> bool {
         match self.lease_end_ms.load(Ordering::Acquire) {
@@ -185,7 +185,8 @@ impl CatalogCopy {
     /// Completes when this node's copy of the catalog is no longer known to be current.
     pub async fn lease_expired(&self) {
         loop {
-            // Created before the check, so that no notification is missed.
+            // Register for the notification before checking, so that an expiry in between is not
+            // missed.
             let expired = self.expiry.notified();
             if !self.is_current() {
                 return;
@@ -194,8 +195,8 @@ impl CatalogCopy {
         }
     }
 
-    /// Periodically checks whether this catalog copy is still current, and otherwise wakes the
-    /// callers of [`lease_expired`](Self::lease_expired). Never returns.
+    /// Runs forever, and wakes the callers of [`lease_expired`](Self::lease_expired) whenever this
+    /// copy of the catalog may be stale.
     pub(crate) async fn watch_lease(&self) {
         loop {
             tokio::time::sleep(LEASE_CHECK).await;
@@ -217,7 +218,7 @@ impl CatalogCopy {
         match self.read(&find) {
             Err(error) if error.kind == error::Kind::NotFound => {
                 self.require_current()?;
-                // The copy may have become current after the first lookup.
+                // Look again: the catalog copy may have been stale during the first lookup.
                 self.read(&find)
             }
             found => found,

@@ -50,7 +50,8 @@ impl ReadLimits {
         self.recheck_interval
     }
 
-    /// Returns an increasing counter, so that reads start at different partitions.
+    /// Returns a number that increases with each call. Fetches use it to take turns in which
+    /// partition they read first.
     pub fn rotation(&self) -> usize {
         self.rotation.fetch_add(1, Ordering::Relaxed)
     }
@@ -58,7 +59,8 @@ impl ReadLimits {
     /// Reserves memory for records that are about to be read.
     ///
     /// # Errors
-    /// Throttled: the read budget or the client memory budget is exhausted.
+    /// Throttled: the node has reached its memory limit for fetch responses, or for clients
+    /// overall.
     pub fn reserve(&self, bytes: u64) -> Result<ReadReservation, Error> {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         let name = "broker.fetch.response_bytes_max";
@@ -103,7 +105,8 @@ impl Drop for WaitPermit {
 pub struct ReadReservation(Arc<(Share, memory::Share)>);
 
 impl ReadReservation {
-    /// Attaches the reservation to a buffer, so that it lasts as long as any slice of the buffer.
+    /// Returns `bytes` as a buffer that keeps this memory reserved until all its slices are
+    /// dropped.
     pub fn attach(&self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(ReservedBytes { bytes, _share: Arc::clone(&self.0) })
     }

@@ -4,7 +4,8 @@ const SECOND: i64 = 1_000;
 const HOUR: i64 = 3_600 * SECOND;
 const DAY: i64 = 24 * HOUR;
 
-/// Returns the largest error of any node's cluster time. Panics if a node has none yet.
+/// Returns the largest difference between any node's estimate of the cluster time and the true
+/// time. Panics if a node has no estimate.
 fn max_error(nodes: &TestClocks) -> i64 {
     let off = nodes.time_errors();
     let known = off.values().map(|off| off.expect("the cluster time is established").abs());
@@ -77,7 +78,8 @@ async fn offsets_are_measured() {
         let found: Vec<_> =
             offsets.iter().map(|offset| (offset.node.0, offset.offset_ms)).collect();
         for ((node, found), expected) in found.iter().zip([0, HOUR, -SECOND]) {
-            // Clocks one second apart still agree, so the cluster time lies between them.
+            // Two clocks are one second apart, which counts as agreeing. The cluster time lies
+            // between them, hence the tolerance.
             assert!((found - expected).abs() <= SECOND / 2 + 3, "node {node}: {found}");
         }
         assert_eq!(found.len(), 3);

@@ -1,4 +1,5 @@
-//! The client side of a link: maintains one stream to each peer and matches responses to requests.
+//! Outgoing Raft connections: keeps one stream open to each peer, and matches responses to
+//! requests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -20,16 +21,16 @@ use crate::supervisor::Supervisor;
 
 /// The initial reconnect backoff.
 const RETRY_MIN: Duration = Duration::from_millis(50);
-/// The maximum reconnect backoff. A node without data waits longer than this for peers to connect
-/// before it bootstraps a cluster.
+/// The maximum delay between reconnect attempts. A new node waits longer than this before it
+/// bootstraps a cluster, so that existing peers can reach it first.
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// The time for which an older peer that reports no value is assumed to refuse votes after
-/// responding to a leader. Too low a value costs reads a quorum round trip; too high allows stale
-/// reads.
+/// Older releases do not report how long they refuse to vote after responding to a leader, so this
+/// value is assumed. It limits the leader lease: too high a value would allow stale reads.
 const LEGACY_PROMISE_MS: u32 = 300;
-/// The time that a peer may take to accept a link.
+/// Timeout for opening a connection to a peer.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The round-trip time is the minimum of this many samples, which filters out pauses and bursts.
+/// Number of recent round-trip measurements to keep. Their minimum is used, which ignores temporary
+/// delays.
 const ROUND_TRIP_SAMPLES: usize = 4;
 
 /// A peer is currently unreachable.
@@ -40,7 +41,7 @@ pub(crate) struct Unreachable {
     pub(crate) reason: String,
 }
 
-/// Links to all peers of a node.
+/// A node's outgoing Raft connections, one to each peer.
 pub(crate) struct Links {
     own: NodeId,
     own_address: RwLock<String>,
@@ -55,11 +56,11 @@ pub(crate) struct Links {
     /// The time for which this node refuses to vote after responding to a leader; see
     /// [`crate::lease`].
     promise_ms: u32,
-    /// The shortest time for which this node or any peer refuses to vote after responding to a
-    /// leader.
+    /// The shortest time for which any node refuses to vote after responding to a leader. The
+    /// leader lease is derived from it.
     shortest_promise_ms: AtomicU64,
     links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
-    /// Publishes the peer whose link was lost most recently.
+    /// Announces the peer to which a connection was most recently lost.
     lost: watch::Sender<Option<NodeId>>,
 }
 
@@ -88,7 +89,7 @@ struct Connection {
     round_trips: VecDeque<Duration>,
 }
 
-/// A stream of AppendEntries requests over a link.
+/// A stream of AppendEntries requests on the connection to a peer.
 pub(crate) struct AppendSession {
     link: Arc<Link>,
     pub(crate) id: u64,
@@ -143,18 +144,18 @@ impl Links {
         self.promise_ms
     }
 
-    /// Returns the leader lease duration, based on the shortest time for which any node promises
-    /// not to vote.
+    /// Returns the duration of a leader lease. It is derived from how long nodes refuse to vote
+    /// after responding to a leader, using the shortest such time.
     pub(crate) fn lease(&self) -> Duration {
         lease::lease_for(self.shortest_promise_ms.load(Ordering::SeqCst))
     }
 
-    /// Records how long a peer refuses to vote after responding to a leader. Called before any
-    /// response from that peer arrives.
+    /// Records how long a peer refuses to vote after responding to a leader, which limits the
+    /// leader lease. Called before any Raft response from that peer is handled.
     pub(crate) fn set_peer_promise(&self, link: &Link, promise_ms: u32) {
         let promise_ms = if promise_ms == 0 { LEGACY_PROMISE_MS } else { promise_ms };
-        // Hold the write lock, so that a concurrent call cannot overwrite the minimum with a stale
-        // value.
+        // Take the write lock, so that concurrent calls cannot store an outdated
+        // `shortest_promise_ms`.
         let links = self.links.write().expect("nothing panics under this lock");
         link.promise_ms.store(promise_ms, Ordering::SeqCst);
         let peers = links.values().map(|link| link.promise_ms.load(Ordering::SeqCst));
@@ -198,7 +199,7 @@ impl Links {
         links.retain(|node, link| {
             let is_member = peers.contains_key(node);
             if !is_member {
-                // The link's task also holds a reference; an empty address makes it exit.
+                // An empty address tells the task that maintains this peer's connection to exit.
                 link.address.send_replace(String::new());
             }
             is_member
@@ -237,7 +238,7 @@ impl Links {
     }
 }
 
-/// Keeps a link connected until its peer is removed.
+/// Keeps the connection to a peer open, reconnecting as needed, until the peer is removed.
 async fn maintain_link(
     links: Arc<Links>,
     link: std::sync::Weak<Link>,
@@ -281,7 +282,8 @@ async fn maintain_link(
     }
 }
 
-/// Opens the link. Returns the response stream, and whether the peer supports clock requests.
+/// Connects to a peer. Returns its response stream, and whether it can be asked for its clock's
+/// time.
 async fn connect(
     links: &Links,
     link: &Arc<Link>,
@@ -308,15 +310,15 @@ async fn connect(
         .map_err(|_| "connection timed out".to_owned())?
         .map_err(|status| status.message().to_owned())?;
     let mut responses = response.into_inner();
-    // Only the peer's `Hello` confirms that the address leads to the right node.
+    // Wait for the peer's handshake, which confirms that this address belongs to the expected node.
     let handshake = tokio::time::timeout(links.connect_timeout, responses.message())
         .await
         .map_err(|_| "handshake timed out".to_owned())?
         .map_err(|status| status.message().to_owned())?;
     let peer_hello = handshake.and_then(|frames| frames.hello).ok_or("peer sent no handshake")?;
     links.set_peer_promise(link, peer_hello.promise_ms);
-    // Record the peer's clock before any vote uses this connection, so that an elected leader has
-    // clock readings from a quorum.
+    // Record the peer's clock reading before votes can use this connection. A newly elected leader
+    // then knows the clocks of a quorum.
     if let Some(clock) = peer_hello.clock {
         links.clocks.record_reading(link.node, sent_at, clock);
     }
@@ -402,7 +404,7 @@ impl Link {
     }
 
     fn disconnect(&self) {
-        // Dropping the senders fails all pending calls and streams.
+        // Dropping the connection's state fails all requests and streams that are waiting on it.
         drop(self.lock().take());
     }
 
@@ -424,7 +426,8 @@ impl Link {
         Unreachable { node: self.node, reason: reason.to_owned() }
     }
 
-    /// Sends one request and waits for its response. Assigns the frame's session id.
+    /// Sends one request to the peer and waits for its response. Sets the frame's `session` id,
+    /// which matches the two.
     pub(crate) async fn call(&self, frame: Frame) -> Result<Frame, Unreachable> {
         let (frame, frames, receiver) = self.register_call(frame)?;
         let call_guard = CallGuard { link: self, session: frame.session };
@@ -432,7 +435,8 @@ impl Link {
         self.await_response(receiver, call_guard).await
     }
 
-    /// Like [`call`](Self::call), but delays a heartbeat briefly to batch it with other shards'.
+    /// Like [`call`](Self::call), but waits briefly so that the heartbeats of several shards are
+    /// sent together.
     pub(crate) async fn send_heartbeat(
         self: &Arc<Self>,
         frame: Frame,
@@ -537,7 +541,7 @@ impl Drop for AppendSession {
     }
 }
 
-/// Removes a pending call from its connection when dropped.
+/// A guard that makes the connection forget a pending request when its caller stops waiting.
 struct CallGuard<'a> {
     link: &'a Link,
     session: u64,

@@ -30,8 +30,8 @@ impl Shard {
         pre: bool,
     ) -> Result<VoteResponse, RaftError<Types>> {
         if let Some(promise) = self.0.promise.filter(|promise| promise.forbids(&request)) {
-            // The vote may be granted only after the leader lease expires. Wait instead of
-            // rejecting, since a rejected candidate waits a full election timeout.
+            // This replica must not vote until the leader's lease expires. Wait for that, because a
+            // rejection would cost the candidate a full election timeout.
             promise.wait_expired().await;
         }
         let raft = &self.0.raft;
@@ -49,10 +49,9 @@ impl Shard {
         added.map(|_| ()).map_err(|error| control_error(&error))
     }
 
-    /// Replaces the set of voters. Removed voters leave the group, or stay as learners if `retain`
-    /// is set. New voters should be learners that have caught up. If an earlier change to a
-    /// different set is still in its joint configuration, all removed voters stay as learners;
-    /// remove them afterwards.
+    /// Replaces the set of voters. New voters should be learners that have caught up. Removed
+    /// voters leave the group, or stay as learners if `retain` is set. They also stay as learners
+    /// if an earlier change to a different set is unfinished; the caller must then remove them.
     ///
     /// # Errors
     /// This replica is not the leader, or another membership change is in progress.
@@ -80,9 +79,9 @@ impl Shard {
         changed.map(|_| ()).map_err(|error| control_error(&error))
     }
 
-    /// Checks that this replica is still a member, and returns a precondition that the membership
-    /// is unchanged. A removed leader keeps leading until it is replaced, and a membership change
-    /// by it would fail an assertion in openraft.
+    /// Returns a precondition that makes a membership change fail if another one comes first.
+    /// Returns an error if this replica was removed: it may still be leading, but openraft would
+    /// panic if it changed the membership.
     fn membership_precondition(&self) -> Result<Precondition<Types>, ControlError> {
         let receiver = self.0.raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -93,9 +92,8 @@ impl Shard {
         Ok(Precondition::LastMembershipLogId { last_membership_log_id: *members.log_id() })
     }
 
-    /// Whether the membership is a joint configuration and `voters` is neither of its two sets.
-    /// openraft needs two steps for such a change, and fails an assertion if the first step removes
-    /// the leader.
+    /// Whether a joint-consensus change is in progress, and `voters` is neither its old nor its new
+    /// set. openraft reaches such a set in two steps, and panics if the first removes the leader.
     fn is_outside_joint_config(&self, voters: &BTreeSet<u64>) -> bool {
         let receiver = self.0.raft.metrics();
         let metrics = receiver.borrow_watched();

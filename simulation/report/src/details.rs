@@ -9,13 +9,13 @@ use crate::trace::{TimedEvent, Trace};
 pub struct Details {
     /// The most recent events, of all kinds.
     pub events: Vec<TimedEvent>,
-    /// The timeline events of the whole run: faults, client operations, and replica events except
-    /// applied entries.
+    /// The events of the whole run that a timeline shows: faults, client operations and replica
+    /// events, but not applied log entries.
     pub shown: Vec<TimedEvent>,
 }
 
 impl Details {
-    /// Copies the retained events from a trace.
+    /// Copies the events that a report needs from a simulation's trace.
     #[must_use]
     pub fn of(trace: &Trace) -> Self {
         Self { events: trace.last(), shown: trace.shown() }

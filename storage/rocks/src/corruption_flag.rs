@@ -23,8 +23,8 @@ pub fn set(dir: &Path, corruption: &Error) {
     }
 }
 
-/// Rewrites all SST files if the flag file exists. A scan is not enough: it skips deleted ranges,
-/// which compaction has to read.
+/// If corruption was flagged before the restart, verifies all SST files by compacting them. A scan
+/// would skip deleted ranges, which may be corrupt too.
 pub fn verify(dir: &Path, store: &Store) -> Result<(), Error> {
     let path = dir.join(FILE);
     if !path.exists() {
@@ -32,8 +32,8 @@ pub fn verify(dir: &Path, store: &Store) -> Result<(), Error> {
     }
     tracing::warn!(dir = %dir.display(), "corruption found before restart; checking all rows");
     compact_all(store);
-    // RocksDB's C API does not report whether a manual compaction failed. Writes fail after a
-    // failed compaction, so try an empty write.
+    // Detect a failed compaction by trying an empty write, which then fails too. RocksDB's C API
+    // does not report it directly.
     let probe = store.write(kontiki_storage::WriteBatch::new());
     probe.map_err(|error| store.corruption.get().cloned().unwrap_or(error))?;
     fs::remove_file(&path).map_err(|e| Error::io(format!("removing {}", path.display()), e))

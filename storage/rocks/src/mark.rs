@@ -1,12 +1,12 @@
 //! The durability mark: a sequence number up to which all writes are known to have been synced.
 //!
-//! The file has two slots, each with a checksum. Updates go to the same slot until it has been
-//! synced, so a torn write leaves the other slot intact. The mark advances after every WAL sync and
-//! is itself synced in the background: losing an update leaves an older mark, which is still valid.
+//! The mark's file has two checksummed slots. One keeps the last synced value while the other is
+//! updated, so a torn write cannot destroy both. The mark is updated after every WAL sync, and
+//! synced in the background. Losing an update is safe, because an older mark is still true.
 //!
-//! The file is locked while it is open, to keep a second process out of the directory. RocksDB
-//! takes its own lock too late: by then the second process would have deleted the journal (a copy
-//! of the WAL's tail).
+//! The file is also locked, to keep a second process out of the directory. RocksDB's own lock comes
+//! too late: before taking it, that process would delete the journal, a file with a copy of the
+//! newest WAL data.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -21,18 +21,19 @@ use kontiki_storage::Error;
 pub const FILE: &str = "durable.mark";
 
 const MAGIC: &[u8; 4] = b"kmk1";
-/// Distance in bytes between the file's two copies of the value: one block, so that a torn block
-/// affects only one.
+/// The file stores the sequence number twice, this many bytes apart, so that a torn disk block
+/// damages only one copy.
 pub(crate) const STRIDE: u64 = 4096;
 const SLOT: usize = 16;
 
-/// The open, locked file that records the sequence number up to which all writes are synced.
+/// An open, locked file that stores one RocksDB sequence number. All writes up to that number are
+/// on disk.
 #[derive(Debug)]
 pub struct DurabilityMark {
     file: Arc<File>,
     sequence: u64,
-    /// Index of the file's slot that receives updates. The other of the two slots holds the last
-    /// synced value.
+    /// Which of the file's two copies of the sequence number is being updated. The other holds the
+    /// last synced value.
     slot: u64,
     is_dirty: bool,
 }
@@ -56,7 +57,7 @@ impl DurabilityMark {
         let newest = (0u64..).zip(slots).filter_map(|(n, s)| Some((s?, n))).max();
         match newest {
             Some((sequence, slot)) => {
-                // After a process crash, the newest slot may exist only in the page cache.
+                // Sync what was just read: after a process crash, it may be only in the page cache.
                 file.sync_data().map_err(io)?;
                 Ok(Self { file: Arc::new(file), sequence, slot: 1 - slot, is_dirty: false })
             }
@@ -102,14 +103,15 @@ impl DurabilityMark {
         Ok(())
     }
 
-    /// Syncs the file with the mutex released, so that commits do not wait for the sync.
+    /// Syncs the file without holding the mutex, so that other threads can update it meanwhile.
     pub(crate) fn sync_shared(shared: &Mutex<Self>) -> io::Result<()> {
         let lock = || shared.lock().unwrap_or_else(PoisonError::into_inner);
         let mark = lock();
         if !mark.is_dirty {
             return Ok(());
         }
-        // Write again: after a failed sync, the kernel may have marked the page as clean.
+        // Write the value again before syncing. If an earlier sync failed, the kernel may consider
+        // the page clean and skip it.
         mark.write()?;
         let (file, sequence) = (Arc::clone(&mark.file), mark.sequence);
         drop(mark);
@@ -118,8 +120,8 @@ impl DurabilityMark {
         Ok(())
     }
 
-    /// Directs further updates to the file's other slot, now that `sequence` is synced. Does
-    /// nothing if the current slot was updated during the sync: it can still be torn.
+    /// The file has two slots that are written in turn. Switches to the other one now that
+    /// `sequence` is synced, unless a newer value was written during the sync.
     fn finish_sync(&mut self, sequence: u64) {
         if self.is_dirty && sequence == self.sequence {
             self.slot = 1 - self.slot;

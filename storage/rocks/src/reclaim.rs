@@ -1,10 +1,9 @@
 //! Reclaims the disk space of deleted rows, which RocksDB does only as a side effect of more
 //! writes.
 //!
-//! A thread flushes the write buffers, so that WAL files are deleted and tombstones reach the SST
-//! files. Once enough may have been deleted, it compares file sizes with the live rows for each
-//! slice (key range), and compacts only the slices with much dead data. A compaction that fills the
-//! disk or hits a corrupt block stops all writes, so both are checked first.
+//! A background thread flushes the memtables, which frees WAL files. Once enough rows may have been
+//! deleted, it compacts the key ranges ("slices") that contain much deleted data. It first checks
+//! for free space and corrupt blocks, because a failed compaction stops all writes.
 
 use std::cell::OnceCell;
 use std::io;
@@ -25,31 +24,32 @@ use crate::wal;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Write rate above which a store counts as busy. Disk space is then reclaimed only every
-/// `BUSY_INTERVAL`, and each step is followed by a pause `BUSY_PAUSE_FACTOR` times as long.
+/// Write rate above which the store counts as busy. Disk space is then reclaimed less often
+/// (`BUSY_INTERVAL`) and with longer pauses (`BUSY_PAUSE_FACTOR`).
 const BUSY_BYTES_PER_SECOND: f64 = 16_384.0;
 const BUSY_INTERVAL: Duration = Duration::from_secs(60);
 const BUSY_PAUSE_FACTOR: u32 = 20;
 
-/// Shortest pause; long enough to measure whether the store is busy.
+/// Minimum pause between steps of reclaiming disk space. The store's write rate is measured during
+/// the pause.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 
 /// Disk space is not reclaimed from a WAL or column family smaller than this.
 const SLACK_BYTES: u64 = 16 << 20;
 
-/// Free space below which nothing is flushed or compacted. A compaction must leave at least half of
-/// this amount free.
+/// Disk space is reclaimed only while this many bytes are free, because flushing and compacting
+/// need temporary space. A compaction must leave at least half of it free.
 pub const FREE_BYTES_MIN: u64 = 128 << 20;
 
 /// Minimum size of a key range that is compacted as a unit. Ranges end at SST file boundaries.
 const SLICE_BYTES: u64 = 32 << 20;
 
-/// Assumed size of a row that is deleted without being read: the largest inline payload.
+/// The size assumed for a deleted row whose real size is unknown. It equals the largest payload
+/// that is stored inside a row.
 pub const ROW_BYTES: u64 = 4 << 10;
 
-/// Bytes assumed to be deleted when a store is opened, since SST files do not record how much their
-/// range tombstones cover. RocksDB compacts larger amounts (above `max_bytes_for_level_base`) by
-/// itself.
+/// The initial estimate of deleted bytes when a store is opened, since the real amount is unknown.
+/// RocksDB reclaims larger amounts by itself (see `max_bytes_for_level_base`).
 const INITIAL_DELETED_BYTES: u64 = 256 << 20;
 
 /// An estimate of the bytes deleted in each column family since its disk space was last reclaimed.
@@ -57,7 +57,7 @@ const INITIAL_DELETED_BYTES: u64 = 256 << 20;
 pub struct DeletedBytes {
     log: AtomicU64,
     state: AtomicU64,
-    /// The store's written bytes at the last call of `add_written`.
+    /// The total number of bytes written to RocksDB, as of the last call of `add_written`.
     written: AtomicU64,
 }
 
@@ -75,8 +75,8 @@ impl DeletedBytes {
         }
     }
 
-    /// Counts all bytes written since the last call as deleted. This is an upper bound: any write
-    /// may have overwritten a row, or been deleted before it reached an SST file.
+    /// Adds the bytes written since the last call to the estimate of deleted bytes, because any
+    /// write may have overwritten a row. `total` is the number of bytes written so far.
     pub fn add_written(&self, total: u64) {
         let bytes = total.saturating_sub(self.written.swap(total, Ordering::Relaxed));
         for family in Family::ALL {
@@ -111,11 +111,12 @@ impl Reclaimer {
 
 impl Drop for Reclaimer {
     fn drop(&mut self) {
-        // The send and the join fail only if the thread panicked, which was already reported.
+        // Ignore errors here: they mean that the background thread panicked, which was already
+        // reported.
         let _ = self.stop.send(());
         if self.in_pass.load(Ordering::SeqCst) {
-            // This call is the only way to interrupt a running compaction. Reads and the final sync
-            // still work afterwards.
+            // RocksDB can interrupt a compaction only by canceling all background work. Reads and
+            // syncs still work afterwards.
             self.store.db.cancel_all_background_work(false);
         }
         let _ = self.thread.take().map(JoinHandle::join);
@@ -136,7 +137,7 @@ pub enum ReclaimError {
 }
 
 fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
-    // Sleeps for `time` and returns whether the store was busy during it.
+    // Sleeps for `time`, and returns whether RocksDB's write rate was high meanwhile.
     let wait = |time: Duration| {
         let before = store.written_bytes();
         if stopped.recv_timeout(time) != Err(RecvTimeoutError::Timeout) {
@@ -154,7 +155,8 @@ fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
         if (busy || failed) && last_pass.elapsed() < BUSY_INTERVAL {
             continue;
         }
-        // While the store is busy, RocksDB's own compactions remove overwritten rows.
+        // Count possible overwrites only while the write rate is low. At a high rate, RocksDB's own
+        // compactions remove overwritten rows.
         if !busy {
             store.deleted.add_written(store.written_bytes());
         }
@@ -179,11 +181,12 @@ fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
     }
 }
 
-/// Throttling callback, called with the duration of each step.
+/// A callback that slows down the reclaiming of disk space. It is called after each piece of work,
+/// with the time that the work took.
 type Pause<'a> = &'a dyn Fn(Duration) -> Result<(), ReclaimError>;
 
-/// Reclaims disk space once: flushes and compacts where worthwhile and where `free` disk space
-/// allows.
+/// Makes one attempt to reclaim disk space by flushing and compacting. `free` returns the free disk
+/// space, which these operations need.
 pub fn run_pass(
     store: &Store,
     free: &dyn Fn() -> u64,
@@ -201,7 +204,8 @@ pub fn run_pass(
     let mut result = Ok(());
     for family in Family::ALL.into_iter().filter(|family| is_due(store, *family)) {
         let deleted = store.deleted.counter(family).load(Ordering::Relaxed);
-        // Flush first, so that the measured SST files contain every counted deletion.
+        // Flush first, so that all deletions counted so far are in the SST files when those are
+        // measured.
         flush(family)?;
         match shrink(store, family, free, pause) {
             Ok(()) => {
@@ -214,9 +218,8 @@ pub fn run_pass(
     result
 }
 
-/// Compacts the key ranges with much dead data. The emptiest go first, to free disk space for the
-/// others. If a range was skipped for a transient reason, returns that error after processing the
-/// rest.
+/// Compacts the key ranges that contain much deleted data, emptiest first. A transient error skips
+/// its range, and is returned at the end.
 fn shrink(
     store: &Store,
     family: Family,
@@ -241,7 +244,8 @@ fn shrink(
             unchecked.checked.get_or_init(|| unchecked.check(store, family));
             pause(started.elapsed())?;
         }
-        // RocksDB's error messages contain the file name.
+        // A read error matters only if it is in a file that this compaction would read. RocksDB
+        // names the file in the error message.
         let is_input = |error: &rocksdb::Error| {
             inputs.iter().any(|file| error.to_string().contains(&file.name))
         };
@@ -270,9 +274,9 @@ fn shrink(
     result
 }
 
-/// Returns the SST files that compacting the key range `slice` rewrites: those that overlap it, and
-/// the files that they overlap in the next level. Level 0 files overlap each other, so all are
-/// included.
+/// Returns the SST files that a compaction of `slice` would rewrite. Besides the files that overlap
+/// `slice`, it includes their overlaps in the next level, and all of level 0 if any of it is
+/// affected.
 fn inputs(files: &[LiveFile], slice: &Slice) -> Vec<LiveFile> {
     let has_level_0 = files.iter().any(|file| file.level == 0 && slice.overlaps(file));
     let is_own = |file: &LiveFile| slice.overlaps(file) || (has_level_0 && file.level == 0);
@@ -284,8 +288,8 @@ fn inputs(files: &[LiveFile], slice: &Slice) -> Vec<LiveFile> {
     files.iter().filter(|file| is_own(file) || is_below_own(file)).cloned().collect()
 }
 
-/// Whether enough was deleted from a column family to compact it. Compaction leaves at least two
-/// thirds of the bytes live; waiting until an eighth is deleted still keeps more than half live.
+/// Whether enough was deleted from a column family to compact it: an eighth of its size. This
+/// threshold keeps more than half of its bytes live.
 fn is_due(store: &Store, family: Family) -> bool {
     let size =
         store.db.property_int_value_cf(store.handle(family), properties::LIVE_SST_FILES_SIZE);
@@ -308,11 +312,10 @@ struct Slice {
     last: Bytes,
     /// Whether live rows account for less than two thirds of this key range's size in SST files.
     is_sparse: bool,
-    /// Size of the live rows if this key range is mostly dead data, otherwise its total size in SST
-    /// files.
+    /// Estimated size of the live rows in this key range. Unless `is_sparse`, it is simply the
+    /// range's size in SST files.
     live_bytes: u64,
-    /// Result of verifying that all SST blocks in this key range are readable, once that check has
-    /// run.
+    /// Cached result of checking that all SST blocks in this key range are readable.
     checked: OnceCell<Result<(), rocksdb::Error>>,
 }
 
@@ -332,7 +335,7 @@ impl Slice {
 
     fn measure(&mut self, store: &Store, family: Family) {
         self.live_bytes = store.file_bytes(family, &self.range());
-        // A small amount of dead data is not worth rewriting the surrounding files.
+        // Compact this range only if it saves at least a third of its size, plus a fixed minimum.
         let enough = (self.live_bytes / 3 * 2).saturating_sub(SLACK_BYTES / 16);
         match self.read(store, family, ReadOptions::default(), enough) {
             Ok(live) if live < enough => (self.is_sparse, self.live_bytes) = (true, live),
@@ -341,8 +344,8 @@ impl Slice {
         }
     }
 
-    /// Checks that all SST blocks in this key range are readable. Includes deleted rows, because
-    /// compaction reads them too, and a rebuilt replica leaves its corrupt rows there.
+    /// Checks that all SST blocks in this key range are readable. Deleted rows are included,
+    /// because compaction reads them too and they may be corrupt.
     #[expect(deprecated, reason = "no other option reads the blocks of deleted ranges")]
     fn check(&self, store: &Store, family: Family) -> Result<(), rocksdb::Error> {
         let mut read = ReadOptions::default();
@@ -395,7 +398,8 @@ fn slices(store: &Store, family: Family) -> Result<Vec<Slice>, rocksdb::Error> {
 fn compact(store: &Store, family: Family, slice: &Slice) {
     let mut options = CompactOptions::default();
     options.set_exclusive_manual_compaction(false);
-    // A file that is only moved to the last level would keep its tombstones.
+    // Force a rewrite: RocksDB might otherwise just move a file to the last level, with its
+    // tombstones.
     options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
     let (first, last) = (Some(&slice.first), Some(&slice.last));
     store.db.compact_range_cf_opt(store.handle(family), first, last, &options);

@@ -17,28 +17,30 @@ use rustix::io::Errno;
 /// Name of the reserve file in the engine's directory.
 pub const FILE: &str = "reserve.space";
 
-/// Number of steps in which the reserve file is shrunk on a full disk.
+/// On a full disk, the file that reserves emergency space is released in this many steps.
 const STEPS: u64 = 4;
 
-/// The reserve file is allocated only if the free disk space is at least this multiple of its size.
+/// The file that reserves emergency disk space is allocated only if this multiple of its size is
+/// free.
 const FREE_FACTOR: u64 = 8;
 
-/// Each write requires extra free space: the reserve file's size divided by this. The margin keeps
-/// RocksDB's WAL write from failing if another program uses space after the check.
+/// A write needs a safety margin of free disk space: the size of the reserve file divided by this
+/// value. The margin covers space that other programs use between the check and the write.
 const WRITE_DIVISOR: u64 = 8;
 
-/// The disk reserve of one directory.
+/// A preallocated file in a data directory, which is shrunk to free space when the disk is full.
 #[derive(Debug)]
 pub struct Reserve {
     dir: PathBuf,
-    /// The open directory. Every write queries the free space, and resolving the path would cost
-    /// more than the query.
+    /// The directory, kept open because every write checks its free space, which is faster through
+    /// a handle than by path.
     opened: Option<File>,
     bytes: u64,
 }
 
 impl Reserve {
-    /// Creates the reserve for an existing directory, without allocating the file.
+    /// Prepares to reserve `bytes` of emergency disk space in the existing directory `dir`. The
+    /// file is not allocated yet.
     pub fn new(dir: &Path, bytes: u64) -> Self {
         Self { dir: dir.to_owned(), opened: File::open(dir).ok(), bytes }
     }
@@ -132,7 +134,7 @@ mod tests {
     #[test]
     fn the_reserve_is_released_in_steps_and_allocated_when_space_is_plentiful() {
         let rows = [
-            // (allocated, free, expected target)
+            // Each row: current size of the reserve file, free disk space, expected new size.
             (0, 10_000, 100),
             (0, 800, 100),
             (0, 799, 0),
@@ -166,7 +168,8 @@ mod tests {
         let smaller = Reserve::new(dir.path(), 1 << 16);
         smaller.maintain().unwrap();
         assert_eq!(smaller.allocated_bytes(), 1 << 16);
-        // A reserve larger than the disk.
+        // A reserve that is configured larger than the disk is released, and leaves no space for
+        // writes.
         let huge = Reserve::new(dir.path(), u64::MAX / 2);
         huge.release_for_open().unwrap();
         assert_eq!(huge.allocated_bytes(), 0);

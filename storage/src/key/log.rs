@@ -29,8 +29,8 @@ pub fn raft_purged(shard: ShardId) -> Bytes {
     log_key(shard, PURGED).freeze()
 }
 
-/// Key of the marker that a shard's replica lost acknowledged entries. The value is the replica id,
-/// a `u64`.
+/// Key of the row which records that this node's replica of a shard has lost log entries that it
+/// had acknowledged. The value is the replica id, a `u64`.
 #[must_use]
 pub fn raft_reverted(shard: ShardId) -> Bytes {
     log_key(shard, REVERTED).freeze()

@@ -9,21 +9,21 @@ use crate::engine::{Family, KeyRange};
 use crate::error::Error;
 use crate::payload::PayloadLocation;
 
-/// One of the two stores on a disk.
+/// The part of a simulated disk that a fault affects: the key-value rows or the payload segments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Device {
-    /// The engine's rows.
+    /// The key-value store.
     Rows,
     /// The payload segments.
     Payloads,
 }
 
-/// Number of unsynced writes that survive a crash, counted from the oldest.
+/// How many unsynced writes survive a simulated crash. The oldest ones survive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CrashRetention {
-    /// Number of row write batches.
+    /// Number of unsynced write batches to the key-value store that survive.
     pub writes: usize,
-    /// Number of payload append calls.
+    /// Number of unsynced appends to the payload store that survive.
     pub appends: usize,
 }
 
@@ -37,10 +37,10 @@ impl CrashRetention {
 /// The error returned by a read from a simulated bad sector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadError {
-    /// [`Error::unreadable`], as the real stores report it.
+    /// The read fails with [`Error::unreadable`], as it does on a real disk.
     Unreadable,
-    /// [`Error::io`], which is not treated as corruption. The simulation injects it as a deliberate
-    /// bug.
+    /// The read fails with [`Error::io`], so the bad sector is not treated as corruption. Used as a
+    /// deliberate bug in the simulation.
     Io,
 }
 

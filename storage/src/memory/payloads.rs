@@ -60,8 +60,7 @@ pub(super) struct PayloadsDevice {
     last: SegmentId,
     /// Number of append calls.
     appends: u64,
-    /// The append calls that are not yet synced: each call's sequence number and the locations it
-    /// wrote.
+    /// The appends that are not yet synced, each with its number and the locations of its payloads.
     unsynced: VecDeque<(u64, Vec<PayloadLocation>)>,
     appended_bytes: u64,
 }
@@ -153,7 +152,8 @@ impl PayloadsDevice {
         let Some(segment) = self.segments.get(&at.segment) else { return Err(missing) };
         let what = || format!("payload at offset {} of segment {}", at.offset, at.segment);
         let Some(frame) = segment.frames.get(&at.offset) else {
-            // An offset past the end was never written, or was lost in a crash.
+            // Past the end of the segment, the payload is missing rather than corrupt: it was never
+            // written, or was lost in a crash.
             let beyond = u64::from(at.offset) >= segment.bytes;
             let corrupt = || Error::corrupt(what(), "no frame at this offset");
             return Err(if beyond { missing } else { corrupt() });
@@ -235,8 +235,8 @@ impl Payloads for MemoryPayloads {
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<(), Error>> {
-        // Read the number of appends now, not in the future: a sync covers only the appends made
-        // before it was called.
+        // Count the appends before the future runs: a sync covers only those made before it was
+        // called.
         let (appends, delay) = {
             let device = self.disk.payloads();
             (device.appends, device.status.fault_settings.delay)

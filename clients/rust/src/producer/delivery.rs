@@ -33,7 +33,7 @@ pub struct Delivered {
 pub struct Delivery {
     batch: Arc<BatchState>,
     index: u32,
-    /// The index of this future's waker in the batch's list of wakers.
+    /// The position of this future's waker among those that the batch wakes when it completes.
     slot: Option<usize>,
 }
 
@@ -70,7 +70,8 @@ impl Future for Delivery {
         }
         {
             let mut wakers = self.batch.wakers();
-            // No wakeup is lost: the outcome is set before the wakers are taken under this lock.
+            // Check the outcome while holding the wakers' lock. If it is set later, this future's
+            // waker is already registered.
             if self.batch.outcome.get().is_none() {
                 let slot = match self.slot.and_then(|slot| wakers.get_mut(slot)) {
                     Some(waker) => {
@@ -96,7 +97,7 @@ impl Future for Delivery {
 #[derive(Debug)]
 pub(crate) struct BatchState {
     partition: u32,
-    /// The outcome of the batch's first record.
+    /// The outcome for the batch's first record, from which those of the other records are derived.
     outcome: OnceLock<Result<Delivered, Error>>,
     wakers: Mutex<Vec<Waker>>,
 }
@@ -118,8 +119,8 @@ impl BatchState {
     }
 }
 
-/// Completes the [`Delivery`] futures of a batch, and owns the batch's space in the producer's
-/// buffer. Dropping it without an outcome fails them with UNKNOWN.
+/// Reports a batch's outcome to its [`Delivery`] futures, and holds its space in the producer's
+/// buffer. If it is dropped without an outcome, the futures fail with UNKNOWN.
 #[derive(Debug)]
 pub(crate) struct BatchPromise {
     state: Arc<BatchState>,
@@ -138,7 +139,7 @@ impl BatchPromise {
         &self.state
     }
 
-    /// Adds one record's reserved bytes to this batch's total in the producer's buffer.
+    /// Makes this batch responsible for freeing `bytes` more of the producer's buffer.
     pub(crate) fn add_reserved(&mut self, bytes: usize) {
         self.reserved_bytes += bytes;
     }

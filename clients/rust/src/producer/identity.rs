@@ -25,8 +25,8 @@ impl ProducerIdentity {
         *self.newest.lock().await
     }
 
-    /// Returns an id and epoch newer than `used`. Requests a new epoch unless another partition has
-    /// already done so.
+    /// Returns a producer id and epoch newer than `used`. Asks the cluster for one, unless that was
+    /// already done for another partition.
     pub(crate) async fn newer_than(
         &self,
         used: (u64, u32),

@@ -17,7 +17,8 @@ use crate::stats::Latencies;
 
 /// Number of groups or connections created concurrently.
 const CONCURRENCY: usize = 64;
-/// Delay before measuring: long enough for the coordinators of empty groups to stop.
+/// Delay before measuring, so that the background tasks that coordinate empty consumer groups have
+/// stopped.
 const SETTLE_TIME: Duration = Duration::from_secs(6);
 /// An `ApiVersions` v0 request frame without a client id.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];

@@ -19,7 +19,8 @@ fn kinds(health: &ClusterDescription) -> Vec<ProblemKind> {
     health.problems.iter().map(|problem| problem.kind).collect()
 }
 
-/// An isolated follower keeps its last known leader, and an isolated leader its role.
+/// An isolated node must report the lost quorum, even though it still believes that the shards have
+/// leaders.
 #[tokio::test]
 async fn an_isolated_node_reports_that_no_shard_has_a_quorum() {
     let cluster = three_nodes(Options::default()).await;

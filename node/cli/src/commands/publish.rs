@@ -120,7 +120,8 @@ pub(super) async fn run(mut args: PublishArgs, globals: &Globals) -> Result<(), 
     }
 }
 
-/// Returns the next batch of lines, and whether more may follow or the error that ended the input.
+/// Reads the next batch of input lines. Also returns whether more may follow, or the error that
+/// ended the input.
 async fn next_batch(
     lines: &mut mpsc::Receiver<Result<Line, CommandError>>,
 ) -> (Vec<Vec<u8>>, Result<bool, CommandError>) {

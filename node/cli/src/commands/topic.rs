@@ -144,8 +144,8 @@ pub(super) fn print_result(
     if json { output::json(&document()) } else { line(text) }
 }
 
-/// Returns the words before the resource name in the output of a `create` command. With
-/// `--if-not-exists`, the response does not show whether the resource is new.
+/// Returns the verb for the output of a `create` command. With `--if-not-exists` it is "Created or
+/// found", because the response does not say which.
 pub(super) fn create_verb(validate_only: bool, if_not_exists: bool) -> &'static str {
     match (validate_only, if_not_exists) {
         (true, _) => "Would create",

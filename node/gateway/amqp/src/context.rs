@@ -17,10 +17,10 @@ use crate::wire::encode::{method, short};
 /// The side that closed a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EndedBy {
-    /// The client closed it. Unacknowledged deliveries count as failed attempts.
+    /// The client closed the connection. Unacknowledged deliveries count as failed attempts.
     Client,
-    /// The node closed it. Unacknowledged deliveries do not count as failed attempts, so a restart
-    /// uses up none.
+    /// The node closed the connection, for example to restart. Unacknowledged deliveries do not
+    /// count as failed attempts.
     Node,
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct ConnectionContext {
     pub(crate) registration: Registration,
     pub(crate) user: String,
     pub(crate) frame_max: usize,
-    /// Bytes that have been read but not yet processed.
+    /// Number of bytes that were read from the client but not yet processed.
     pub(crate) backlog: Arc<Gauge>,
     pub(crate) consumers: Arc<Gauge>,
     pub(crate) ended_by: OnceLock<EndedBy>,
@@ -101,7 +101,8 @@ impl ConnectionContext {
     }
 
     fn notify_blocked(&self, reason: &str) {
-        // The lock orders the notifications from different channels.
+        // Hold this lock while sending, so that notifications from different channels stay in
+        // order.
         let mut info = self.registration.info();
         let blocked = self.blocks.load(Ordering::SeqCst) > 0;
         let changed = std::mem::replace(&mut info.blocked, blocked) != blocked;

@@ -67,7 +67,7 @@ pub use self::routes::{peer_routes, routes};
 struct Service {
     session: Session,
     options: Arc<Options>,
-    /// Counts fetches, to rotate the partition that is served first.
+    /// Counts fetch requests, so that each one serves a different partition first.
     fetch_count: Arc<AtomicUsize>,
 }
 
@@ -111,10 +111,11 @@ pub fn serve(
     mut stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, Result<(), String>> {
     let stopped = async move {
-        // A dropped sender also stops the server.
+        // The server also stops if the sender of `stop` is dropped.
         let _ = stop.wait_for(|stop| *stop).await;
     };
-    // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
+    // Box the server's future, so that it is compiled and optimized in this crate instead of the
+    // caller's.
     Box::pin(async move {
         let router = server.add_routes(routes);
         let served = router.serve_with_incoming_shutdown(acceptor.into_stream(), stopped).await;

@@ -16,7 +16,7 @@ use crate::frame::{EncodedResponse, Frame};
 use crate::topic_id::ClusterId;
 use crate::{Options, admin, data, decode, groups, login};
 
-/// The API tables, one per module.
+/// The lists of supported Kafka APIs, one from each module.
 const TABLES: [&[ApiEntry]; 4] = [login::APIS, data::APIS, groups::APIS, admin::APIS];
 
 /// The handler of one API, implemented by a file in `data`, `groups` or `admin`. It must be listed
@@ -33,7 +33,8 @@ pub(crate) trait Api: 'static {
     /// The response type.
     type Response: WriteResponse;
 
-    /// Handles a request. With [`Scheduling::Concurrent`], the calls are made in request order.
+    /// Handles a request. Even with [`Scheduling::Concurrent`], it is called in the order in which
+    /// requests arrive.
     fn handle(
         call: RequestContext,
         request: Self::Request,
@@ -43,9 +44,9 @@ pub(crate) trait Api: 'static {
 /// Scheduling of a request on its connection. Responses are always sent in request order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scheduling {
-    /// Starts after all earlier serial requests have completed.
+    /// The request starts only after the connection's earlier serial requests have completed.
     Serial,
-    /// Starts on arrival.
+    /// The request starts as soon as it arrives, without waiting for earlier ones.
     Concurrent,
 }
 
@@ -53,7 +54,7 @@ pub(crate) enum Scheduling {
 pub(crate) struct RequestContext {
     /// The client's identity and permissions.
     pub(crate) session: Session,
-    /// Limits and settings.
+    /// The Kafka gateway's limits and settings.
     pub(crate) options: Arc<Options>,
     /// The API version of the request.
     pub(crate) version: i16,
@@ -61,7 +62,8 @@ pub(crate) struct RequestContext {
     pub(crate) client_id: Option<StrBytes>,
     /// The client's address.
     pub(crate) peer_address: Option<SocketAddr>,
-    /// The cluster ID, which converts between topic numbers and Kafka topic IDs.
+    /// The cluster ID, which is needed to convert between internal topic IDs and Kafka's topic
+    /// UUIDs.
     pub(crate) cluster: ClusterId,
     /// The time for which the client must back off: `throttle_time_ms` in the response.
     pub(crate) throttle_ms: i32,
@@ -98,18 +100,19 @@ pub(crate) type ResponseFuture = BoxFuture<'static, Result<Option<EncodedRespons
 /// Decodes a request and starts its handler.
 type DispatchFn = fn(RequestContext, &Bytes) -> Result<ResponseFuture, String>;
 
-/// An entry of the API table.
+/// A supported Kafka API: its key, versions and handler.
 pub(crate) struct ApiEntry {
     pub(crate) key: ApiKey,
     /// The minimum and maximum advertised versions.
     pub(crate) versions: (i16, i16),
     pub(crate) scheduling: Scheduling,
-    /// `None` for the SASL APIs, which the `login` module handles directly.
+    /// Decodes a request and starts its handler; `None` for the SASL APIs, which the `login` module
+    /// handles.
     pub(crate) dispatch: Option<DispatchFn>,
 }
 
 impl ApiEntry {
-    /// Creates the table entry of an API.
+    /// Describes the Kafka API that `A` handles, for the list of supported APIs.
     pub(crate) const fn of<A: Api>() -> Self {
         Self {
             key: A::KEY,
@@ -119,7 +122,7 @@ impl ApiEntry {
         }
     }
 
-    /// Creates the table entry of a SASL API.
+    /// Describes a SASL API, which has no handler of its own, for the list of supported APIs.
     pub(crate) const fn sasl(key: ApiKey, versions: (i16, i16)) -> Self {
         Self { key, versions, scheduling: Scheduling::Serial, dispatch: None }
     }
@@ -139,7 +142,7 @@ fn dispatch<A: Api>(call: RequestContext, bytes: &Bytes) -> Result<ResponseFutur
     }))
 }
 
-/// Returns all table entries, sorted by API key.
+/// Returns all supported Kafka APIs, sorted by API key.
 pub(crate) fn all() -> Vec<&'static ApiEntry> {
     let mut all: Vec<&ApiEntry> = TABLES.into_iter().flatten().collect();
     all.sort_unstable_by_key(|row| row.key as i16);

@@ -80,7 +80,7 @@ fn adding_or_removing_a_queue_moves_only_its_keys() {
         assert!(old == new || *old == 2, "keys move only from the removed queue");
         assert_ne!(*new, 2);
     }
-    // Undoing both changes restores the original assignment.
+    // Removing the added queue and restoring the removed one sends every key to its original queue.
     assert_eq!(table.remove_queue(QueueId(5)), 1);
     bind(&mut table, "r", 2, "20");
     assert_eq!(owners(&table, 4000), before);

@@ -51,7 +51,8 @@ mod tests {
     const REFUSING: u16 = 2;
     const OPEN: u16 = 3;
 
-    /// Opens no socket: the port selects the outcome.
+    /// Simulates a DNS lookup and connection attempts, without sockets. Each port number stands for
+    /// an outcome, such as a refusal.
     async fn connect(lookup_s: u64, ports: &[u16]) -> Result<u16, String> {
         let lookup = async {
             sleep(Duration::from_secs(lookup_s)).await;

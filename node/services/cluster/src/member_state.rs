@@ -1,9 +1,8 @@
-//! Tracks whether this node is still a member. A removed node stays out until it is invited again,
-//! or restarted with `cluster.rejoin`.
+//! Tracks whether this node is still a cluster member. A removed node rejoins only if an operator
+//! adds it again, or restarts it with `cluster.rejoin`.
 //!
-//! The node rejoins without its data. Nothing is lost: a node is removed only after all its
-//! replicas have moved to other nodes. The data left on its disk is stale, and replicas that kept
-//! it would vote with outdated Raft state.
+//! A node discards its data when it rejoins, because it would otherwise vote with outdated Raft
+//! state. Nothing is lost: its replicas moved to other nodes before it was removed.
 
 use std::sync::MutexGuard;
 
@@ -16,21 +15,22 @@ use kontiki_shards::Error;
 /// The membership state of this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MemberState {
-    /// The process has just started, and the catalog on disk may be stale.
+    /// Membership is not known yet: the process has just started, and its catalog on disk may be
+    /// stale.
     Unknown,
     /// The catalog's leader lists this node as a member.
     Member,
-    /// The node was removed, and stays out.
+    /// The node was removed from the cluster, and has not been added again.
     Removed,
-    /// The node was removed, and has been invited again.
+    /// The node was removed from the cluster, and an operator has added it again.
     Invited,
 }
 
-/// Stored in `acted_at` (normally a catalog version) when a removed node starts to rejoin. It
-/// exceeds every real version, so the node ignores its stale data even after a crash.
+/// A marker that a removed node stores as `acted_at`, the newest catalog version it has acted on,
+/// when it starts to rejoin. Even after a crash, it then knows that its data is stale.
 const REJOINING: u64 = u64::MAX;
 
-/// The log and readiness message of a removed node.
+/// The message that a removed node logs, and reports as the reason why it is not ready.
 pub(crate) const REMOVED: &str = "this node has been removed from the cluster: stop it, or run \
                                   `kontiki cluster add-node` to rejoin it without its data";
 
@@ -45,7 +45,8 @@ impl Cluster {
         *self.member_state() == MemberState::Removed
     }
 
-    /// Updates the membership state. Returns whether the node has to rejoin without its data.
+    /// Checks whether this node is still a cluster member. Returns whether it must discard its data
+    /// and rejoin.
     pub(super) fn check_member_state(&self) -> bool {
         let membership = self.identity().membership;
         if membership.is_some_and(|membership| membership.acted_at == REJOINING) {
@@ -73,7 +74,7 @@ impl Cluster {
         false
     }
 
-    /// Whether the leader of the catalog has this node's replica among its members.
+    /// Whether the catalog's leader lists this node's replica as a voter or learner.
     fn is_catalog_member(&self) -> bool {
         let Some(here) = self.0.raft.shard(ShardId::CATALOG) else { return false };
         let replica = here.replica().0;

@@ -1,8 +1,9 @@
 //! Decides whether a replica that was stopped after a failed read is rebuilt or restarted.
 //!
-//! Read errors may be transient, and a shared disk array causes them on all nodes at once. So a
-//! replica is discarded only if the shard works without it. The other nodes are polled after the
-//! failure: of two replicas that fail at the same time, at least one sees the failure of the other.
+//! A read error may be transient, and a shared disk array can cause one on all nodes at once. So a
+//! replica is discarded only if its shard works without it. To check that, the node asks the other
+//! nodes after the failure, so that two failed replicas cannot each believe that the other is
+//! healthy.
 
 use std::collections::BTreeSet;
 use std::sync::MutexGuard;
@@ -32,8 +33,8 @@ impl Cluster {
         let others = self.poll_remote_replicas().await;
         for Suspension { shard, replica, since } in suspended {
             let lost = self.with_catalog(|it| it.placement(shard).map(|it| it.lost.clone()));
-            // A catalog replica is not rebuilt here: the other nodes must first commit its
-            // replacement.
+            // Never rebuild a catalog replica from here: the other nodes must first agree to
+            // replace it.
             let is_replaceable = shard != ShardId::CATALOG
                 && self.catalog_is_current()
                 && lost.is_some_and(|lost| works_without(shard, &lost, &others));
@@ -66,7 +67,8 @@ impl Cluster {
         self.0.resuming.lock().expect("nothing panics under this lock")
     }
 
-    /// Polls the other nodes for their replicas. The cached health reports may predate the failure.
+    /// Asks the other nodes for the current state of their replicas. Cached reports could miss a
+    /// recent failure.
     pub(super) async fn poll_remote_replicas(&self) -> Vec<status_response::Shard> {
         let disk = self.disk().0.to_vec().into();
         let request = StatusRequest { from_node: self.0.node.0, disk };
@@ -81,13 +83,14 @@ impl Cluster {
     }
 }
 
-/// A replica on a stalled disk has not failed, but it acknowledges nothing.
+/// Returns the replicas in a node's status report, or none if its disk hangs, because they then
+/// acknowledge nothing.
 fn usable_replicas(report: StatusResponse) -> Vec<status_response::Shard> {
     if report.disk_stalled { Vec::new() } else { report.shards }
 }
 
-/// Whether one of the `others` leads the shard, and a majority of its voters are among the `others`
-/// and healthy.
+/// Whether a shard can work with only the replicas in `others`: they include its leader and a
+/// healthy majority of its voters.
 pub(super) fn works_without(
     shard: ShardId,
     lost: &[ReplicaId],

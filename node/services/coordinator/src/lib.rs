@@ -1,14 +1,13 @@
 //! Consumer group coordination: membership and partition assignment.
 //!
-//! This crate is pure: no clock, no randomness, no I/O. The leader of a group's shard runs a
-//! [`Coordinator`] for the group, passes it the members' [requests](CoordinatorRequest), and after
-//! each step stores the changes before it sends the responses. A new shard leader starts from the
-//! stored state, so the group continues without a rebalance. Heartbeat times and pending requests
-//! exist only in the coordinator's memory.
+//! This crate uses no clock, randomness or I/O. The leader of a group's shard runs a
+//! [`Coordinator`] and passes it the members' [requests](CoordinatorRequest). It stores each change
+//! before responding, so that a new shard leader can continue without a rebalance. Heartbeat times
+//! and pending requests are not stored.
 //!
 //! A group uses one of two protocols at a time:
 //!
-//! * `classic`: the members join at a barrier, and the group leader assigns the partitions
+//! * `classic`: once all members have joined, one of them assigns the partitions
 //! * `consumer`: the coordinator assigns the partitions ([`assign`]) and moves as few as possible;
 //!   a partition is reassigned only after its previous owner has revoked it
 //!

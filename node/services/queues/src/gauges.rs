@@ -1,6 +1,6 @@
-//! Per-queue metrics for `/metrics`, exported for a limited number of the queues that this node
-//! leads. Queues are ranked: non-empty ones first, then by how recently they had a consumer, then
-//! by length.
+//! Per-queue metrics for `/metrics`. A node exports them for a limited number of the queues that it
+//! leads. It prefers non-empty queues, then those that had a consumer most recently, then longer
+//! ones.
 //!
 //! Values are read at scrape time. One scrape scans at most [`SCANNED_MAX`] queues, continuing
 //! where the last one stopped, so with more queues the ranking takes several scrapes.
@@ -25,7 +25,7 @@ use crate::state::Queues;
 
 /// Maximum number of queues that one scrape scans.
 const SCANNED_MAX: usize = 20_000;
-/// Number of queues read in one step of the scan for metrics.
+/// Number of queues that are read at a time when scanning them for metrics.
 const PAGE: usize = 1_000;
 
 /// The gauge values of one queue.
@@ -60,16 +60,18 @@ const COLUMNS: [Column; 6] = [
     ),
 ];
 
-/// The scan position and the highest-ranked queues so far.
+/// The state of the search for queues whose metrics are exported: where to continue, and the best
+/// candidates so far.
 #[derive(Debug, Default)]
 struct GaugeScan {
     at: (ShardId, Option<PartitionId>),
     top: HashMap<PartitionId, (ShardId, Rank)>,
-    /// When each queue was last seen with a consumer; only existing queues that this node leads.
+    /// The time at which each queue that this node leads was last seen with a consumer.
     consumed_at: BTreeMap<PartitionId, Instant>,
 }
 
-/// Whether a queue has messages, when it last had a consumer, and its length; highest first.
+/// A queue's priority for having its metrics exported: whether it has messages, when it last had a
+/// consumer, and its length.
 type Rank = (bool, Option<Instant>, u64);
 
 /// The Prometheus collector of per-queue metrics.
@@ -146,15 +148,16 @@ impl Gauges {
     }
 }
 
-/// Returns a queue's name, or `None` if it is deleted: a new queue may have the same name.
+/// Returns a queue's name. Returns `None` for a deleted queue, whose name may already belong to a
+/// new one.
 fn name_of(catalog: &Catalog, queue: PartitionId) -> Option<String> {
     let topic = catalog.topic(catalog.partition(queue)?.topic)?;
     topic.is_active().then(|| topic.name.clone())
 }
 
 impl GaugeScan {
-    /// Updates the ranking of the queues whose metrics are exported, and scans further queues as
-    /// candidates.
+    /// Updates the choice of queues whose metrics are exported, by re-ranking the current ones and
+    /// scanning some more.
     fn advance(
         &mut self,
         shards: &BTreeMap<ShardId, Shard>,

@@ -1,5 +1,5 @@
-//! A guard for leases whose messages have not reached a consumer yet. Dropping it releases the
-//! messages immediately, without counting a delivery attempt.
+//! A guard for queue messages that are leased but not yet delivered to a consumer. Dropping it
+//! makes them available again, without counting a delivery attempt.
 
 use std::fmt;
 use std::sync::Arc;
@@ -30,7 +30,8 @@ impl LeaseGuard {
         &self.grants
     }
 
-    /// Consumes the guard: keeps the leases that match `is_delivered` and releases the others.
+    /// Consumes the guard. Messages for which `is_delivered` is true stay leased; the others become
+    /// available again.
     pub(crate) fn hand_over(mut self, is_delivered: impl Fn(&Grant) -> bool) {
         self.grants.retain(|grant| !is_delivered(grant));
     }
@@ -47,7 +48,7 @@ impl Drop for LeaseGuard {
         if self.grants.is_empty() {
             return;
         }
-        // No runtime: the process is exiting.
+        // Without a Tokio runtime the process is exiting, so leave the leases to expire.
         let Ok(runtime) = Handle::try_current() else { return };
         let action = Action::Return;
         let settlement =

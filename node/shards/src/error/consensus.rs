@@ -62,7 +62,8 @@ impl Error {
 }
 
 impl Error {
-    /// Too few of a shard's nodes are reachable; the request was not applied.
+    /// Returns the error for a request that was not applied because too few of a shard's nodes are
+    /// reachable.
     pub fn no_quorum(shortfall: &QuorumShortfall) -> Self {
         let detail = format!(
             "{shortfall}; the request was not applied: start the unreachable nodes or repair the \

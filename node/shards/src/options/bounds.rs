@@ -28,8 +28,8 @@ pub const HEADER_NAME_BYTES_MAX: usize = 32_767;
 pub const RESERVED_PREFIX: &str = "kontiki.";
 /// Page sizes for lists of topics, queues, exchanges, bindings and users.
 pub const LIST: PageLimits = PageLimits { default: 1_000, max: 10_000 };
-/// Page sizes for lists of subscriptions and consumer groups; smaller, because they query other
-/// nodes.
+/// Page sizes for lists of subscriptions and consumer groups. They are smaller, because building
+/// these lists requires asking other nodes.
 pub const LIST_REMOTE: PageLimits = PageLimits { default: 100, max: 1_000 };
 /// The maximum number of settings in one request.
 pub const SETTINGS_MAX: usize = 64;

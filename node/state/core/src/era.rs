@@ -1,16 +1,17 @@
-//! Eras keep a restored cluster from issuing an id that its predecessor issued after the backup.
+//! Keeps a cluster that was restored from a backup from reusing ids that the original cluster
+//! issued after that backup.
 //!
-//! Those ids are unknown, and the same backup may be restored more than once, so continuing from
-//! the backup's counters is not enough. Each restore starts an era, numbered by its time in
-//! milliseconds, and counters skip to a value derived from it. Offsets cannot skip, so message ids
-//! and receipts include the era in which their message was stored.
+//! The backup's counters do not cover those ids, and one backup may be restored several times. So
+//! each restore starts an "era", identified by the time of the restore, and counters jump to a
+//! value derived from that time. Offsets cannot jump, so message ids and receipts include the era
+//! in which the message was stored.
 
 use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
 
 const DAY_MS: u64 = 86_400_000;
-/// Upper limit of the restore timestamp, so that ids derived from it stay below 2^53 and are exact
-/// in JSON. Reached in the year 2248.
+/// The latest allowed restore time, in the year 2248. Ids are derived from that time, and must stay
+/// below 2^53 to be exact in JSON.
 const ERA_MAX: u64 = (1 << 43) - DAY_MS;
 
 /// Identifies the period between two restores of a cluster from a backup; 0 before the first
@@ -20,7 +21,7 @@ const ERA_MAX: u64 = (1 << 43) - DAY_MS;
 pub struct Era(#[n(0)] pub u64);
 
 impl Era {
-    /// The initial period, before any restore from a backup.
+    /// The era of a cluster that has never been restored from a backup.
     pub const FIRST: Self = Self(0);
 
     /// Returns the era (period between restores) that a restore at the given time starts.
@@ -29,9 +30,9 @@ impl Era {
         Self(u64::try_from(time_ms).unwrap_or(0).min(ERA_MAX))
     }
 
-    /// Returns this era (a restore's timestamp) if it is after the backup's era `previous`.
-    /// Otherwise returns a later one that still depends on the clock, so that two restores of the
-    /// same backup differ.
+    /// Returns an era (a restore's timestamp) later than `previous`: `self` if it is later.
+    /// Otherwise the result is derived from both, so that two restores of the same backup still
+    /// differ.
     #[must_use]
     pub fn after(self, previous: Self) -> Self {
         if self > previous {
@@ -40,15 +41,15 @@ impl Era {
         Self(previous.0.saturating_add(DAY_MS + self.0 % DAY_MS).min(ERA_MAX))
     }
 
-    /// Returns the first id that the catalog issues after this restore. The previous period can use
-    /// 1,024 ids per millisecond without reaching it.
+    /// Returns the first id that the catalog issues after this restore. It exceeds all earlier ids,
+    /// unless over 1,024 were issued per millisecond.
     #[must_use]
     pub fn first_id(self) -> u64 {
         self.0 << 10
     }
 
-    /// Returns the first lease or sequence number to use after this restore. The previous period
-    /// can use about a million numbers per millisecond without reaching it.
+    /// Returns the first lease or sequence number to use after this restore. It exceeds all earlier
+    /// ones, unless over a million were issued per millisecond.
     #[must_use]
     pub fn first_sequence(self) -> u64 {
         self.0 << 20
@@ -59,16 +60,16 @@ impl Era {
 /// backup.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Lineage {
-    /// The id of the first cluster in the chain of backups and restores.
+    /// The id of the original cluster, which stays the same through repeated backups and restores.
     #[n(0)]
     pub origin_id: String,
-    /// The period that began with the latest restore.
+    /// Identifies the latest restore from a backup, by its time.
     #[n(1)]
     pub era: Era,
 }
 
-/// The first offset that a queue stored in each era (period between restores), ascending. It grows
-/// by at most one entry per restore.
+/// For each restore from a backup, the offset from which a queue's messages were stored after that
+/// restore. In ascending order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(transparent)]
 pub struct EraStarts(#[n(0)] Vec<(u64, Era)>);

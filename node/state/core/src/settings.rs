@@ -1,8 +1,7 @@
 //! Topic settings, with their units, defaults and bounds.
 //!
-//! A topic stores only the explicitly set values ([`Overrides`]). The effective [`Settings`] are
-//! computed from them and sent to the partitions in full, so a default that changes in a later
-//! release does not by itself change existing partitions.
+//! A topic stores only the values that were set explicitly ([`Overrides`]). Its partitions store
+//! the complete [`Settings`], so a new default in a later release does not by itself affect them.
 
 mod bounds;
 mod choices;
@@ -129,7 +128,8 @@ pub struct Overrides {
     pub timestamp_behind_ms_max: Option<i64>,
 }
 
-/// Invokes a macro with every field, so that a new setting needs to be listed only here.
+/// Passes the list of all settings to the macro `$apply`, so that the list exists in only one
+/// place.
 macro_rules! each_setting {
     ($apply:ident) => {
         $apply!(
@@ -160,7 +160,7 @@ impl Overrides {
         each_setting!(build)
     }
 
-    /// Copies every value that is set in `set`.
+    /// Overwrites each setting for which `set` has a value, and keeps the others.
     pub fn set(&mut self, set: &Overrides) {
         macro_rules! merge {
             ($(($field:ident, $name:ident)),+) => {

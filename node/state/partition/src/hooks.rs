@@ -15,9 +15,10 @@ pub trait QueueHooks {
     /// Adds the state of a new queue.
     fn create(&mut self, queue: PartitionId, batch: &mut WriteBatch);
 
-    /// Sets a timer for `time_ms` to apply a queue's changed settings. If a FIFO queue's delay was
-    /// shortened, `unordered` is an offset and a time: until that time, messages below the offset
-    /// may become due after newer ones.
+    /// Sets a timer that applies a queue's changed settings at `time_ms`. `unordered` is set if a
+    /// FIFO queue's delay was shortened, so that new messages can become available before older
+    /// ones. It holds the offset below which messages have the old delay, and the time at which
+    /// that delay is over.
     fn settings_changed(
         &mut self,
         queue: PartitionId,
@@ -26,8 +27,8 @@ pub trait QueueHooks {
         batch: &mut WriteBatch,
     );
 
-    /// Before a queue is deleted, applies its overflow policy to messages that exceed its limits
-    /// but were kept for waiting consumers.
+    /// A queue may exceed its limits while consumers are waiting for messages. Applies its overflow
+    /// policy to that excess before the queue is deleted.
     fn overflow_deferred(
         &mut self,
         partitions: &mut Partitions,
@@ -35,16 +36,16 @@ pub trait QueueHooks {
         queue: PartitionId,
     ) -> Result<(), Error>;
 
-    /// Whether a queue deleted at `since_ms` must still move messages to other queues, such as dead
-    /// letters. False for a partition that is not a queue.
+    /// Whether a queue that was deleted at `since_ms` still has messages to move to other queues,
+    /// such as dead letters. False for a topic's partition.
     fn must_drain(&self, queue: PartitionId, since_ms: i64, has_dead_letter: bool) -> bool;
 
-    /// Prepares a deleted queue to move its remaining messages to other queues: cancels any timer
-    /// set for after `time_ms`.
+    /// Called when a deleted queue still has messages to move to other queues. Cancels any of its
+    /// timers set for after `time_ms`.
     fn close(&mut self, queue: PartitionId, time_ms: i64, batch: &mut WriteBatch);
 
-    /// Removes all state of a queue except its batches. `end` is its log end offset. Returns
-    /// whether the partition was a queue.
+    /// Deletes a queue's delivery state, but not its record batches. `end` is its log end offset.
+    /// Returns whether the partition was a queue.
     fn delete(
         &mut self,
         view: &dyn View,
@@ -61,7 +62,8 @@ pub trait QueueHooks {
         range: KeyRange,
     ) -> Result<(), Error>;
 
-    /// Migrates all queues after the shard's feature level has risen from `before`.
+    /// Converts the stored state of all queues to the shard's new feature level. `before` is the
+    /// previous level.
     fn migrate(
         &mut self,
         partitions: &mut Partitions,

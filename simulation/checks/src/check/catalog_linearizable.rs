@@ -126,8 +126,8 @@ fn entry<'a>(op: &'a Op, all: &[&Op]) -> Option<Entry<TopicOp<'a>>> {
     Some(Entry { op: topic_op, invoked: op.invoked, returned })
 }
 
-/// Whether another deletion of the topic may have overlapped with this one. Both may then succeed,
-/// because each looks up the topic before deleting it.
+/// Whether another deletion of the same topic may have run at the same time as `op`. Both deletions
+/// may then report success.
 fn has_concurrent_delete(op: &Op, all: &[&Op]) -> bool {
     let end = |op: &Op| op.response().map_or(u64::MAX, |(at, _)| at);
     all.iter().any(|other| {

@@ -1,5 +1,5 @@
-//! Idempotent producers that manage their own sequence numbers. Their workload writes to a topic
-//! with `durability=leader`, and includes records that the topic rejects.
+//! Simulated idempotent producers that set their own sequence numbers. They write to a topic with
+//! `durability=leader`, and send some invalid records on purpose.
 
 use kontiki_client::{Error, v1};
 use rand::Rng as _;
@@ -55,7 +55,8 @@ impl Ledger {
         Some(v1::ProducerSequence { producer_id, producer_epoch, base_sequence: 0 })
     }
 
-    /// Writes one record. Returns the producer's next sequence, or `None` if that is unknown.
+    /// Writes one record. Returns the sequence number for the producer's next record, or `None` if
+    /// an error left it unknown.
     pub(super) async fn append(
         &mut self,
         node: u32,
@@ -77,7 +78,8 @@ impl Ledger {
             let mut results = self.context.direct.call(node, produce).await?.results;
             let result = results.pop().expect("one result per requested partition");
             if let Some(error) = result.error.map(Error::from) {
-                // An invalid record does not consume its sequence number.
+                // After a record is rejected as invalid, its sequence number is reused. After other
+                // errors, the next one is unknown.
                 next = (error.kind == v1::ErrorKind::Invalid).then_some(producer);
                 return Err(error);
             }
@@ -91,7 +93,8 @@ impl Ledger {
 
     /// Records the final contents of a topic.
     pub(super) async fn list_topic(&self, topic: &str) -> Result<(), String> {
-        // Wait until the records that were acknowledged by the leader alone are committed.
+        // With `durability=leader`, acknowledged records may not be committed yet, so wait before
+        // reading them.
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         let part = PartitionName { topic: topic.to_owned(), partition: 0 };
         let log = Box::pin(setup::read(&self.context.client, &part)).await?;

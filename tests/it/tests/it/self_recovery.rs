@@ -76,7 +76,7 @@ async fn idle_connections_do_not_exhaust_file_descriptors_of_storage() {
         idle.push(TcpStream::connect(kafka).await.expect("the node is listening"));
     }
     let before = files::list_recursive(&segments);
-    // Each round stores at least 120 kB in segments.
+    // Write enough to start a new segment file; each iteration adds at least 120 kB.
     for _ in 0..20 {
         fixture.wait_for_progress().await;
     }

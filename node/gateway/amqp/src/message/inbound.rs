@@ -18,7 +18,7 @@ const EXPIRATION_MS_MAX: i64 = 315_360_000_000;
 /// The publisher of a message.
 #[derive(Debug, Default)]
 pub(crate) struct PublisherInfo<'a> {
-    /// Required value of the `user-id` property; `None` if the caller checks it.
+    /// The user name that a message's `user-id` property must match; `None` skips this check.
     pub(crate) user: Option<&'a str>,
     /// The channel's direct reply-to queue name.
     pub(crate) reply_name: Option<&'a str>,
@@ -83,8 +83,8 @@ fn expiration(text: &str) -> Result<i64, AmqpError> {
     })
 }
 
-/// Adds the entries of an AMQP header table to the message. Returns the encoded non-string entries,
-/// or `None` if the table can be rebuilt from the message's text headers alone.
+/// Converts an AMQP header table to the message's text headers. Also returns the encoded non-string
+/// entries, if they are needed to rebuild the table.
 fn table(
     encoded: &Bytes,
     table: &[u8],

@@ -19,21 +19,21 @@ use crate::error::plain_status;
 
 /// Size of the prefix of each gRPC message: compression flag and length.
 const PREFIX_BYTES: usize = 5;
-/// Memory reserved for each gRPC message, in addition to the amount that depends on its size.
+/// Fixed amount of memory reserved for each gRPC message, on top of the amount for its size.
 const MESSAGE_BYTES: usize = 4 << 10;
-/// Memory reserved per byte of a request, which is held twice: as received, and as stored or
-/// forwarded.
+/// Bytes of memory reserved per byte of a request. It is in memory twice: as received, and as
+/// stored or forwarded.
 const MEMORY_FACTOR: usize = 2;
-/// Requests that carry no records or messages and need at most this much memory are accepted even
-/// at the memory limit.
+/// A request that needs at most this much memory is accepted even when the node is at its memory
+/// limit, unless it writes records or messages.
 const SMALL_BYTES: usize = 256 << 10;
 
 /// The memory reservations of a gRPC call's unfinished requests, in arrival order.
 #[derive(Clone)]
 pub(crate) struct Reservations {
     shares: Arc<Mutex<VecDeque<Share>>>,
-    /// Whether to keep only the newest request's memory reservation. Set for calls whose handler
-    /// does not take the reservations.
+    /// Whether each request's memory reservation is released when the next request arrives. Set if
+    /// the gRPC handler does not manage the reservations itself.
     last_only: bool,
 }
 
@@ -42,13 +42,14 @@ impl Reservations {
         Self { shares: Arc::default(), last_only }
     }
 
-    /// Returns the reservations of the call with these extensions.
+    /// Returns the memory reservations of a gRPC call, which are stored in its request's
+    /// `extensions`.
     pub(crate) fn from_extensions(extensions: &Extensions) -> Self {
         extensions.get::<Self>().cloned().unwrap_or_else(|| Self::new(true))
     }
 
-    /// Takes the memory reservation of a stream's next request; keep it until the request
-    /// completes. Call once per request, in order.
+    /// Takes the memory reserved for the stream's next request. Call this once per request, in
+    /// order, and keep the result until the request completes.
     pub(crate) fn next(&self) -> Option<Share> {
         self.lock().pop_front()
     }
@@ -76,7 +77,8 @@ impl Reservations {
 pub(super) struct Limits {
     /// Maximum message size. The decoder rejects a larger message from its length prefix.
     pub(super) request_bytes_max: usize,
-    /// Whether the requests write records or messages.
+    /// Whether the call's requests store records or messages, which determines the memory limit
+    /// that applies.
     pub(super) writes: bool,
 }
 
@@ -107,16 +109,16 @@ pub(super) struct MeteredRequest {
     data: Option<Bytes>,
     scanned: usize,
     step: FrameState,
-    /// The next gRPC message, if it is waiting for memory: its length, its memory category and the
-    /// pending reservation.
+    /// Set while the next gRPC message waits for memory: its length, what the memory is for, and
+    /// the future that reserves it.
     pending: Option<(usize, Purpose, PendingShare)>,
 }
 
 enum FrameState {
     Prefix([u8; PREFIX_BYTES], usize),
     Message(PartialMessage),
-    /// The message is too large. The rest of the body is passed on without reserving memory, and
-    /// the gRPC decoder rejects it.
+    /// The message exceeds the size limit. No memory is reserved for it, because the gRPC decoder
+    /// will reject it.
     Oversized,
 }
 
@@ -126,8 +128,8 @@ struct PartialMessage {
     scan: SizeScanner,
     share: Share,
     purpose: Purpose,
-    /// The memory reserved so far for the decoded message, in addition to that for its encoded
-    /// bytes.
+    /// Memory reserved so far for the decoded form of the message. Its encoded bytes are counted
+    /// separately.
     reserved: usize,
 }
 
@@ -248,8 +250,7 @@ impl PartialMessage {
         if decoded_bytes <= self.reserved {
             return true;
         }
-        // Try to grow the memory reservation by at least half, so that it need not grow for every
-        // decoded item.
+        // Try to grow the memory reservation by at least half, so that it rarely has to grow again.
         let needed = decoded_bytes - self.reserved;
         let more = needed.max(self.share.bytes() / 2);
         self.grow(more) || self.grow(needed)

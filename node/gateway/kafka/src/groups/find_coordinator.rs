@@ -14,7 +14,7 @@ use crate::error::NO_TRANSACTIONS;
 const NO_TRANSACTIONS_MESSAGE: &str = "transactions are not supported: remove transactional.id; an \
                                    idempotent producer avoids duplicates without it";
 
-/// Coordinator key types.
+/// The `key_type` values of a `FindCoordinator` request.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
@@ -80,9 +80,9 @@ fn find(call: &RequestContext, key_type: i8, key: StrBytes) -> Coordinator {
     }
 }
 
-/// Returns the error code that makes clients fail and show why transactions are rejected.
-/// librdkafka (version 2 or lower) stops retrying only on [`NO_TRANSACTIONS`]. The Java client
-/// shows the message only for a code that it does not expect.
+/// Returns the error code that rejects transactions, chosen so that the client gives up and shows
+/// the reason. librdkafka, which sends request versions up to 2, needs [`NO_TRANSACTIONS`]. The
+/// Java client needs a code that it does not expect.
 fn no_transactions(version: i16) -> ResponseError {
     if version <= 2 { NO_TRANSACTIONS } else { ResponseError::UnsupportedVersion }
 }

@@ -54,8 +54,8 @@ struct Statement {
 #[derive(Debug)]
 enum Principal {
     Any,
-    /// The queue's own account. As in AWS, allowing it grants nothing by itself: the cluster's
-    /// access rules decide.
+    /// The AWS account that owns the queue. As in AWS, an `Allow` for it has no effect: the
+    /// cluster's access rules still decide.
     OwnAccount,
     User(String),
     Role(String),
@@ -66,7 +66,7 @@ enum Principal {
 struct Condition {
     key: ConditionKey,
     has_wildcards: bool,
-    /// The condition holds if any value matches.
+    /// The values to compare with; the condition holds if any of them matches.
     values: Vec<String>,
 }
 
@@ -105,7 +105,8 @@ impl Statement {
 
 impl Condition {
     fn holds(&self, request: &AccessRequest<'_>) -> bool {
-        // Conditions test the source topic or account, which only requests from an SNS topic have.
+        // Every supported condition is about the sending SNS topic, so none holds for other
+        // requests.
         let Some(topic) = request.topic else { return false };
         let actual = match self.key {
             ConditionKey::SourceArn => topic,
@@ -157,8 +158,8 @@ impl PolicyCache {
         if let Some(cached) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
             return Some(Arc::clone(cached));
         }
-        // Clients of other protocols can store a policy without validation, so it may be invalid.
-        // Fail closed in that case.
+        // A policy that was stored through another protocol was not validated. If it is invalid,
+        // deny all requests.
         let policy = Arc::new(Policy::parse(text, &queue.name, options).unwrap_or_else(|why| {
             tracing::warn!(
                 queue = queue.name,

@@ -5,7 +5,7 @@ use http::Request;
 use super::*;
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
-/// 20150830T123600Z.
+/// The signing time in AWS's examples: 20150830T123600Z.
 const SIGNED_MS: i64 = 1_440_938_160_000;
 
 fn get(uri: &str, service: &str, hex_value: &str) -> Parts {

@@ -34,7 +34,7 @@ impl Topics for TestTopics {
         self.0.get(name).copied()
     }
 
-    /// Supports only patterns that consist of a prefix followed by `*`.
+    /// Returns the topics that match `pattern`. This mock supports only a prefix followed by `*`.
     fn matching(&self, pattern: &Pattern) -> Option<Vec<(TopicId, u32)>> {
         assert_eq!(pattern.syntax, PatternSyntax::Regex);
         let prefix = pattern.text.strip_suffix('*')?;

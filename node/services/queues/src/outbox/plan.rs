@@ -33,8 +33,8 @@ const BATCH_BYTES: usize = 128;
 /// Headers with a message's exchange and routing key before it was first dead-lettered.
 const ORIGINAL_EXCHANGE: &str = "kontiki.dlq.original-exchange";
 const ORIGINAL_ROUTING_KEY: &str = "kontiki.dlq.original-routing-key";
-/// Header that records a former CC routing key, after dead-lettering replaced the message's routing
-/// key.
+/// Header that preserves a message's CC routing key when dead-lettering gives the message a new
+/// routing key.
 const ORIGINAL_CC: &str = "kontiki.dlq.original-cc";
 
 /// Whether dead-letter headers are added to messages that move to another queue.
@@ -51,7 +51,8 @@ pub(super) struct Target {
     pub(super) location: PartitionLocation,
     /// Whether the destination queue uses message groups, for FIFO order or fair delivery.
     pub(super) grouped: bool,
-    /// Whether the destination is a topic, which stores a message twice if its move is retried.
+    /// Whether the destination is a topic rather than a queue. A topic does not deduplicate, so a
+    /// retried move can store a message twice.
     pub(super) is_stream: bool,
     bytes_max: usize,
 }
@@ -65,8 +66,8 @@ pub(super) struct TransferBatch {
     pub(super) is_cycle: bool,
 }
 
-/// Moves the first of `messages` to other queues: as many as share the same destinations and fit in
-/// one batch.
+/// Moves one batch from the front of `messages` to other queues. All messages in the batch have the
+/// same destinations.
 pub(super) async fn transfer_batch(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -75,7 +76,7 @@ pub(super) async fn transfer_batch(
     mode: DeadLetterHeaders,
 ) -> Result<Step, Error> {
     let loaded = load(queues, source, route, messages, mode).await?;
-    // A stale copy of the catalog may lack bindings.
+    // Route with an up-to-date catalog: a stale one may lack recently added bindings.
     queues.node.ensure_current_catalog(Instant::now() + STEP_TIMEOUT).await?;
     let mut run = plan(queues, source, route, loaded.clone()).await?;
     if run.targets.is_empty() && !run.is_cycle {
@@ -85,8 +86,8 @@ pub(super) async fn transfer_batch(
     }
     let targets: Vec<PartitionId> = run.targets.iter().map(|one| one.location.partition).collect();
     match route.parked {
-        // These messages were set aside for a destination that has since changed. Set them aside
-        // for the new destinations instead.
+        // These messages were waiting for a destination queue, but are now routed elsewhere. Make
+        // them wait for their new destinations.
         Some(parked) if !targets.is_empty() && targets != [parked] => {
             let messages: Vec<OutboxMessage> =
                 run.messages.into_iter().map(|(one, _)| one).collect();
@@ -151,7 +152,8 @@ async fn load(
     Ok(wrapped.collect())
 }
 
-/// Returns the first messages that have the same destination queues and fit in one batch.
+/// Selects the next batch to move: the longest prefix of `loaded` that has the same destination
+/// queues and fits in one batch.
 async fn plan(
     queues: &Queues,
     source: &Source<'_>,
@@ -217,7 +219,8 @@ fn target_at(queues: &Queues, queue: PartitionId) -> Option<Target> {
     topic.and_then(|topic| target(queues, topic))
 }
 
-/// Sets a record's headers for routing through an exchange. Returns the routing keys to use.
+/// Sets the headers of a record that is about to be routed through an exchange, and returns its
+/// routing keys.
 fn set_routing_headers(
     source: &Source<'_>,
     (exchange, key): (&str, Option<&str>),
@@ -263,7 +266,8 @@ async fn routed(
     let all: Vec<&str> = keys.iter().map(String::as_str).collect();
     let matched = queues.route(exchange, &all, content, turn).await?;
     queues.metrics.binding_filter_errors.inc_by(matched.filter_errors);
-    // Exclude the source queue unless its settings allow it: the message would loop forever.
+    // A message routed back to its own queue could loop forever, so exclude that queue unless its
+    // settings allow it.
     let to_self = source.settings.rejected_may_return;
     let others = matched.queues.into_iter().filter(|queue| to_self || *queue != source.topic);
     Ok(others.filter_map(|queue| target(queues, queue)).collect())

@@ -40,9 +40,9 @@ impl AccessRows {
         Ok(access)
     }
 
-    /// Renumbers each existing access rule whose number belongs to a different rule in the backup.
-    /// [`add_to`](Self::add_to) renumbers the backup's rule too, so that a delete by the old number
-    /// cannot hit the wrong rule.
+    /// If an existing access rule and a different rule in the backup have the same number,
+    /// renumbers the existing one. [`add_to`](Self::add_to) renumbers the other, so deleting by the
+    /// old number cannot remove the wrong rule.
     fn retire_ambiguous_numbers(&self, catalog: &mut Catalog, batch: &mut WriteBatch) {
         for row in &self.rules {
             let existing = catalog
@@ -58,8 +58,8 @@ impl AccessRows {
         }
     }
 
-    /// Adds the rows to the catalog without replacing existing ones, so the user who runs the
-    /// restore keeps their password.
+    /// Adds the backup's users, roles and rules to the catalog. Existing ones are kept, so the user
+    /// who runs the restore keeps their password.
     pub(super) fn add_to(self, catalog: &mut Catalog, batch: &mut WriteBatch) {
         let existing = catalog.access().rules.clone();
         if catalog.cluster().is_some_and(|cluster| cluster.lineage.is_some()) {
@@ -78,8 +78,8 @@ impl AccessRows {
         let is_new = |row: &RuleRow| existing.values().all(|known| known.rule != row.rule);
         for mut row in self.rules.into_iter().filter(is_new) {
             if existing.contains_key(&row.number) {
-                // Take the next catalog version as the new rule number. Rule numbers are catalog
-                // versions, so no rule of the cluster or the backup has it yet.
+                // The rule's number is taken, so give it a new one. Rule numbers are catalog
+                // versions, so the next version is unused.
                 catalog.counters.version.0 += 1;
                 row.number = catalog.counters.version.0;
             }

@@ -1,5 +1,5 @@
-//! The error codes for commands that a state machine rejects. Each code repeats its variant's
-//! number in the encoding; a test compares the two, so that neither changes by accident.
+//! The error codes for commands that a state machine rejects. Each code equals the number under
+//! which its `Rejection` variant is encoded; a test checks this.
 
 use super::Rejection;
 

@@ -24,7 +24,8 @@ pub struct FetchLimit {
 /// The batches that a fetch returns, or the reason why its offset is out of range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BatchReadPlan {
-    /// The selected batches; the first contains the offset. Empty if the offset is the log end.
+    /// The batches to return; the first contains the requested offset. Empty if that offset is the
+    /// log end.
     Batches(Vec<Batch>),
     /// The offset is below the log start.
     BelowStart,
@@ -32,9 +33,8 @@ pub enum BatchReadPlan {
     AboveEnd,
 }
 
-/// Returns the batches from offset `from` up to the log end in `state`, which must not be newer
-/// than `view`. If retention has removed batches since `state` was read, the result reflects the
-/// newer state.
+/// Returns the batches from offset `from` up to the log end in `state`. Read `state` no later than
+/// `view`. Batches that retention removed in between count as below the log start.
 ///
 /// # Errors
 /// Fails on a storage error. A batch missing from the middle of the log is reported as corruption.
@@ -63,7 +63,8 @@ pub fn batches_from(
         let step = ScanLimit { rows: step, bytes: SCAN_BYTES_MAX };
         let rows = view.scan(Family::State, range, Order::Forward, step)?;
         let mut found = rows.iter().map(|row| retention::decode(space.shard, row)).peekable();
-        // A sequential reader starts at a batch boundary. Other readers may start inside a batch.
+        // If no batch starts exactly at the requested offset, look for an earlier batch that
+        // contains it.
         let is_at_boundary = matches!(found.peek(), Some(Ok(batch)) if batch.base_offset == next);
         if !is_at_boundary {
             let containing = (selection.batches.is_empty())
@@ -117,7 +118,7 @@ impl Selection {
     }
 }
 
-/// Estimates how many more rows fit within the limits.
+/// Estimates how many more batches fit in the fetch response, which is how many rows to scan next.
 fn rows_to_scan(state: &PartitionState, selection: &Selection) -> usize {
     let average = (state.bytes / state.batches.max(1)).max(1);
     let batches_left = selection.limit.bytes_max.saturating_sub(selection.bytes) / average;
@@ -125,8 +126,8 @@ fn rows_to_scan(state: &PartitionState, selection: &Selection) -> usize {
     usize::try_from(batches_left.saturating_add(2)).unwrap_or(usize::MAX).min(rows_left)
 }
 
-/// Handles an offset that no batch contains: it was either removed after the state was read, or
-/// lost.
+/// Handles a fetch offset that is in no stored batch. Either the batch was just deleted, or the log
+/// is corrupt.
 fn missing_batch(
     view: &dyn View,
     space: Space,

@@ -45,7 +45,8 @@ impl Batch {
     }
 }
 
-/// Returns the feature level at which a data shard applies commands.
+/// Returns the feature level that a data shard has reached, which determines how it applies
+/// commands.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -64,8 +65,8 @@ pub(super) fn encode_level(level: FeatureLevel) -> Bytes {
     codec::encode(LEVEL_VERSION, &level)
 }
 
-/// Returns the lowest partition id that the shard may still create. Deleted partitions with lower
-/// ids need no tombstone row.
+/// Returns the lowest partition id that the shard may still create. Lower ids can never be created
+/// again, so their deletion need not be remembered.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -81,8 +82,9 @@ pub(super) fn encode_floor(floor: PartitionId) -> Bytes {
     codec::encode(FLOOR_VERSION, &floor.0)
 }
 
-/// Returns at most `limit` of the rows with which queues deduplicate messages moved from other
-/// queues, starting after `after`. `renumbered` selects one of the two kinds of row.
+/// Lists the rows that queues use to deduplicate messages moved in from other queues: at most
+/// `limit`, after `after`. `renumbered` selects the rows for messages that the source queue had set
+/// aside and given new sequence numbers.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -120,8 +122,7 @@ pub fn partition(
     row.map(|row| PartitionState::decode(space.shard, &row)).transpose()
 }
 
-/// Returns at most `limit` partitions with ids after `after`. Deleted partitions are included, so
-/// check the phase.
+/// Returns at most `limit` partitions with ids after `after`, including deleted ones.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -178,7 +179,8 @@ pub fn position(
     row.map(|row| Position::decode(space.shard, &row)).transpose()
 }
 
-/// Returns the keys of at most `limit` of a shard's positions, starting after `after`.
+/// Lists the keys of the durable subscription positions stored in a shard: at most `limit`, after
+/// `after`.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -192,7 +194,8 @@ pub fn positions(
     Ok(committed.into_iter().map(|(of, _)| of).collect())
 }
 
-/// Returns at most `limit` of a shard's positions with their keys, starting after `after`.
+/// Lists the durable subscription positions stored in a shard, with their keys: at most `limit`,
+/// after `after`.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -216,7 +219,7 @@ pub fn committed_positions(
     rows.iter().map(decode).collect()
 }
 
-/// Whether a `Retain` command would remove anything at `now_ms`.
+/// Whether retention would remove any records from the partition at `now_ms`.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -235,7 +238,8 @@ pub fn retention_due(
     Ok(oldest.is_some_and(|oldest| retention::is_removable(state, &oldest, now_ms)))
 }
 
-/// Returns the first offset that retention keeps at `now_ms`, examining at most `limit` batches.
+/// Returns the offset at which the log would start if retention ran at `now_ms`. Examines at most
+/// `limit` batches.
 ///
 /// # Errors
 /// Fails on a storage error.

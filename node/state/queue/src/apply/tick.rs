@@ -32,8 +32,8 @@ pub(super) fn apply(
     activate_due(&mut update, &mut left)?;
     let unordered = update.queue.state.unordered;
     if left > 0 && unordered.is_some_and(|(_, until_ms)| until_ms <= update.ctx.stamp.time_ms) {
-        // All messages that were out of due-time order (after the queue's delay was shortened) have
-        // now been processed.
+        // The queue's delay was shortened, and the messages sent with the old delay are now all
+        // due. Messages become due in offset order again.
         update.queue.state.unordered = None;
     }
     expire_by_own_ttl(&mut update, &mut left)?;
@@ -135,8 +135,8 @@ fn activate_due(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Erro
         let row = search::row_from_index(&mut update.ctx, offset, &value)?;
         let Message { class, group, .. } = row.message;
         if !update.settings.fifo && class == LAST_CLASS && group.is_none() {
-            // Count the message as due, but leave its row in the due-time index, which saves row
-            // writes.
+            // The message's delay is over, so count it as available. To save writes, leave its row
+            // in the index of delayed messages.
             let state = &mut update.queue.state;
             state.scheduled -= 1;
             state.overdue += 1;
@@ -145,7 +145,7 @@ fn activate_due(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Erro
         }
         search::remove_row(update.queue, &mut update.ctx, offset, &row);
         match row.location {
-            // In a FIFO queue the message keeps its position.
+            // In a FIFO queue, a message whose delay is over keeps its place in the order.
             Location::InOrder { .. } => {
                 fifo::make_due(update.queue, &mut update.ctx, offset, row)?;
             }
@@ -212,7 +212,8 @@ fn expire_in_order(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), E
         if append_time > oldest_ms {
             break;
         }
-        // In a FIFO queue, this includes messages that are scheduled or blocked by their group.
+        // In a FIFO queue, this search also finds messages that are delayed, or waiting behind
+        // others of their message group.
         let mut search = MessageSearch::for_removal(to, *left);
         let before = update.queue.state.cursor;
         while *left > 0
@@ -229,8 +230,8 @@ fn expire_in_order(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), E
     Ok(())
 }
 
-/// Returns the base offset, end offset and append time of the first batch at or after the next
-/// offset to deliver.
+/// Finds the record batch from which the queue delivers next. Returns its base offset, end offset
+/// and append time.
 fn batch_at_cursor(update: &mut QueueUpdate<'_>) -> Result<Option<(Offset, Offset, i64)>, Error> {
     let (space, id) = (update.ctx.space, update.ctx.id);
     let (cursor, end) = (update.queue.state.cursor, update.partition.log_end_offset);
