@@ -9,7 +9,8 @@ use super::*;
 use crate::conformance::Stateless;
 use crate::{RaftNodeConfig, Shard, testing};
 
-/// Runs `cause` on a node's only replica and returns the node's first fatal error.
+/// Starts a node with one replica, calls `cause` to make it fail, and returns the fatal error that
+/// the node reports.
 async fn fatal_error(cause: impl AsyncFnOnce(&Shard)) -> String {
     let (sender, mut errors) = mpsc::channel(8);
     let node = testing::start(RaftNodeConfig {
@@ -42,7 +43,8 @@ async fn a_panic_of_the_state_machine_is_fatal() {
     assert!(error.contains("panicked: in apply"), "{error}");
 }
 
-/// openraft spawns its replication tasks from its core task, as this test does.
+/// Spawns a panicking task from openraft's main task, which is how openraft starts its replication
+/// tasks.
 #[tokio::test(start_paused = true)]
 async fn a_panic_of_a_task_that_the_core_starts_is_fatal() {
     let cause = async |shard: &Shard| {

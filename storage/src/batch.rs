@@ -122,7 +122,7 @@ impl WriteBatch {
         self.ops
     }
 
-    /// Removes and returns the changes to payload references, for conversion to rows.
+    /// Takes the list of payloads that rows start or stop referring to in this batch.
     pub fn take_references(&mut self) -> Vec<Reference> {
         std::mem::take(&mut self.references)
     }

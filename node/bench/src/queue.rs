@@ -48,8 +48,8 @@ pub struct QueueArgs {
     /// Number of messages to enqueue as a backlog before the measurement starts.
     #[arg(long, default_value_t = 0)]
     depth: u64,
-    /// Schedule all messages for the same time, this many seconds after the start. Sending must
-    /// finish by then. Latencies are measured from that time.
+    /// Schedule all messages for delivery this many seconds after the start. Sending must finish by
+    /// then, and latencies are measured from then.
     #[arg(long, conflicts_with_all = ["rate", "depth"])]
     due_in: Option<u64>,
 }
@@ -70,7 +70,8 @@ impl Default for QueueArgs {
     }
 }
 
-/// The delivery time of all messages, relative to the start and as Unix time.
+/// The time for which all messages are scheduled, both as a delay from the benchmark's start and as
+/// Unix time.
 #[derive(Debug, Clone, Copy)]
 struct DeliveryTime {
     after: Duration,
@@ -85,8 +86,7 @@ impl DeliveryTime {
     }
 }
 
-/// State shared by the senders and receivers. Each message body starts with its scheduled send
-/// time.
+/// State shared by the benchmark's senders and receivers.
 struct Load {
     client: Client,
     /// The streaming sender, or `None` to send with unary calls.
@@ -147,7 +147,8 @@ pub async fn run(args: &BenchArgs, params: &QueueArgs) -> anyhow::Result<Report>
     let mut report = Report::new(name, args.nodes, args.record_bytes);
     report.in_flight = Some(params.senders * params.send_batch as usize);
     report.set_throughput(messages, elapsed);
-    // With a backlog, latencies would only show the time that messages spent in the queue.
+    // Report latencies only without a backlog: with one, they would merely show the time spent
+    // waiting in the queue.
     if params.depth == 0 {
         report.set_latencies(&*load.latencies.lock().await);
     }

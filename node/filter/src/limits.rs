@@ -7,8 +7,8 @@ pub const EXPRESSION_BYTES_MAX: usize = 8 * 1024;
 /// Maximum nesting depth of a CEL expression: the operators, calls and brackets on one path of its
 /// syntax tree.
 ///
-/// This bounds the stack use of the parser, the compiler and the interpreter. Chains of `&&` and
-/// `||` are compiled to balanced trees, so only the expression length limits them.
+/// This bounds the stack use of the parser, the compiler and the interpreter. A long chain of `&&`
+/// or `||` is allowed, because it is compiled to a balanced tree.
 pub const EXPRESSION_DEPTH_MAX: usize = 48;
 
 /// Maximum nesting depth of comprehensions (`all`, `exists`, `exists_one`, `map`, `filter`).
@@ -37,7 +37,7 @@ pub const BODY_BYTES_MAX: usize = 256 * 1024;
 /// * 8 digits parsed, or 4 characters processed individually;
 /// * 32 bytes compared, searched or copied.
 ///
-/// A regular expression costs 2 steps per input byte. If its compiled size (without Unicode tables)
-/// exceeds 1 KiB, it costs 16 steps per input byte, plus 1 for every 512 bytes of that size.
-/// Parsing the body is bounded only by [`BODY_BYTES_MAX`], and happens once for all filters.
+/// A regular expression costs 2 steps per input byte. One that compiles to more than 1 KiB (without
+/// Unicode tables) costs 16 steps per input byte instead, plus 1 for every 512 compiled bytes.
+/// Parsing the message body costs no steps; [`BODY_BYTES_MAX`] limits it.
 pub const COST_MAX: u64 = 250_000;

@@ -76,7 +76,8 @@ impl ClosableListener {
     }
 
     fn register(&mut self) -> CloseSignal {
-        // Prune closed connections only when the list is full, for amortized constant cost.
+        // Remove closed connections only when the vector is full, so that the amortized cost per
+        // connection is constant.
         if self.connections.len() == self.connections.capacity() {
             self.connections.retain(|connection| !connection.is_closed());
             self.connections.reserve(self.connections.len());

@@ -1,12 +1,12 @@
 //! One client's consumer of a queue: tracks its credit and unsettled messages, and releases those
 //! messages when the connection ends.
 //!
-//! Deliveries and settlements run concurrently, and settlement results are returned in order.
-//! Messages that a client leaves unsettled become available immediately, without waiting for their
-//! leases to expire.
+//! Receiving and settling run concurrently, and settlement results are returned in request order.
+//! When a client leaves, its unsettled messages are released at once instead of when their leases
+//! expire.
 //!
-//! Memory is bounded by at most [`CREDIT_MAX`] receipts of unsettled messages, about
-//! [`SETTLE_CALLS_MAX`] in-flight settle calls, and the messages of one receive.
+//! A consumer's memory is bounded: it holds at most [`CREDIT_MAX`] receipts, about
+//! [`SETTLE_CALLS_MAX`] settle calls, and one batch of received messages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,11 +24,11 @@ pub const CREDIT_MAX: u32 = 10_000;
 pub const RECEIVE_MESSAGES_MAX: u32 = 256;
 /// Maximum number of in-flight settle calls.
 pub const SETTLE_CALLS_MAX: usize = 256;
-/// Maximum number of consecutive receives with an unknown outcome that are retried. Each may leave
-/// messages leased until their leases expire.
+/// Maximum number of retries in a row after a receive request had an unknown outcome. Each such
+/// request may have leased messages that the client never got.
 pub const LOST_RECEIVES_MAX: u32 = 3;
-/// Maximum long-poll time of one receive. Also bounds how long a consumer on a node without a
-/// quorum waits for the error that makes it switch nodes.
+/// Maximum time that one receive request waits for messages. It also limits how long a consumer
+/// takes to notice that its node has lost the quorum.
 const WAIT_MS_MAX: u32 = 30_000;
 /// Backoff after a receive that was throttled or had an unknown outcome.
 const RECEIVE_BACKOFF: Duration = Duration::from_millis(500);
@@ -44,23 +44,24 @@ pub type SettleOutcome = (String, Result<SettlementResult, Error>);
 
 /// The queue operations that a consumer needs. Queues are identified by name.
 pub trait QueueOperations: Send + Sync + 'static {
-    /// See [`Session::receive`].
+    /// Leases messages, waiting until at least one is available or the wait times out.
     fn receive(&self, receive: Receive) -> ReceiveFuture;
-    /// See [`Session::settle`].
+    /// Settles leased messages, for example by acknowledging them. Returns one result per receipt.
     fn settle(&self, queue: &str, settlements: Vec<Settle>) -> SettleFuture;
-    /// See [`Session::give_back`].
+    /// Releases messages that the gateway holds for a client, without checking the client's
+    /// permissions. See [`Session::release_held`].
     fn release_held(&self, queue: &str, settlements: Vec<Settle>) -> SettleFuture {
         self.settle(queue, settlements)
     }
-    /// See [`Session::attend`].
+    /// Tells the queue that a consumer is still alive. See [`Session::consumer_heartbeat`].
     fn heartbeat(&self, queue: &str, consumer: &str) -> NotifyFuture;
-    /// See [`Session::heartbeat_interval`].
+    /// Returns how often a consumer must send heartbeats while it has no receive request in flight.
     fn heartbeat_interval(&self, queue: &str) -> Duration;
-    /// See [`Session::detach`].
+    /// Unregisters a consumer, so that another one can take over immediately.
     fn detach(&self, queue: &str, consumer: &str) -> NotifyFuture;
-    /// See [`Session::consumer_id`].
+    /// Generates an id for a consumer that has none.
     fn consumer_id(&self) -> String;
-    /// See [`Session::time_ms`].
+    /// Returns the time that the cluster's nodes agree on, in milliseconds since 1970.
     fn time_ms(&self) -> i64;
 }
 
@@ -127,7 +128,7 @@ pub enum ConsumerEvent {
 
 /// A completed settle call.
 struct CompletedSettle {
-    /// Each receipt, and whether its action ends the lease.
+    /// The receipt of each message, and whether settling it ends its lease (extending does not).
     receipts: Vec<(String, bool)>,
     outcomes: Vec<Result<SettlementResult, Error>>,
 }
@@ -137,15 +138,15 @@ pub struct Consumer<Q: QueueOperations = Session> {
     queues: Q,
     config: ConsumerConfig,
     credit: u32,
-    /// Receipts of messages not yet settled through this consumer, with their lease expiry in
-    /// milliseconds since the Unix epoch.
+    /// The receipt of each unsettled message, and when its lease expires, in milliseconds since the
+    /// Unix epoch.
     unsettled: BTreeMap<String, i64>,
     /// Number of consecutive receives with an unknown outcome.
     lost_receives: u32,
     /// Whether a receive was throttled since the last successful one.
     throttled: bool,
-    /// The in-flight receive. It is kept across other events, because dropping it could lose
-    /// messages that are already leased.
+    /// The receive request in flight. It must not be cancelled, because it may already have leased
+    /// messages.
     receiving: Option<ReceiveFuture>,
     pending_heartbeat: Option<NotifyFuture>,
     settling: FuturesOrdered<BoxFuture<'static, CompletedSettle>>,
@@ -223,7 +224,8 @@ impl<Q: QueueOperations> Consumer<Q> {
             if self.receiving.is_none() && can_deliver {
                 self.receiving = self.receive();
             }
-            // A pending receive doubles as a heartbeat, so an idle consumer needs no timer.
+            // No heartbeat timer is needed while a receive request is in flight, because that
+            // request counts as a heartbeat.
             let needs_tick = self.receiving.is_none() || self.capacity() < RECEIVE_MESSAGES_MAX;
             tokio::select! {
                 Some(done) = self.settling.next(), if !self.settling.is_empty() => {
@@ -243,29 +245,31 @@ impl<Q: QueueOperations> Consumer<Q> {
                     self.pending_heartbeat = None;
                     fatal_heartbeat_error(heartbeat_result)?;
                 }
-                // A fixed deadline, so that other events do not delay the heartbeat.
+                // Sleep until a fixed time, so that other events in this loop do not postpone the
+                // heartbeat.
                 () = tokio::time::sleep_until(self.next_tick), if needs_tick => self.tick(),
             }
         }
     }
 
-    /// Sends a heartbeat unless a receive is in flight, and forgets messages whose leases have
-    /// expired.
+    /// Runs periodically. Sends the consumer's heartbeat if one is needed, and stops tracking
+    /// messages whose leases have expired.
     fn tick(&mut self) {
         let ConsumerConfig { queue, consumer, .. } = &self.config;
         self.next_tick = Instant::now() + self.queues.heartbeat_interval(queue);
         if self.receiving.is_none() && self.pending_heartbeat.is_none() {
             self.pending_heartbeat = Some(self.queues.heartbeat(queue, consumer));
         }
-        // Near the limit on unsettled messages, forget those whose leases have expired: they were
-        // settled elsewhere or not in time.
+        // If the consumer is close to its limit of unsettled messages, make room by forgetting
+        // those whose leases have expired.
         if self.capacity() < RECEIVE_MESSAGES_MAX {
             let now_ms = self.queues.time_ms();
             self.unsettled.retain(|_, until_ms| *until_ms > now_ms);
         }
     }
 
-    /// Starts a receive, if the consumer has credit and is below its limit of unsettled messages.
+    /// Starts a request for more messages, unless the consumer has no credit or too many unsettled
+    /// messages.
     fn receive(&self) -> Option<ReceiveFuture> {
         let max = self.credit.min(RECEIVE_MESSAGES_MAX).min(self.capacity());
         if max == 0 {
@@ -335,8 +339,8 @@ impl<Q: QueueOperations> Consumer<Q> {
                 Err(error) if error.code == Code::LEASE_ENDED => {
                     self.unsettled.remove(&receipt);
                 }
-                // Keep the receipt: the client may retry, and otherwise the message is released
-                // when the consumer closes.
+                // Settling failed, so the message stays unsettled. The client may retry; otherwise
+                // it is released when the consumer closes.
                 Err(_) => {}
             }
             results.push((receipt, outcome));
@@ -344,8 +348,8 @@ impl<Q: QueueOperations> Consumer<Q> {
         results
     }
 
-    /// Waits for the next in-flight settle call, after the client's last request. Returns `None` if
-    /// none is left.
+    /// Waits for the result of the next settle call that is still in flight, or returns `None` if
+    /// there is none. Used when the client has finished sending.
     pub async fn drain_settlement(&mut self) -> Option<Vec<SettleOutcome>> {
         let done = self.settling.next().await?;
         Some(self.on_settled(done))
@@ -377,11 +381,11 @@ impl<Q: QueueOperations> Consumer<Q> {
     }
 }
 
-/// Returns a consumer's long-poll time: between half of `max_ms` and `max_ms`, derived from its
-/// ID so that consumers that started together do not renew their receives in one burst.
+/// Returns a long-poll time between `max_ms / 2` and `max_ms`. It varies by consumer ID, so that
+/// consumers do not all poll again at the same moment.
 #[must_use]
 pub fn staggered_wait_ms(consumer: &str, max_ms: u32) -> u32 {
-    // FNV-1a, which is deterministic across simulation runs.
+    // Hash with FNV-1a, which has no random seed, so that simulations are reproducible.
     let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
     max_ms - consumer.bytes().fold(0x811c_9dc5, mix) % (max_ms / 2 + 1)
 }
@@ -394,8 +398,8 @@ async fn await_optional<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
     }
 }
 
-/// Returns a heartbeat's error if the consumer is rejected or the queue does not exist. Other
-/// errors are transient and ignored, because the next heartbeat is a retry.
+/// Passes on a heartbeat's error only if it is permanent, such as a missing queue. Other errors are
+/// ignored, because the next heartbeat tries again.
 fn fatal_heartbeat_error(heartbeat_result: Result<(), Error>) -> Result<(), Error> {
     match heartbeat_result {
         Err(error) if matches!(error.kind, Kind::Invalid | Kind::NotFound | Kind::Conflict) => {

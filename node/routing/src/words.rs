@@ -1,5 +1,5 @@
-//! Interns the words of a trie's patterns. Each word of a routing key is looked up once; after
-//! that, matching compares only IDs.
+//! Maps each word of the topic binding patterns to a numeric ID, so that matching a routing key
+//! compares IDs instead of strings.
 
 use std::hash::BuildHasher;
 
@@ -11,7 +11,7 @@ use crate::slab::Slab;
 #[derive(Debug, Clone)]
 struct Word {
     text: Box<str>,
-    /// Number of trie edges labeled with this word.
+    /// Number of uses of this word in the trie of binding patterns.
     ref_count: u32,
 }
 

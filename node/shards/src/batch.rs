@@ -9,7 +9,8 @@ use kontiki_storage::id::ProducerId;
 use crate::error::{Code, Error};
 use crate::options::ProduceOptions;
 
-/// The smallest limit on a batch's decompressed size, however small the topic's message limit is.
+/// The limit on a batch's decompressed size is never lower than this, even for a topic with a small
+/// `message_bytes_max`.
 const DECOMPRESSED_LIMIT_MIN: u32 = 10 << 20;
 
 /// Permissive limits for parsing stored batches, which were validated when they were written.
@@ -59,9 +60,8 @@ pub fn build_for_topic<'a>(
     build(records, limits(options, settings)).map_err(|error| explain_too_large(error, settings))
 }
 
-/// Builds a batch of records that move from one queue to another, such as dead letters. Producer
-/// size limits do not apply: the records were already accepted, and the broker has added headers
-/// since.
+/// Builds a batch of messages that are moved to another queue, such as dead letters. The size
+/// limits for producers do not apply, because the broker's added headers may exceed them.
 ///
 /// # Errors
 /// The batch exceeds the absolute size limit.

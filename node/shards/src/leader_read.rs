@@ -1,8 +1,8 @@
 //! Serves reads on the leader of a shard, for local and forwarded requests.
 //!
-//! Rows are read first and leadership is checked afterwards, so that a pause in between is
-//! harmless. If the leader lease has expired, a quorum confirms the leadership and the rows are
-//! read again; they then include every write that was acknowledged before the request.
+//! Leadership is checked after the rows are read, so that a paused node cannot return stale data.
+//! If the leader lease has expired, a quorum must confirm the leadership, and the rows are then
+//! read again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub use crate::read::ReadOutput;
 /// The time to wait for a partition that is in the catalog but not yet in its shard.
 const CREATION_WAIT: Duration = Duration::from_secs(2);
 
-/// The polling interval for changes whose notification may be missed.
+/// How often a waiting read checks again, in case it has missed a change notification.
 pub const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The context of one read while it is being served.
@@ -45,7 +45,8 @@ pub struct ReadContext<'a> {
 pub type StorageResult<T> = Result<T, kontiki_storage::Error>;
 
 impl ReadContext<'_> {
-    /// Runs a linearizable read: `look` reads the rows, and this replica's leadership is confirmed.
+    /// Runs `read_rows` as a linearizable read, by confirming that this replica is still the
+    /// leader.
     pub async fn read_confirmed<T>(
         &self,
         read_rows: impl Fn(&dyn View, Space) -> StorageResult<T>,
@@ -151,8 +152,8 @@ impl ReadContext<'_> {
                 return Ok(states.collect());
             }
             match &watch {
-                // Start watching, then read again at once to see changes made before the watch
-                // began.
+                // Subscribe to changes and read again without waiting, because the partition may
+                // have been created just before subscribing.
                 None => watch = Some(self.watch(ids.iter().copied())),
                 Some(watch) => self.wait(watch, Instant::now() + RECHECK_INTERVAL).await,
             }
@@ -200,8 +201,8 @@ impl ReadContext<'_> {
         };
         let batch = match batch.header().timestamp_type {
             TimestampType::Create => batch,
-            // `append_time` can lag behind the wall clock after a clock jump; `max_timestamp` then
-            // holds the wall time.
+            // Use the later of the two times, because `append_time` can lag behind the real time
+            // after a clock jump.
             TimestampType::LogAppend => {
                 batch.with_log_append_time(row.append_time.max(row.max_timestamp))
             }
@@ -216,13 +217,13 @@ fn live(state: PartitionState) -> Result<PartitionState, Error> {
     if state.is_live() { Ok(state) } else { Err(deleted_error()) }
 }
 
-/// Whether a partition is permanently gone: it has no row, and its id can no longer be created.
+/// Whether a partition was deleted for good: its row is gone, and its id cannot be used again.
 ///
 /// # Errors
 /// Storage fails.
 pub fn is_purged(view: &dyn View, space: Space, id: PartitionId) -> StorageResult<bool> {
-    // Read the lowest creatable id first. In the other order, a partition created between the two
-    // reads could look purged.
+    // Read the minimum id for new partitions before the row. In the other order, a partition
+    // created between the two reads could look deleted.
     Ok(id < read::floor(view, space)? && read::partition(view, space, id)?.is_none())
 }
 

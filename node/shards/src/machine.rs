@@ -27,14 +27,15 @@ pub trait QueueEvents: Send + Sync {
     /// Exchanges or bindings have changed.
     fn routes_changed(&self, changes: Vec<RoutingChange>);
 
-    /// A replica of a shard was loaded, with these queues.
+    /// Called when this node has loaded the state of a shard, which contains `queues`.
     fn queues_loaded(&self, shard: ShardId, queues: &Queues);
 
-    /// Some queues of a shard have changed; `None`: the replica has no queues at all.
+    /// Called when the queues `ids` of a shard have changed. `queues` is `None` if the shard has no
+    /// queues.
     fn queues_changed(&self, shard: ShardId, queues: Option<&Queues>, ids: BTreeSet<PartitionId>);
 
-    /// A command that may make queue messages available to consumers was submitted to a leader on
-    /// this node.
+    /// Called when a leader on this node is given a command that may make messages available to
+    /// consumers.
     fn submitted(&self, replica: &Shard, brings: ConsumerWakeup);
 }
 
@@ -126,15 +127,17 @@ struct PartitionsReplica {
     hub: Arc<ChangeHub>,
     queues: Arc<dyn QueueEvents>,
     effects: Effects,
-    /// Whether a restore has replaced the whole state since the last write.
+    /// Whether a restore from a backup has replaced the shard's state since changes were last
+    /// written to storage.
     restored: bool,
     changed: BTreeSet<PartitionId>,
-    /// The queues among the `changed` partitions.
+    /// The ids of the queues that have changed: a subset of `changed`.
     changed_queues: BTreeSet<PartitionId>,
 }
 
 impl PartitionsReplica {
-    /// Notifies all observers that the shard's whole state was replaced.
+    /// Notifies the queue service and all waiting reads that the shard's whole state was loaded or
+    /// replaced.
     fn notify_loaded(&self) {
         if let Some(queues) = self.machine.as_ref().and_then(ShardMachine::queues) {
             self.queues.queues_loaded(self.shard, queues);
@@ -201,9 +204,8 @@ fn load(view: &dyn View, space: Space) -> Result<ShardMachine, Error> {
     check_level(&machine).map(|()| machine)
 }
 
-/// Fails if this release does not support the shard's feature level, because its state would
-/// diverge from its peers'. The error ends the process instead of triggering a rebuild of the
-/// replica.
+/// Fails if the shard's feature level is too new for this release, which would then apply commands
+/// differently from other nodes. This error ends the process.
 fn check_level(machine: &ShardMachine) -> Result<(), Error> {
     let newest = FeatureLevel::NEWEST;
     let Some(level) = machine.feature_level().filter(|level| *level > newest) else {

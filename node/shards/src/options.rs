@@ -44,25 +44,25 @@ pub struct Options {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct QueueOptions {
-    /// Maximum number of queues with their own series in `/metrics`. Of the queues that this node
-    /// leads, those with messages and a recent consumer come first, then the longest. 0 ..= 10,000;
-    /// default 100.
+    /// Maximum number of queues with their own series in `/metrics`. Each node chooses among the
+    /// queues that it leads: first the non-empty ones with a recent consumer, then the longest. 0
+    /// ..= 10,000; default 100.
     pub gauges_max: usize,
-    /// Maximum bytes of messages from several requests that are coalesced into one batch while an
-    /// earlier batch for the queue is in flight; also capped by the queue's `message_bytes_max`. 0:
-    /// no coalescing. Default 512 KiB.
+    /// While a write to a queue is in flight, later send requests are merged into one batch of at
+    /// most this many bytes, or the queue's `message_bytes_max` if that is lower. 0: no merging.
+    /// Default 512 KiB.
     pub gather_bytes_max: usize,
-    /// Maximum number of messages buffered while their queue's previous batch is in flight, counted
-    /// separately for sending and settling; further requests are throttled. At least 1; default
+    /// Maximum number of messages that wait for an earlier write to their queue to finish; further
+    /// requests are throttled. Applies separately to sending and to settling. At least 1; default
     /// 200,000.
     pub waiting_max: usize,
-    /// Maximum number of messages from several requests that one command stores or settles. 1 ..=
-    /// 100,000; default 4,096.
+    /// Maximum number of messages in one Raft command that merges several send or settle requests.
+    /// 1 ..= 100,000; default 4,096.
     pub gather_messages_max: usize,
-    /// Maximum bytes of messages in one receive or peek response (at least one message). Messages
-    /// leased beyond it are released at once, without counting as a delivery attempt. The response
-    /// is a few percent larger; the default fits the 4 MiB default limit of gRPC clients. 4 KiB ..=
-    /// 32 MiB; default 3 MiB.
+    /// Maximum bytes of messages in one receive or peek response; at least one message is always
+    /// returned. Messages that do not fit stay available and use up no delivery attempt. The
+    /// default leaves room for encoding overhead within the 4 MiB default limit of gRPC clients. 4
+    /// KiB ..= 32 MiB; default 3 MiB.
     pub receive_bytes_max: usize,
 }
 
@@ -88,9 +88,8 @@ pub struct ProduceOptions {
     pub in_flight_bytes_max: usize,
     /// Retry delay suggested to a throttled client. 1 ..= 60,000; default 100.
     pub retry_after_ms: u32,
-    /// Cap on the decompressed size of one batch. The limit for a topic is ten times its
-    /// `message_bytes_max`, at least 10 MiB, and at most this value. 10 MiB ..= 2 GiB - 1; default
-    /// 128 MiB.
+    /// Maximum decompressed size of one batch, for any topic. Within it, a topic allows ten times
+    /// its `message_bytes_max`, but at least 10 MiB. 10 MiB ..= 2 GiB - 1; default 128 MiB.
     pub decompressed_bytes_max: u32,
     /// Maximum number of records in one batch. At least 1; default 1,000,000.
     pub records_max: u32,
@@ -162,9 +161,9 @@ pub struct RouteOptions {
     /// Maximum number of proposals (writes) waiting for a shard leader; further ones are throttled.
     /// At least 1; default 4,096.
     pub waiting_max: usize,
-    /// After a leader change, how long new writes wait for the former leader's responses, so that
-    /// writes it rejected can be resent in order. There is no wait if it has already been
-    /// unresponsive for this long. Default 250.
+    /// After a leader change, how long new writes wait for the former leader to answer earlier
+    /// ones, so that write order is kept. Skipped if that node has already been unresponsive for
+    /// this long. Default 250.
     pub settle_ms: u64,
     /// Delay before a retry while a shard's leader is unknown. At least 1; default 50.
     pub retry_ms: u64,
@@ -174,8 +173,8 @@ pub struct RouteOptions {
     /// Maximum bytes of in-flight proposals forwarded to one node. At least 1 MiB; default 64 MiB.
     pub forward_bytes_max: usize,
     /// Maximum number of in-flight reads forwarded to other nodes; further ones are throttled.
-    /// Applies separately to long polls, short reads and consumer group requests. At least 1;
-    /// default 30,000.
+    /// Applies separately to long polls, reads that do not wait, and consumer group requests. At
+    /// least 1; default 30,000.
     pub forward_reads_max: usize,
     /// Maximum number of forwarded reads on one connection; further ones open another connection. A
     /// lower `server.peer.streams_max` takes precedence. At least 1; default 1,000.
@@ -184,10 +183,11 @@ pub struct RouteOptions {
     pub message_bytes_max: usize,
     /// Timeout for requests that do not specify a deadline. At least 100; default 30,000.
     pub timeout_ms: u64,
-    /// Timeout for opening the proposal stream to another node. At least 50; default 2,000.
+    /// Timeout for opening the gRPC stream that forwards writes to another node. At least 50;
+    /// default 2,000.
     pub open_timeout_ms: u64,
-    /// Time for which a shard must be without a quorum before its requests fail. A request that
-    /// specifies its own timeout or wait time waits that long first. 0 ..= 300,000; default 2,000.
+    /// How long a shard must be without a quorum before requests to it fail. A request with its own
+    /// timeout or wait time first waits for that to pass. 0 ..= 300,000; default 2,000.
     pub quorum_wait_ms: u64,
 }
 
@@ -213,15 +213,16 @@ impl Default for RouteOptions {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TimerOptions {
-    /// Interval between retention checks. Each covers some of the partitions, and all are covered
-    /// within a minute. At least 10; default 5,000.
+    /// Interval between retention checks. Each check handles some of the partitions, so that every
+    /// partition is checked within a minute. At least 10; default 5,000.
     pub retention_check_ms: u64,
     /// Maximum number of batches that one retention command removes. 1 ..= 100,000; default 1,000.
     pub retention_batches: u32,
     /// Interval between checks for idle producers whose state has expired. At least 10; default
     /// 60,000.
     pub expiry_check_ms: u64,
-    /// Maximum number of producers that one command expires. 1 ..= 100,000; default 1,000.
+    /// Maximum number of idle producers whose state is removed in one Raft command. 1 ..= 100,000;
+    /// default 1,000.
     pub expiry_producers: u32,
     /// Interval at which the partitions in a shard are reconciled with the catalog. At least 10;
     /// default 2,000.
@@ -238,17 +239,16 @@ pub struct TimerOptions {
     /// Maximum backoff before retrying to move a message that its target queue rejected. 10 ..=
     /// 600,000; default 8,000.
     pub refused_again_ms_max: u64,
-    /// Time for which a deleted queue keeps trying to move its outgoing messages (such as dead
-    /// letters) while their targets accept none, for example because they are full. At least 1,000;
-    /// default 86,400,000 (24 hours).
+    /// How long a deleted queue keeps trying to deliver its remaining dead letters and other
+    /// outgoing messages while their target queues reject them, for example because they are full.
+    /// At least 1,000; default 86,400,000 (24 hours).
     pub drain_stalled_ms: u64,
-    /// Time for which a deleted queue keeps its outgoing messages (such as dead letters) if none of
-    /// their target queues or exchanges exist. At least 1,000; default 600,000 (10 minutes).
+    /// How long a deleted queue keeps its remaining dead letters and other outgoing messages if
+    /// their target queues or exchanges do not exist. At least 1,000; default 600,000 (10 minutes).
     pub drain_missing_ms: u64,
-    /// Maximum number of deleted queues that are kept to move their outgoing messages (such as dead
-    /// letters). The limit is divided equally among the shards, at least one each. Beyond it, the
-    /// queues that have gone longest without progress are discarded. 1 ..= 100,000; default
-    /// 100,000.
+    /// Maximum number of deleted queues that are kept until their dead letters and other outgoing
+    /// messages are delivered. Each shard gets an equal part of the limit, at least one. Beyond it,
+    /// the queues that have been stuck longest are discarded. 1 ..= 100,000; default 100,000.
     pub drain_queues_max: u32,
 }
 
@@ -275,12 +275,12 @@ impl Default for TimerOptions {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TopicOptions {
-    /// Number of partitions that one request creates or changes concurrently. 1 ..= 4,096; default
-    /// 64.
+    /// Number of partitions that one request, such as creating or deleting a topic, works on
+    /// concurrently. 1 ..= 4,096; default 64.
     pub partitions_at_once: usize,
-    /// Maximum time that a deletion waits for the topic's shards. Below feature level 8, also the
-    /// maximum time that a catalog change waits to reach all reachable nodes. 0 ..= 60,000; default
-    /// 1,000.
+    /// Maximum time that deleting a topic waits for its partitions to be closed. Below feature
+    /// level 8, it also limits the wait for a metadata change to reach the other nodes. 0 ..=
+    /// 60,000; default 1,000.
     pub visible_ms: u64,
     /// Number of producer ids that a node reserves from the catalog at a time; unused ones are
     /// discarded at shutdown. 1 ..= 1,000,000; default 1,000.

@@ -38,14 +38,16 @@ pub(super) fn read_error() -> ReadError {
 
 struct Corruption {
     rng: SmallRng,
-    /// The error that reads return; `None`: bits flip, and reads fail checksum verification.
+    /// The I/O error that reads of the damaged data return. With `None`, bits are flipped instead,
+    /// so that checksums fail.
     read_error: Option<ReadError>,
 }
 
 impl Fault for Corruption {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
         require_healthy(cluster)?;
-        // Corruption can stay undetected, so always hit the same node and keep the others intact.
+        // Always corrupt the same node: earlier damage may still be undetected, and the other
+        // replicas must stay intact.
         let node = match cluster.corrupted.first() {
             Some(node) => *node,
             None => pick_victim(cluster, &mut self.rng)?,
@@ -70,7 +72,8 @@ impl Fault for Corruption {
         } else {
             let family = if self.rng.random_bool(0.5) { Family::Log } else { Family::State };
             let mut keys = faults.row_keys(family);
-            // Node-level rows belong to no shard, so they cannot be rebuilt from other replicas.
+            // Corrupt only rows of a shard's replica. The node's own rows could not be recovered
+            // from other nodes.
             keys.retain(|key| kontiki_raft::inspect::is_replica_row(key));
             let Some(key) = keys.choose(&mut self.rng) else {
                 return Err("no row is stored".to_owned());
@@ -97,8 +100,8 @@ pub const LOST_DISK: FaultKind = FaultKind {
     ..DEFAULTS
 };
 
-/// The only bootstrap node loses its disk, while its configuration still tells it to bootstrap a
-/// single-node cluster.
+/// A fault: the node that created the cluster restarts with an empty disk, and is still configured
+/// to create a new cluster.
 pub const BOOTSTRAP_DISK_LOST: FaultKind = FaultKind {
     name: "founder-disk-lost",
     description: "the node that bootstrapped the cluster restarts with an empty disk",

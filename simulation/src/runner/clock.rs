@@ -22,7 +22,8 @@ impl Stopwatch {
     }
 }
 
-/// Twelve digits make repeated seeds unlikely and are still easy to read.
+/// Random seeds have at most twelve digits: enough to make repeats unlikely, and still easy to
+/// read.
 const FRESH_SEED_MAX: u64 = 1_000_000_000_000;
 
 /// Returns a random first seed, derived from the current time and the process ID.

@@ -17,7 +17,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 pub enum BatchLimit {
     /// A fixed number of seeds.
     Seeds(u64),
-    /// As many seeds as start within this time.
+    /// Keep starting new seeds until this time has elapsed.
     Time(Duration),
 }
 

@@ -47,7 +47,8 @@ pub(super) async fn run(mut context: Context) {
     }
 }
 
-/// Receives and settles messages from the queues of an optional workload suite.
+/// Receives and settles messages from the queues that `suite`, an optional set of test scenarios,
+/// uses.
 pub(super) async fn run_suite(mut context: Context, suite: Suite) {
     // Skip the dead-letter queue: its messages must stay there until they are redriven.
     let names =
@@ -60,8 +61,8 @@ pub(super) async fn run_suite(mut context: Context, suite: Suite) {
         let priority = context.rng.random_range(0..2);
         let received = receive(&context, &queue, max, wait_ms, priority).await;
         if queue == SINGLE && !received.is_empty() {
-            // Keep the lease for a while, so that the checks can detect a wrong delivery to another
-            // consumer.
+            // Hold the messages for a while, which gives the broker a chance to wrongly deliver to
+            // a second consumer.
             let ms = context.rng.random_range(50..600);
             tokio::time::sleep(Duration::from_millis(ms)).await;
         }
@@ -96,7 +97,7 @@ async fn receive(
         max_messages: max,
         lease_ms: LEASE_MS,
         wait_ms,
-        // Only the single-active-consumer queue needs a name; elsewhere consumers are anonymous.
+        // Only the queue with a single active consumer needs a consumer id.
         consumer: if is_single { format!("c{}", context.id.0) } else { String::new() },
         priority,
     };
@@ -117,7 +118,8 @@ async fn receive(
     }
 }
 
-/// Converts a message that was leased for [`LEASE_MS`] to its history record.
+/// Converts a received message to the form that the simulation's checks use. Assumes a lease of
+/// [`LEASE_MS`].
 pub(super) fn delivery(message: &v1::IncomingMessage) -> Delivery {
     let lease_ms = i64::try_from(LEASE_MS).expect("the lease duration fits in i64");
     Delivery {

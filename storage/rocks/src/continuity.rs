@@ -1,14 +1,13 @@
 //! Makes recovery stop at a gap between two write-ahead log (WAL) files.
 //!
-//! A power cut may lose the unsynced tail of a closed WAL file but keep the next file. If the older
-//! file then ends with a complete record, RocksDB replays the next file despite the gap. After a
-//! torn record, however, it continues only with the next sequence number
-//! (`MaybeReviseStopReplayForCorruption` in `db/db_impl/db_impl_open.cc`). So a torn record is
-//! appended to each older file. The file `durable.mark`, which records the last synced write, then
-//! shows whether synced writes were lost.
+//! A power cut may lose the end of one WAL file but keep the next file, and RocksDB would replay
+//! that file despite the gap. It checks for gaps only after an incomplete record
+//! (`MaybeReviseStopReplayForCorruption` in `db/db_impl/db_impl_open.cc`), so one is appended to
+//! each older file. Lost synced writes are detected afterwards with the file `durable.mark`, which
+//! records the last synced write.
 //!
-//! Comparing sequence numbers here would be wrong: only RocksDB knows which files are obsolete, and
-//! gaps between obsolete files are legal.
+//! This module cannot look for gaps itself: they are legal between obsolete WAL files, and only
+//! RocksDB knows which files are obsolete.
 
 use std::fs::OpenOptions;
 use std::io;
@@ -21,8 +20,8 @@ use crate::error::convert;
 use crate::sync_marker::LOG_BLOCK_BYTES;
 use crate::{journal, wal};
 
-/// Appends an incomplete record header to each WAL file that precedes a non-empty one. RocksDB then
-/// stops recovery if writes are missing between the files.
+/// Makes RocksDB stop its recovery if writes are missing between two WAL files. To do so, appends
+/// an incomplete record header to each file that precedes a non-empty one.
 pub fn enforce(dir: &Path, options: &rocksdb::Options) -> Result<(), Error> {
     let op = format!("opening {}", dir.display());
     let failed = |e| Error::io(op.clone(), e);
@@ -43,8 +42,8 @@ pub fn enforce(dir: &Path, options: &rocksdb::Options) -> Result<(), Error> {
     Ok(())
 }
 
-/// Makes RocksDB compare the WAL files with the lengths in its MANIFEST. The last argument
-/// (`error_if_wal_file_exists`) aborts the open right after that check, before any replay.
+/// Makes RocksDB check the lengths of the WAL files against its MANIFEST. It opens the database
+/// with `error_if_wal_file_exists`, which stops after that check and replays nothing.
 fn check_recorded_lengths(dir: &Path, options: &rocksdb::Options) -> Result<(), rocksdb::Error> {
     match DB::open_cf_for_read_only(options, dir, [DEFAULT_COLUMN_FAMILY_NAME], true) {
         Err(error) if error.to_string().contains("error_if_wal_file_exists") => Ok(()),
@@ -52,8 +51,8 @@ fn check_recorded_lengths(dir: &Path, options: &rocksdb::Options) -> Result<(), 
     }
 }
 
-/// Extends a WAL file by one byte in a new block, which RocksDB reads as an incomplete record
-/// header. No sync is needed, because every start repeats this step.
+/// Pads a WAL file to one byte past a block boundary, which RocksDB reads as an incomplete record
+/// header. The change is not synced, because it is repeated at every start.
 fn append_torn_header(path: &Path, length: u64) -> io::Result<()> {
     let blocks_end = length.saturating_sub(1).next_multiple_of(LOG_BLOCK_BYTES as u64);
     OpenOptions::new().write(true).open(path)?.set_len(blocks_end + 1)

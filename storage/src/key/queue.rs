@@ -47,7 +47,8 @@ const REDRIVE: u8 = 46;
 const PARKED: u8 = 47;
 const RENUMBERED: u8 = 48;
 
-/// Length of the key prefix up to and including the partition id, in bytes.
+/// Length in bytes of the part that all these keys start with, which ends with the queue's
+/// partition id.
 const PREFIX_BYTES: usize = 17;
 
 fn queue_prefix(space: Space, kind: u8, queue: PartitionId, suffix_bytes: usize) -> BytesMut {
@@ -73,13 +74,13 @@ fn u64_at(key: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_be_bytes(key.get(at..at + 8)?.try_into().ok()?))
 }
 
-/// Key of the row with a queue's message counters and delivery positions.
+/// Key of a queue's main row, which holds its message counts and how far delivery has progressed.
 #[must_use]
 pub fn queue(space: Space, queue: PartitionId) -> Bytes {
     queue_prefix(space, QUEUE, queue, 0).freeze()
 }
 
-/// Key range of all queues of a shard.
+/// Key range of the main rows (one per queue) of all queues in a shard.
 #[must_use]
 pub fn queues(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, QUEUE, 0))
@@ -91,20 +92,20 @@ pub fn delivery(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, HELD, queue, offset.0)
 }
 
-/// Key range of the [`delivery`] rows of all queues of a shard.
+/// Key range of the messages that are leased or awaiting redelivery, for all queues of a shard.
 #[must_use]
 pub fn all_deliveries(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, HELD, 0))
 }
 
-/// Key of the state of a message that is not leased. The row exists only if the state differs from
-/// the default.
+/// Key of the row with the state of an unleased message, such as its delay. A message in the
+/// default state has no such row.
 #[must_use]
 pub fn message(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, MARK, queue, offset.0)
 }
 
-/// Key range of a queue's [`message`] rows with offsets in `from..to`.
+/// Key range of the state rows of a queue's unleased messages with offsets in `from..to`.
 #[must_use]
 pub fn messages(space: Space, queue: PartitionId, from: Offset, to: Offset) -> KeyRange {
     KeyRange { start: message(space, queue, from), end: message(space, queue, to) }
@@ -122,8 +123,8 @@ pub fn due(space: Space, queue: PartitionId, time_ms: i64, offset: Offset) -> By
     with_time(space, DUE, queue, time_ms, offset)
 }
 
-/// Key range of a queue's scheduled messages, from a time and offset up to and including
-/// `through_ms`.
+/// Key range of a queue's messages that are scheduled for delivery between `from` (a time and an
+/// offset) and `through_ms`, inclusive.
 #[must_use]
 pub fn due_range(
     space: Space,
@@ -141,8 +142,8 @@ pub fn expiry(space: Space, queue: PartitionId, time_ms: i64, offset: Offset) ->
     with_time(space, EXPIRY, queue, time_ms, offset)
 }
 
-/// Key range of a queue's expiring messages, from a time and offset up to and including
-/// `through_ms`.
+/// Key range of a queue's messages that expire between `from` (a time and an offset) and
+/// `through_ms`, inclusive.
 #[must_use]
 pub fn expiries(
     space: Space,
@@ -161,8 +162,8 @@ pub fn time_of(key: &[u8]) -> Option<(i64, Offset)> {
     Some((time, Offset(u64_at(key, PREFIX_BYTES + 8)?)))
 }
 
-/// Key of a message that is available for delivery out of offset order. `class` is its priority
-/// class; 0 is delivered first.
+/// Key of a message that is ready for delivery, but not simply in offset order. `class` encodes its
+/// priority; 0 is delivered first.
 #[must_use]
 pub fn available(space: Space, queue: PartitionId, class: u8, offset: Offset) -> Bytes {
     let mut key = queue_prefix(space, READY, queue, 9);
@@ -171,14 +172,14 @@ pub fn available(space: Space, queue: PartitionId, class: u8, offset: Offset) ->
     key.freeze()
 }
 
-/// Key range of the [`available`] rows of one priority class, starting at offset `from`.
+/// Key range of a queue's [`available`] messages that have one priority, starting at offset `from`.
 #[must_use]
 pub fn available_class(space: Space, queue: PartitionId, class: u8, from: Offset) -> KeyRange {
     let end = available(space, queue, class, Offset(u64::MAX));
     KeyRange { start: available(space, queue, class, from), end }
 }
 
-/// Key of a pending message of a FIFO group.
+/// Key of the row that lists a waiting message under its message group in a FIFO queue.
 #[must_use]
 pub fn group(space: Space, queue: PartitionId, group: u64, offset: Offset) -> Bytes {
     let mut key = queue_prefix(space, GROUP, queue, 16);
@@ -194,20 +195,21 @@ pub fn in_group(space: Space, queue: PartitionId, id: u64, offsets: Range<Offset
     KeyRange { start: group(space, queue, id, start), end: group(space, queue, id, end) }
 }
 
-/// Key that marks a FIFO group as ready for delivery, ordered by the offset of the group's next
-/// message. The value identifies the group.
+/// Key of the row that marks a FIFO message group as ready for delivery. `offset` is that of the
+/// group's next message, and the row's value identifies the group.
 #[must_use]
 pub fn resume_point(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, FREE_GROUP, queue, offset.0)
 }
 
-/// Key range of the unblocked FIFO groups of all queues of a shard.
+/// Key range of the rows that mark FIFO message groups as ready for delivery, for all queues of a
+/// shard.
 #[must_use]
 pub fn all_resume_points(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, FREE_GROUP, 0))
 }
 
-/// Key of the number of settled messages in a partially settled batch.
+/// Key of the row that counts how many messages of a record batch are settled, while some are not.
 #[must_use]
 pub fn settled(space: Space, queue: PartitionId, base_offset: Offset) -> Bytes {
     with_u64(space, SETTLED, queue, base_offset.0)
@@ -257,27 +259,29 @@ pub fn outbox(space: Space, queue: PartitionId, sequence: u64) -> Bytes {
     with_u64(space, OUTBOX, queue, sequence)
 }
 
-/// Key range of the messages in transit to other queues, with sequence numbers in `from..to`.
+/// Key range of the messages that wait to be moved from `queue` to other queues, with sequence
+/// numbers in `from..to`.
 #[must_use]
 pub fn outbox_range(space: Space, queue: PartitionId, from: u64, to: u64) -> KeyRange {
     KeyRange { start: outbox(space, queue, from), end: outbox(space, queue, to) }
 }
 
-/// Key of the row that tracks which messages `queue` has already received from the queue `source`.
+/// Key of the row that records which messages were already moved from the queue `source` into
+/// `queue`.
 #[must_use]
 pub fn origin(space: Space, queue: PartitionId, source: PartitionId) -> Bytes {
     with_u64(space, ORIGIN, queue, source.0)
 }
 
-/// Like [`origin`], but tracks the messages that `source` had to set aside, which have their own
-/// sequence numbers.
+/// Like [`origin`], but for messages that `source` had put on hold after a target rejected them.
+/// Those are numbered separately.
 #[must_use]
 pub fn renumbered(space: Space, queue: PartitionId, source: PartitionId) -> Bytes {
     with_u64(space, RENUMBERED, queue, source.0)
 }
 
-/// Key range of the rows that track messages moved in from other queues: all [`origin`] rows of a
-/// shard, or all [`renumbered`] rows.
+/// Key range of a shard's rows that record which messages were already moved between queues: the
+/// [`renumbered`] rows if that flag is set, otherwise the [`origin`] rows.
 #[must_use]
 pub fn all_origins(space: Space, renumbered: bool) -> KeyRange {
     KeyRange::prefix(&state_key(space, if renumbered { RENUMBERED } else { ORIGIN }, 0))
@@ -292,8 +296,8 @@ pub fn parked(space: Space, queue: PartitionId, target: PartitionId, number: u64
     key.freeze()
 }
 
-/// Key range of the messages that are set aside until `target` accepts them, with sequence numbers
-/// in `numbers`.
+/// Key range of the messages that wait to be moved because the queue `target` rejected them, with
+/// sequence numbers in `numbers`.
 #[must_use]
 pub fn parked_for(
     space: Space,
@@ -311,15 +315,15 @@ pub fn all_parked(space: Space, queue: PartitionId) -> KeyRange {
     KeyRange::prefix(&queue_prefix(space, PARKED, queue, 0))
 }
 
-/// Key range of the messages that are set aside until their target queue accepts them, for targets
-/// with ids above `target`.
+/// Key range of the messages that wait to be moved because their target queue rejected them, for
+/// target ids above `target`.
 #[must_use]
 pub fn parked_after(space: Space, queue: PartitionId, target: PartitionId) -> KeyRange {
     let all = all_parked(space, queue);
     KeyRange { start: parked(space, queue, PartitionId(target.0.saturating_add(1)), 0), ..all }
 }
 
-/// Returns the target queue from the key of a message that is set aside for it (see [`parked`]).
+/// Extracts the target queue's id from a key built by [`parked`].
 #[must_use]
 pub fn target_of(key: &[u8]) -> Option<PartitionId> {
     u64_at(key, PREFIX_BYTES).map(PartitionId)
@@ -343,20 +347,20 @@ pub fn redrives(space: Space, queue: PartitionId) -> KeyRange {
     KeyRange::prefix(&queue_prefix(space, REDRIVE, queue, 0))
 }
 
-/// Key range of the redrives of all queues of a shard.
+/// Key range of the redrives (tasks that move messages to other queues) of all queues in a shard.
 #[must_use]
 pub fn all_redrives(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, REDRIVE, 0))
 }
 
-/// Key ranges of the rows that may remain when a queue is empty, such as deduplication ids.
-/// Excludes the row with the queue's counters.
+/// Key ranges of the rows that a queue may still have when it has no messages, such as
+/// deduplication ids. Its main row is not included.
 pub fn lasting_rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
     let kinds = [SEEN, SEEN_UNTIL, ORIGIN, HISTORY, REDRIVE, RENUMBERED];
     kinds.into_iter().map(move |kind| KeyRange::prefix(&queue_prefix(space, kind, queue, 0)))
 }
 
-/// Key ranges of all rows of a queue except its batches, one range per row type.
+/// Key ranges that cover all rows of a queue except its record batches.
 pub fn rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
     (QUEUE..=RENUMBERED).map(move |kind| KeyRange::prefix(&queue_prefix(space, kind, queue, 0)))
 }

@@ -90,8 +90,8 @@ impl Accumulator {
         }
     }
 
-    /// Adds a record. The caller has reserved `fields.bytes_max()` bytes of the buffer, which the
-    /// batch then owns.
+    /// Adds a record to a batch. The caller must have reserved `fields.bytes_max()` bytes of the
+    /// producer's buffer; the batch takes over that reservation.
     ///
     /// # Errors
     /// Returns INVALID if the record cannot be encoded, or the error that closed the accumulator.
@@ -140,22 +140,24 @@ impl Accumulator {
         Ok(PushOutcome { delivery, wake: is_new || filled || rolled || completed })
     }
 
-    /// Reports that a batch of `records` records has completed. Call this before the application is
-    /// told their results.
+    /// Records that a batch has completed, to adapt how long later batches wait for more records.
+    /// Call this before the application gets the results.
     pub(crate) fn on_completed(&mut self, now: Instant, records: usize) {
         let buffered = self.open.as_ref().map_or(0, count);
         self.adaptive.on_response(now, records, buffered);
     }
 
-    /// Makes the open batch due immediately. Returns whether there was one.
+    /// Closes the batch that is being filled, so that it is sent without further waiting. Returns
+    /// false if there is none.
     pub(crate) fn seal(&mut self) -> bool {
         let Some(open) = self.open.take() else { return false };
         self.full.push_back(open);
         true
     }
 
-    /// Removes and returns the next batch that is due. If the partition is `idle` (no batch in
-    /// flight), a partly filled batch waits only if more records are expected immediately.
+    /// Removes and returns the next batch that is ready to send. `idle` means that the partition
+    /// has no batch in flight; a partly filled batch is then ready unless more records are expected
+    /// at once.
     pub(crate) fn take(&mut self, now: Instant, idle: bool) -> Option<PendingBatch> {
         if let Some(full) = self.full.pop_front() {
             self.adaptive.clear();
@@ -178,7 +180,7 @@ impl Accumulator {
         self.full.pop_front().or_else(|| self.open.take())
     }
 
-    /// Returns the time at which [`Accumulator::take`] will return a batch, or `None` if empty.
+    /// Returns the time at which the next batch should be sent, or `None` if there are no records.
     pub(crate) fn due_at(&self, idle: bool) -> Option<Instant> {
         if let Some(full) = self.full.front() {
             return Some(full.opened_at);

@@ -54,7 +54,8 @@ impl Topic {
         })
     }
 
-    /// Advances the sticky partitioner after a partition's batch was taken for sending.
+    /// Moves the sticky partitioner on to the next partition once a batch for its current one is
+    /// ready to send.
     pub(crate) fn on_batch_closed(&self, partition: u32, client: &Client) {
         if let Some((count, _)) = client.cache().partitions(&self.name) {
             self.count.store(count, Ordering::Relaxed);

@@ -25,21 +25,21 @@ const RECEIVE_WAIT: Duration = Duration::from_secs(2);
 /// The kind of destination that records are sent to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Read in order: a Kontiki topic, a NATS stream or a RabbitMQ queue.
+    /// A destination that is read in order: a Kontiki topic, a NATS stream or a RabbitMQ queue.
     Log,
     /// A work queue: each message is received and acknowledged once.
     Queue,
 }
 
-/// The use that a producer is tuned for.
+/// The goal that a benchmark's producer is tuned for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Maximum throughput. The producer connects to the leader.
+    /// Tune the producer for throughput, and connect it to the leader.
     Throughput,
-    /// Minimum latency. The producer connects to the leader.
+    /// Tune the producer for low latency, and connect it to the leader.
     Latency,
-    /// Surviving the leader's failure. The producer connects to a follower, unless the client
-    /// library chooses the node.
+    /// Tune the producer to survive the leader's failure, and connect it to a follower if the
+    /// client library allows that.
     Failover,
 }
 
@@ -82,8 +82,8 @@ pub trait System: Sized {
 pub trait Producer: Send + Sync + 'static {
     /// A handle for awaiting a record's acknowledgement.
     type Confirm: Send + 'static;
-    /// Time to wait for an acknowledgement during failover before resending the record. For clients
-    /// that retry internally, it must exceed their retry time.
+    /// In the failover benchmark, how long to wait for an acknowledgement before resending a
+    /// record. It must exceed the time for which the client library retries by itself.
     const ATTEMPT_TIMEOUT: Duration;
 
     /// Sends a record.
@@ -113,7 +113,7 @@ pub trait Reader: Send + 'static {
     fn read(&mut self) -> impl Future<Output = anyhow::Result<Vec<Duration>>> + Send;
 }
 
-/// The other brokers have no batch send: publish every message first, then wait for the
+/// Sends a batch with a client that has no batch call: publishes every message, then waits for all
 /// acknowledgements.
 impl<P: Producer> Sender for P {
     async fn send_all(&self, bodies: Vec<Bytes>) -> anyhow::Result<()> {

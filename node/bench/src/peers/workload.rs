@@ -103,7 +103,8 @@ impl Task {
             }
             Self::Drain => backlog::drain(system, &name, settings).await?,
             Self::E2e => e2e::run(system, &name, settings, args.rate).await?,
-            // A node is down afterwards, so the log is not deleted; it is removed with the cluster.
+            // Return without deleting the test topic or queue, because this workload leaves a node
+            // dead.
             Self::Failover => return failover::run(system, &name, settings).await,
         };
         system.delete(&name, kind).await.with_context(|| format!("failed to delete {name}"))?;

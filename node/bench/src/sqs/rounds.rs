@@ -1,5 +1,5 @@
-//! Measures rounds of sequential send, receive and delete calls. Each latency sample covers all
-//! three calls.
+//! Measures the latency of sending, receiving and deleting a message in sequence. One sample covers
+//! all three calls.
 
 use std::time::{Duration, Instant};
 
@@ -115,7 +115,8 @@ async fn sqs_batch_round(sqs: &mut SqsClient, body: &str, batch: u32) -> anyhow:
     sqs.call("SendMessageBatch", sends).await?;
     let receive = json!({"QueueUrl": QUEUE, "MaxNumberOfMessages": batch});
     let received = sqs.call("ReceiveMessage", receive).await?;
-    // A missing message has a null receipt handle, which makes its delete entry fail.
+    // If fewer messages were received than sent, the missing receipt handles are null, and deleting
+    // them fails.
     let handle = |at: usize| &received["Messages"][at]["ReceiptHandle"];
     let deletes = entries(&|at| json!({"Id": at.to_string(), "ReceiptHandle": handle(at)}));
     sqs.call("DeleteMessageBatch", deletes).await?;

@@ -342,8 +342,8 @@ async fn exchanges_are_listed_described_and_deleted() {
 async fn a_queue_being_created_is_not_treated_as_missing() {
     let node = node().await;
     let core = node.broker.node();
-    // A background task may create the queue's partition before the publish arrives, so retry until
-    // the publish comes first.
+    // The test must publish before a background task has created the new queue's partition. Try new
+    // queues until that happens.
     let mut raced = None;
     for number in 0..100 {
         let name = format!("q{number}");

@@ -67,7 +67,7 @@ impl CommandError {
 
 impl fmt::Display for CommandError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The message may quote names and texts from other clients.
+        // Escape the message for the terminal, because it may quote text from other clients.
         out.write_str(&kontiki_text::escape(&self.message))
     }
 }

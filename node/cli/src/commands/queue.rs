@@ -23,7 +23,8 @@ pub enum QueueCommand {
     /// Create a queue
     #[command(after_long_help = SETTINGS)]
     Create(CreateArgs),
-    /// List queues and their message counts (?: the queue's leader did not respond)
+    /// List queues and their message counts; a count is shown as ? if the queue's leader did not
+    /// respond
     List {
         /// List only names that start with this prefix
         #[arg(long, default_value = "")]
@@ -202,8 +203,8 @@ pub struct SettleArgs {
 pub struct AckArgs {
     #[command(flatten)]
     which: SettleArgs,
-    /// Acknowledge even if the lease has expired and the message is available again or leased to
-    /// another consumer; not supported for FIFO queues
+    /// Acknowledge even if the lease has expired, and even if another consumer now has the message;
+    /// not supported for FIFO queues
     #[arg(long)]
     even_if_ended: bool,
 }

@@ -37,8 +37,8 @@ pub(crate) fn value<'a>(
 
 struct Evaluator<'a, 'b> {
     message: &'a Message<'a>,
-    /// Comprehension variables, indexed by slot. An accumulator may hold an error, because a later
-    /// `||` or `&&` can still replace it with a boolean.
+    /// The variables of CEL comprehensions such as `all` and `exists`. An intermediate result may
+    /// be an error, because a later element can still decide the outcome.
     locals: Vec<EvalResult<'a>>,
     budget: &'b mut Budget,
 }
@@ -111,7 +111,8 @@ impl<'a> Evaluator<'a, '_> {
             Variable::Headers => Value::Map(Dictionary::Headers(message)),
             Variable::Meta => Value::Map(Dictionary::Meta(message)),
             Variable::Key => {
-                // Count the UTF-8 validation of the key against the evaluation's cost limit.
+                // Checking that the key is UTF-8 takes time, so count its length toward the
+                // filter's cost limit.
                 self.budget.charge_bytes(message.key().map_or(0, <[u8]>::len))?;
                 message.key().map_or(Value::Null, Value::from_bytes)
             }
@@ -155,8 +156,8 @@ impl<'a> Evaluator<'a, '_> {
         }
     }
 
-    /// Evaluates `&&` or `||`. If either operand equals `deciding`, that is the result, even if the
-    /// other operand fails.
+    /// Evaluates `&&` (`deciding` is false) or `||` (`deciding` is true). An operand equal to
+    /// `deciding` determines the result, even if the other one fails.
     fn logical(
         &mut self,
         operation: &'static str,
@@ -213,7 +214,7 @@ impl<'a> Evaluator<'a, '_> {
             self.step(fold)?;
         }
         let last = self.evaluate(&fold.last);
-        // Frees the loop variables, which are not read again and may be large.
+        // Free the loop variables, which are no longer needed and may be large.
         self.set(fold.result, Ok(Value::Null));
         self.set(fold.element, Ok(Value::Null));
         last

@@ -6,11 +6,12 @@ use crate::cost::Budget;
 use crate::error::EvaluationError;
 use crate::limits::PATTERN_BYTES_MAX;
 
-/// Maximum compiled size, in bytes, of a pattern that costs [`SMALL_PATTERN_STEPS`] per input byte.
+/// A regular expression up to this compiled size, in bytes, counts as small and is charged less for
+/// matching.
 const SMALL_PATTERN_BYTES_MAX: usize = 1024;
 const SMALL_PATTERN_STEPS: usize = 2;
-/// Base cost per input byte of larger patterns; each [`SIZE_PER_STEP`] bytes of compiled size add
-/// one step. The slowest patterns take about 700 ns per byte at 2 KiB and about 6 µs at 64 KiB.
+/// Minimum cost per input byte of matching a large regular expression. The cost grows by 1 for
+/// every [`SIZE_PER_STEP`] bytes of compiled size.
 const LARGE_PATTERN_STEPS: usize = 16;
 const SIZE_PER_STEP: usize = 512;
 
@@ -18,8 +19,8 @@ const SIZE_PER_STEP: usize = 512;
 #[derive(Debug)]
 pub(crate) struct Pattern {
     regex: bytes::Regex,
-    /// Cost per input byte. Matching is linear in the input, with a factor that grows with the
-    /// number of automaton states that can be active at once.
+    /// The cost of matching one input byte, counted toward a filter's cost limit. It is higher for
+    /// larger patterns.
     steps_per_byte: usize,
 }
 
@@ -75,9 +76,9 @@ fn ascii_classes(pattern: &str) -> String {
     ascii
 }
 
-/// Returns the compiled size of a pattern in bytes, rounded up to a power of two. It is measured
-/// without Unicode support where possible, because Unicode classes make a pattern larger but hardly
-/// slower. A pattern that requires Unicode is measured with it.
+/// Returns the compiled size of a regular expression in bytes, rounded up to a power of two.
+/// Unicode support is left out if the pattern allows it, because it adds size but little matching
+/// time.
 fn compiled_size(text: &str) -> usize {
     let powers = || (10_u32..).map_while(|bits| 1_usize.checked_shl(bits));
     let sizes = || powers().take_while(|bytes| *bytes < PATTERN_BYTES_MAX);

@@ -8,7 +8,8 @@ use kontiki_broker::{Error, Routing};
 use kontiki_proto::v1;
 use kontiki_storage::id::NodeId;
 
-/// Exclusive upper bound of the enum numbers that are tried when an error lists the valid values.
+/// To list the valid values of a protobuf enum in an error message, the numbers below this are
+/// tried.
 const ENUM_VALUES: i32 = 32;
 
 /// Checks that the number of partitions, queries or targets is at least 1 and within the limit.

@@ -5,7 +5,7 @@
 use kontiki_proto::v1;
 use prost::Message;
 
-/// Bytes reserved for a response's fields other than its list.
+/// Bytes reserved in a gRPC response for the small fields around its list of items.
 const ENVELOPE_BYTES: usize = 64;
 /// Maximum size of a field's tag and length prefix.
 const FIELD_PREFIX_BYTES: usize = 6;
@@ -20,7 +20,8 @@ pub(super) const fn framed(bytes: usize) -> usize {
     bytes + FIELD_PREFIX_BYTES
 }
 
-/// Returns the size of a response that contains this item and a few small fields.
+/// Returns the encoded size of `item`, plus room for the other fields of the response that carries
+/// it.
 pub(super) fn with_envelope(item: &impl Message) -> usize {
     item.encoded_len() + ENVELOPE_BYTES
 }
@@ -33,7 +34,8 @@ pub(super) fn page<M: Message>(mut items: Vec<M>, bytes_max: usize) -> (Vec<M>, 
     (items, truncated)
 }
 
-/// Returns how many leading items fit into `capacity` bytes. The first always counts as fitting.
+/// Returns how many items from the start of a list fit into `capacity` bytes. The first item is
+/// always included, even if it is too large.
 fn count_fitting(sizes: impl Iterator<Item = usize>, capacity: usize) -> usize {
     let mut used = 0;
     let fits = |(at, size): &(usize, usize)| {
@@ -70,7 +72,7 @@ pub(super) fn split_records(
 ) -> Vec<(Vec<v1::Record>, u64)> {
     let groups = split(records, of, capacity);
     let first = |group: &Vec<v1::Record>| group.first().map_or(next_offset, |first| first.offset);
-    // Each group's next offset is the first offset of the following group.
+    // After each chunk of records, reading continues at the first offset of the next chunk.
     let ends: Vec<u64> = groups.iter().skip(1).map(first).chain([next_offset]).collect();
     groups.into_iter().zip(ends).collect()
 }

@@ -5,7 +5,8 @@ use std::io::IoSlice;
 
 use bytes::{Buf, BufMut as _, Bytes, BytesMut};
 
-/// Smaller buffers are copied, which is cheaper than a separate I/O slice.
+/// Minimum size of a buffer that is added to a response without copying. For smaller ones, a copy
+/// is cheaper.
 const SHARED_BYTES_MIN: usize = 4 << 10;
 /// Length of the size prefix.
 const SIZE_BYTES: usize = 4;
@@ -71,8 +72,8 @@ pub(crate) struct EncodedResponse {
 }
 
 impl EncodedResponse {
-    /// Creates a size-prefixed frame without a header, as used for SASL tokens after version 0 of
-    /// `SaslHandshake`.
+    /// Creates a frame with a size prefix but no header. SASL tokens are sent this way if the
+    /// client used `SaslHandshake` v0.
     pub(crate) fn raw(bytes: &[u8]) -> Self {
         let mut frame = Frame { parts: VecDeque::new(), tail: BytesMut::new() };
         frame.tail.put_u32(0);

@@ -70,7 +70,8 @@ impl Gateway {
         }
         match session.cluster_id() {
             Some(id) => *self.cluster.get_or_init(|| ClusterId::new(&id)),
-            // The cluster is not bootstrapped yet, so there are no topics.
+            // The cluster has no ID before it is bootstrapped. A placeholder is harmless, because
+            // no topic IDs are derived from it yet.
             None => ClusterId::new(""),
         }
     }
@@ -85,13 +86,14 @@ pub fn serve<'a>(
     acceptor: Acceptor,
     mut stop: watch::Receiver<bool>,
 ) -> BoxFuture<'a, ()> {
-    // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
+    // Box the future, so that its code is compiled and optimized in this crate instead of the
+    // caller's.
     Box::pin(async move {
         let listener = Listener { protocol: Protocol::Kafka, name: listener.map(Arc::from) };
         let (options, cluster) = (Arc::new(options.clone()), OnceLock::new());
         let gateway = Arc::new(Gateway { broker, listener, options, cluster });
         let stopped = async {
-            // Also stops if the sender is dropped.
+            // An error means that the sender of `stop` was dropped, which also stops the listener.
             let _ = stop.wait_for(|stop| *stop).await;
         };
         acceptor.serve(stopped, |accepted| connection::serve(Arc::clone(&gateway), accepted)).await;

@@ -39,7 +39,8 @@ pub(crate) struct RequestContext<'a> {
 /// A queue on which the caller is authorized to perform one action.
 pub(crate) struct AuthorizedQueue<'a> {
     pub info: QueueInfo,
-    /// The caller's session, including any permission that the queue's policy grants.
+    /// The caller's broker session, extended with any permission that the queue's SQS policy
+    /// grants.
     pub session: Cow<'a, Session>,
 }
 
@@ -68,8 +69,8 @@ impl<'a> RequestContext<'a> {
         self.queue_named(&self.options().name_in_url(url)?, action, None)
     }
 
-    /// Authorizes `action` on the queue `name`. `topic` is the ARN of the SNS topic that would send
-    /// to the queue, if any.
+    /// Looks up the queue `name`, and checks that the caller may perform `action` on it. For a
+    /// delivery from SNS, `topic` is the ARN of the sending topic.
     pub(crate) fn queue_named(
         &self,
         name: &str,
@@ -97,7 +98,8 @@ impl<'a> RequestContext<'a> {
                 }
                 Some(Effect::Allow | Effect::Deny) | None => Cow::Borrowed(self.session),
             };
-        // Authorize before using `info`, so that unauthorized callers cannot probe for queues.
+        // Check the permission before reporting a failed lookup, so that an unauthorized caller
+        // cannot learn which queues exist.
         self.authorize(&session, permission, Kind::Queue, name)?;
         Ok(AuthorizedQueue { info: info?, session })
     }
@@ -116,8 +118,8 @@ impl<'a> RequestContext<'a> {
         self.gateway.policies.get_or_compile(queue, options)?.evaluate(&access_request)
     }
 
-    /// Checks that the caller has a permission. Call it before looking up a resource for the
-    /// caller.
+    /// Checks that the caller has a permission on a resource. Call it before the lookup, so that
+    /// errors do not reveal whether the resource exists.
     pub(crate) fn authorize(
         &self,
         session: &Session,

@@ -25,18 +25,19 @@ pub struct TlsOptions {
     pub plain_text: PlainText,
 }
 
-/// Policy for plain-text connections. To migrate a running cluster to TLS, do three rolling
-/// restarts: with `preferred`, then `accepted`, then `refused`. During the first two, nodes without
-/// `access.peer_secret_file` are also accepted.
+/// Whether connections without TLS are allowed. To migrate a running cluster to TLS, do three
+/// rolling restarts: with `preferred`, then `accepted`, then `refused`. With the first two, other
+/// nodes may also connect without the secret in `access.peer_secret_file`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PlainText {
     /// Only TLS connections are accepted.
     #[default]
     Refused,
-    /// TLS and plain text are accepted; nodes connect to each other with TLS.
+    /// Incoming connections may use TLS or plain text. This node connects to other nodes with TLS.
     Accepted,
-    /// TLS and plain text are accepted; nodes connect to each other in plain text.
+    /// Incoming connections may use TLS or plain text. This node connects to other nodes in plain
+    /// text.
     Preferred,
 }
 

@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::process::encode_metric;
 
-/// Collects the disk, memory and I/O usage of the key-value store and the segments.
+/// Collects metrics on the disk, memory and I/O usage of the key-value store and the payload files.
 pub struct StorageCollector {
     /// The key-value store.
     pub engine: Arc<dyn Engine>,

@@ -19,7 +19,8 @@ use tracing_subscriber::{Layer, filter};
 
 use crate::config::TelemetryOptions;
 
-/// Request spans have their own target, so that they cost nothing unless it is enabled.
+/// The `tracing` target of request spans. It is separate, so that these spans cost nothing unless
+/// it is enabled.
 const TARGET: &str = "kontiki::request";
 
 /// Builds the span exporter, or returns `None` if no endpoint is configured.
@@ -75,7 +76,7 @@ pub fn request_span(request: &http::Request<()>) -> Span {
     if !span.is_disabled() {
         let caller = TraceContextPropagator::new()
             .extract_with_context(&Context::new(), &Headers(request.headers()));
-        // Fails only for spans that are not recorded.
+        // Ignore the error: it only means that this span is not being recorded.
         let _ = span.set_parent(caller);
     }
     span

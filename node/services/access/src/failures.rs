@@ -45,8 +45,8 @@ impl LoginFailures {
             entries.retain(|_, (_, last)| last.elapsed() < BACKOFF_MAX);
         }
         if entries.len() >= ENTRIES_MAX {
-            // Only a distributed attack fills the table. Clearing it is acceptable, because
-            // password checks still run one at a time.
+            // The table is still full, which takes a distributed attack. Forget all failures;
+            // guessing stays slow, because passwords are checked one at a time.
             entries.clear();
         }
         let now = Instant::now();

@@ -1,6 +1,7 @@
 //! Validates new rules, and formats rules for the audit log.
 //!
-//! Rules are validated before they are proposed, not in `apply`, so stored rules always load.
+//! Rules are validated before they are written to the Raft log, so that a stored rule never fails
+//! to load.
 
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
 use kontiki_state::catalog::access::{Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
@@ -32,8 +33,8 @@ fn pattern(names: &ResourceNames) -> String {
     }
 }
 
-/// Rejects a deny rule that cannot match anything. `exists` returns whether any existing resource
-/// matches the rule.
+/// Rejects a deny rule that would have no effect because it can never match. `exists` returns
+/// whether the rule matches an existing resource.
 pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result<(), Error> {
     let (ResourceNames::Exact(text) | ResourceNames::Prefix(text)) = &rule.names;
     let has_plain_names = rule.kind == Some(Kind::Subscription)
@@ -50,8 +51,8 @@ pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result
             "access to the default exchange is checked per queue; deny write on the queues instead"
                 .to_owned()
         }
-        // Wildcard characters are legal in names but rare, so accept them only if such a resource
-        // exists.
+        // A name with wildcard characters is probably a mistake. Accept it only if a resource with
+        // that literal name exists.
         None if has_wildcard(text) && !exists() => {
             format!("other wildcards and regular expressions are not supported; {SYNTAX}")
         }

@@ -27,7 +27,8 @@ pub struct NodeDescription {
     pub reachable: bool,
     /// The time at which the node became unreachable, in milliseconds since 1970.
     pub unreachable_since_ms: Option<i64>,
-    /// Milliseconds by which the node's clock is ahead of the cluster time, if known.
+    /// How far the node's clock is ahead of the time that the cluster agrees on, in milliseconds,
+    /// if known.
     pub clock_offset_ms: Option<i64>,
     /// The release that the node runs; empty if not reported.
     pub version: String,
@@ -83,8 +84,8 @@ pub struct ShardDescription {
     pub replicas_wanted: u32,
     /// Whether enough voters are available to commit entries.
     pub has_quorum: bool,
-    /// Whether the shard is configured to survive a node failure, but would currently lose its
-    /// quorum in one.
+    /// Whether one more node failure would cost the shard its quorum, although it is configured to
+    /// survive one.
     pub at_risk: bool,
     /// Whether any replica is missing, unreachable, stalled or lagging.
     pub under_replicated: bool,
@@ -127,7 +128,7 @@ pub struct ClusterDescription {
     pub observer: NodeId,
     /// Current problems with advice for operators, most severe first.
     pub problems: Vec<Problem>,
-    /// The cluster time of this description, in milliseconds since 1970.
+    /// The time at which this description was made, in milliseconds since 1970.
     pub time_ms: i64,
 }
 
@@ -250,8 +251,8 @@ fn describe_shard(
         |r: &&ReplicaDescription| r.state == ReplicaState::CaughtUp && !is_stalled(r.node);
     let in_sync = replicas.iter().filter(is_in_sync).count();
     let quorum = replicas.len() / 2 + 1;
-    // If another node leads the shard, trust its report of a quorum: it may reach different nodes
-    // than this one does.
+    // If another node leads the shard, trust its report on whether it has a quorum: it may reach
+    // nodes that this one cannot.
     let leads_elsewhere = leadership.leader != Some(view.observer);
     let has_quorum = match leadership.has_quorum {
         Some(has_quorum) if leads_elsewhere || !has_quorum => has_quorum,

@@ -17,13 +17,14 @@ use crate::recent::used_ms;
 
 /// Number of groups to scan before yielding to other tasks.
 const PAGE: usize = 100;
-/// Maximum delay before a shard is scanned after this node becomes its leader.
+/// How often this node looks for shards whose consumer groups are due to be checked for expiry.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Number of consumer groups scanned for expiry per `timers.expiry_check_ms`. With more groups,
-/// scans run less often, so that the load stays constant.
+/// At most this many consumer groups are checked for expiry per `timers.expiry_check_ms`, on
+/// average. With more groups, each is checked less often.
 const GROUPS_PER_CHECK: usize = 1_000;
 
-/// Scans the shards that this node leads periodically. Never returns.
+/// Periodically deletes expired consumer groups and offsets in the shards that this node leads.
+/// Never returns.
 pub(crate) async fn run(groups: &Arc<Groups>) {
     let interval = Duration::from_millis(groups.node.options.timers.expiry_check_ms);
     // The term and the time of each shard's last scan.
@@ -42,8 +43,8 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
                 continue;
             }
             if let Err(error) = scan(groups, shard).await {
-                // Retry at the next poll: the consumer lag metrics lack some groups until a scan
-                // completes.
+                // Do not record this scan as done, so that it is retried soon. Consumer lag metrics
+                // are incomplete until one succeeds.
                 tracing::debug!(shard = %shard.id(), %error, "group maintenance scan failed");
                 continue;
             }
@@ -68,8 +69,8 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
             let command = cleanup_command(groups, name.clone(), &head, &committed);
             let is_expired = matches!(command, Some(Command::Delete { .. }));
             if head.members > 0 {
-                // Start the group's coordinator task, so that the sessions of dead members expire
-                // even if no member contacts this node.
+                // Start the group's coordinator, so that dead members time out even if none of the
+                // members contacts this node.
                 groups.ensure_task(shard, &name);
             } else if is_expired {
                 groups.recent.remove(shard.id(), &name);
@@ -78,7 +79,8 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
             }
             if let Some(command) = command {
                 let deadline = groups.node.default_deadline();
-                // The command has no effect if the group has changed since it was read.
+                // This is safe even if the consumer group has changed since it was read: the
+                // command then does nothing.
                 groups.node.call_group(shard.id(), command, deadline).await?;
                 groups.metrics.expired.inc_by(is_expired.into());
             }
@@ -107,8 +109,8 @@ fn cleanup_command(
     }
     let is_deleted = |at: &TopicPartition| {
         node.catalog.read(|catalog| {
-            // Topic ids only increase, so an id from `next_topic` on is not a deleted topic, but a
-            // new one that this node's catalog has not seen yet.
+            // A topic that is missing from the catalog was deleted only if its id is below
+            // `next_topic`. Otherwise it is too new for this node to know.
             let is_known = catalog.topic(at.topic).is_some_and(|topic| topic.is_active());
             !is_known && at.topic < catalog.next_topic()
         })

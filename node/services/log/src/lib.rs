@@ -81,7 +81,8 @@ impl Log {
         );
     }
 
-    /// Returns the subscriptions that are open on this node, in the format for other nodes.
+    /// Returns the subscriptions that are open on this node, as protobuf messages to send to
+    /// another node.
     #[must_use]
     pub fn open_subscriptions(&self) -> Vec<subscriptions_response::Subscription> {
         self.sessions.all().into_iter().map(Into::into).collect()

@@ -56,7 +56,7 @@ fn a_consumer_stays_active_until_it_leaves() {
         |registry: &mut ConsumerRegistry, now, is_live| only(registry, now, ("b", 0), is_live);
     assert_eq!(only(&mut registry, now, ("a", 0), DEAD), Some("a".to_owned()));
     registry.complete_receive(now, "a", &[grant(1)]);
-    // "a" stays the active consumer until its timeout has expired and it holds no lease.
+    // Consumer "a" is replaced only after its timeout has expired and all its leases have ended.
     assert_eq!(active(&mut registry, now + SECOND / 2, DEAD), Some("a".to_owned()));
     let (mut leased, later) = (registry, now + SECOND);
     leased.complete_receive(now, "a", &[grant(2)]);
@@ -134,15 +134,15 @@ fn auto_delete_follows_the_last_consumer_and_waits_for_the_first() {
     registry.detach(now, "a");
     assert_eq!(registry.sweep(now, false, DEAD), None);
     registry.detach(now, "b");
-    // Another consumer registers before the next check for auto-deletion.
+    // The queue is not auto-deleted if a new consumer registers before the next check.
     registry.register(now, &id("c"), 0, true).unwrap();
     assert_eq!(registry.sweep(now, false, DEAD), None);
     registry.detach(now, "c");
     assert_eq!(registry.sweep(now, false, DEAD), Some(DeleteReason::LastConsumerLeft));
     // The registry asks for the queue's deletion only once.
     assert_eq!(registry.sweep(now, false, DEAD), None);
-    // A new leader does not auto-delete the queue until the previous leader's consumers have had
-    // time to reconnect.
+    // After a leader change, the queue is not auto-deleted until its consumers have had time to
+    // reconnect.
     let (mut registry, now) = self::registry(auto);
     assert!(registry.needs_history());
     assert_eq!(registry.sweep(now + 9 * SECOND, true, DEAD), None);
@@ -177,10 +177,10 @@ fn a_new_term_starts_without_consumers() {
     tracker.lock_term(1).register(Instant::now(), &id("a"), 0, true).unwrap();
     assert_eq!(tracker.lock_term(1).stats(Instant::now()).consumers, 1);
     assert_eq!(tracker.lock_term(2).stats(Instant::now()).consumers, 0);
-    // Locking with an older Raft term does not clear the registered consumers.
+    // A late call with an older Raft term does not reset the list of consumers.
     tracker.lock_term(2).register(Instant::now(), &id("b"), 0, true).unwrap();
     assert_eq!(tracker.lock_term(1).stats(Instant::now()).consumers, 1);
-    // The queue's consumer tracker survives pruning for as long as this node leads the queue.
+    // Pruning keeps the list of a queue's consumers as long as this node leads the queue.
     drop(tracker);
     consumers.prune(|_| true);
     assert!(consumers.tracker(queue).is_some_and(|tracker| tracker.is_watched()));

@@ -38,7 +38,8 @@ use crate::pending_calls::PendingCalls;
 use crate::receipt::Ids;
 use crate::state::Queues;
 
-/// Grace period after the deadline for a proposed command to report its own result.
+/// Extra wait after a send's deadline, so that its Raft command can still report a more specific
+/// error than a timeout.
 const RESULT_GRACE: Duration = Duration::from_millis(20);
 
 /// A request to send messages to one queue.
@@ -81,7 +82,8 @@ impl Queues {
         Ok(async move { sent.await.map_err(|error| queue_error(&queue, error)) })
     }
 
-    /// Sends messages to a queue. Their order in the queue is fixed when this function returns.
+    /// Sends messages to a queue. Their place in the queue's order is fixed by this call, not by
+    /// when the future is awaited.
     pub(crate) fn enqueue(
         self: &Arc<Self>,
         location: PartitionLocation,
@@ -104,8 +106,8 @@ impl Queues {
                 if claim.take() {
                     return Err(router.no_leader(location.shard));
                 }
-                // Wait briefly for the proposed command: it times out at the same deadline, with a
-                // more specific error.
+                // The command was already proposed. Wait a little longer for it, because its own
+                // timeout error is more specific.
                 result = tokio::time::timeout(RESULT_GRACE, response).await;
             }
             result
@@ -134,8 +136,8 @@ impl Queues {
             *at_ms = self.node.raft.time_at_wall_ms(*at_ms);
         }
         let bytes = messages.iter().map(bytes_of).sum();
-        // Add the send-time header only once all nodes support it: earlier releases would show it
-        // to consumers.
+        // Add a header with the send time only once all nodes know it, because older releases would
+        // show it to consumers.
         let has_sent_at = skew_ms > 0 && self.node.supports(FeatureLevel::WALL_TIME);
         let records =
             messages.into_iter().map(|one| record(one, now_ms, skew_ms, has_sent_at)).collect();
@@ -143,7 +145,7 @@ impl Queues {
         Ok(SendCall { records, attributes, bytes, deadline, responder, claim, share })
     }
 
-    /// Proposes messages of a queue as one batch: all are stored, or none.
+    /// Proposes a Raft command that adds messages to a queue as one batch: all are stored, or none.
     fn store<'a>(
         &self,
         location: PartitionLocation,
@@ -172,7 +174,7 @@ impl Queues {
         }))
     }
 
-    /// Returns the size that each record counts against a queue's `bytes_max`.
+    /// Returns the size of each record, as counted toward the queue's `bytes_max`.
     pub(crate) fn sizes<'a>(
         &self,
         queue: PartitionId,
@@ -191,8 +193,8 @@ impl Queues {
         records.map(|record| u32::try_from(size(record)).unwrap_or(u32::MAX)).collect()
     }
 
-    /// Returns whether a send is safe to retry: only if every message has a deduplication id and
-    /// the deduplication window lasts until the deadline.
+    /// Returns whether a send may be retried. It may if every message has a deduplication id, and
+    /// the queue remembers those ids until `deadline`.
     fn send_retries(
         &self,
         queue: PartitionId,
@@ -250,7 +252,8 @@ async fn store_all(queues: Arc<Queues>, location: PartitionLocation, all: Vec<Se
         Err(error) => Err(error),
     };
     match &stored {
-        // Propose the calls separately, so that one rejected call does not fail the others.
+        // The merged batch was rejected. Retry each send request on its own, so that a bad one does
+        // not fail the others.
         Err(error) if all.len() > 1 && may_be_message_error(error) => {
             store_each(queues, location, all).await;
         }
@@ -292,8 +295,8 @@ async fn store_each(queues: Arc<Queues>, location: PartitionLocation, all: Vec<S
     fail_calls(&queues, location, failed).await;
 }
 
-/// Fails send requests. If the queue is full and dead-letters its overflow, their messages are
-/// dead-lettered first.
+/// Returns an error to each send request. If the error is "queue full" and the overflow policy is
+/// `reject-dead-letter`, first dead-letters the request's messages.
 async fn fail_calls(queues: &Queues, location: PartitionLocation, failed: Vec<(SendCall, Error)>) {
     let spills = queues.queue_settings(location.partition).is_some_and(|settings| {
         settings.overflow == Overflow::RejectDeadLetter && settings.has_dead_letter()
@@ -306,8 +309,8 @@ async fn fail_calls(queues: &Queues, location: PartitionLocation, failed: Vec<(S
         })
         .collect();
     for (parcel, error, spilled) in started {
-        // If dead-lettering fails, return its error so that the sender retries. On "queue full", an
-        // AMQP channel without confirms would assume that the messages were dead-lettered.
+        // If dead-lettering fails, return that error instead of "queue full", which an AMQP channel
+        // would take to mean that the messages were dead-lettered.
         let failure = match spilled {
             Some(Ok(spilling)) => spilling.await.err(),
             Some(Err(failure)) => Some(failure),
@@ -317,12 +320,13 @@ async fn fail_calls(queues: &Queues, location: PartitionLocation, failed: Vec<(S
     }
 }
 
-/// Whether a single message may have caused the batch's rejection. Nothing was stored then.
+/// Whether a batch may have been rejected because of just one of its messages, so that the others
+/// are worth retrying. If so, nothing was stored.
 pub(crate) fn may_be_message_error(error: &Error) -> bool {
     match error.kind {
         Kind::Invalid | Kind::Conflict | Kind::Denied => true,
-        // True for a full queue, which may accept a smaller batch. False for an overloaded node,
-        // which must not get more requests.
+        // A full queue may still accept a smaller batch, so return true. An overloaded node must
+        // not get more requests, so return false.
         Kind::Throttled => error.code.is_state_machine_code(),
         Kind::NotFound
         | Kind::Exists
@@ -351,7 +355,8 @@ impl SendCall {
         Ok(Box::pin(node.call_queue(location.shard, spill, vec![payload], self.deadline)))
     }
 
-    /// Responds to one send request; `first` is the index of its first message in the stored batch.
+    /// Responds to this send request. Several requests may share one stored batch; `first` is the
+    /// index of this one's first message in it.
     fn respond(
         self,
         queues: &Queues,
@@ -368,8 +373,8 @@ impl SendCall {
             queues.metrics.queue.duplicates.inc_by(duplicates as u64);
         }
         let Self { responder, records, share, .. } = self;
-        // Release the request's memory reservation first: the caller may send again as soon as it
-        // has the response.
+        // Free this request's memory before responding, so that it is available for the caller's
+        // next request.
         drop((records, share));
         // The caller may have gone.
         let _ = responder.send(result.map_err(Error::clone));
@@ -420,7 +425,7 @@ fn attributes_of(
     let attributes = Attributes {
         number,
         deliver_at_ms: *deliver_at_ms,
-        // The delay stays relative, so it is measured on the shard's clock, not this node's.
+        // Do not convert the delay to a time here: the queue's leader does that with its own clock.
         delay_ms: *delay_ms,
         time_to_live_ms: *time_to_live_ms,
         expires_at_ms: None,
@@ -451,8 +456,8 @@ fn deduplication(message: &NewMessage, settings: &QueueSettings) -> Option<[u8; 
     })
 }
 
-/// Returns the priority and the hash of the message group from a message's headers. The queue's
-/// rows have them only if its settings use them.
+/// Reads a message's priority and the hash of its message group from its headers. The headers have
+/// them even if the queue's settings ignore them.
 pub(crate) fn priority_and_group(headers: &[Header]) -> (Option<u8>, Option<u64>) {
     let text = |name: &str| {
         let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;

@@ -10,7 +10,7 @@ use crate::error::Kind;
 const NODE: NodeId = NodeId(2);
 const ADDRESS: &str = "two:1";
 
-/// Counts channels. No test uses them, so none connects.
+/// A test dialer that counts the gRPC channels that it creates. They never connect.
 #[derive(Default)]
 struct CountingDialer(AtomicUsize);
 

@@ -6,17 +6,20 @@ use kontiki_storage::id::TopicId;
 
 use super::cluster::CatalogVersion;
 
-/// Maximum number of changes retained, 16 bytes each. A reader that lags further scans all topics.
+/// Maximum number of topic changes that are remembered, 16 bytes each. A task that falls further
+/// behind must scan all topics.
 const CHANGES_MAX: usize = 16_384;
 
-/// Recent topic changes. Not replicated: the list is empty after a replica is loaded.
+/// A list of the topics that changed recently. It is kept only in memory, so it is empty after the
+/// catalog is loaded.
 #[derive(Debug, Clone, Default)]
 pub(super) struct TopicChanges {
-    /// Every change after this version is in `recent`.
+    /// `recent` lists every topic change after this catalog version; older ones may be missing.
     complete_after: CatalogVersion,
     /// Changed topics, each with the catalog version before the change.
     recent: VecDeque<(CatalogVersion, TopicId)>,
-    /// Increases with each change to a durable subscription, or to a topic that is not a queue.
+    /// A version number that increases whenever a topic or a durable subscription changes. Changes
+    /// to queues do not affect it.
     pub(super) streams: CatalogVersion,
 }
 

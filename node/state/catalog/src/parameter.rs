@@ -19,25 +19,27 @@ pub const PARAMETER_BYTES_MAX: usize = 4_096;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Component {
-    /// The virtual host itself; the name is empty.
+    /// Records that a virtual host exists. The key's `name` is empty.
     #[n(0)]
     Host = 0,
-    /// The named user's permissions in the virtual host. Deleted with the user.
+    /// A user's RabbitMQ permissions in a virtual host. Deleted with the user.
     #[n(1)]
     Permission = 1,
-    /// Defaults for the queues and exchanges that match a pattern.
+    /// A RabbitMQ policy: default settings for the queues and exchanges whose names match a
+    /// pattern.
     #[n(2)]
     Policy = 2,
-    /// Upper limits for the queues that match a pattern.
+    /// A RabbitMQ operator policy: upper limits for the queues whose names match a pattern.
     #[n(3)]
     OperatorPolicy = 3,
     /// A limit of the virtual host.
     #[n(4)]
     Limit = 4,
-    /// Marks the named topic as declared as a stream. Deleted with the topic.
+    /// Records that a topic was declared as an AMQP stream. Deleted with the topic.
     #[n(5)]
     Stream = 5,
-    /// A cluster-wide value; its virtual host is `/`.
+    /// A RabbitMQ global parameter. It applies to the whole cluster, and is stored under the
+    /// virtual host `/`.
     #[n(6)]
     Global = 6,
 }

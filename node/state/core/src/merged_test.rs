@@ -1,4 +1,5 @@
-//! Reads through an unwritten batch return the same rows as reads after the batch is written.
+//! Tests that reading with a pending write batch gives the same rows as reading after the batch is
+//! written.
 
 use kontiki_state_fixtures::Rows;
 use kontiki_storage::key::{self, Space};

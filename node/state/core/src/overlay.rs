@@ -1,4 +1,4 @@
-//! Reads that include the changes of an unwritten batch. Several commands share one engine write,
+//! Reads rows as if a pending write batch were already written. Several commands share one batch,
 //! and each must see the changes of the earlier ones.
 
 use std::collections::BTreeMap;
@@ -8,14 +8,16 @@ use kontiki_storage::batch::Op;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-/// Maximum bytes loaded per scan step. At least one row is read, whatever its size.
+/// Maximum bytes that a scan reads from storage at a time. At least one row is read, whatever its
+/// size.
 const STEP_BYTES: usize = 1 << 20;
 
 fn contains(range: &KeyRange, key: &[u8]) -> bool {
     range.start.as_ref() <= key && key < range.end.as_ref()
 }
 
-/// Returns the value of a state row. The cost is linear in the number of changes in the batch.
+/// Returns the value of a row as if `batch` were already written. Takes time linear in the size of
+/// `batch`.
 pub fn get(view: &dyn View, batch: &WriteBatch, row_key: &[u8]) -> Result<Option<Bytes>, Error> {
     for op in batch.ops().iter().rev() {
         match op {
@@ -34,8 +36,8 @@ pub fn get(view: &dyn View, batch: &WriteBatch, row_key: &[u8]) -> Result<Option
     view.get(Family::State, row_key)
 }
 
-/// Returns up to `rows` state rows from the start of a range, in key order. The result is empty
-/// only if the range has no rows.
+/// Returns the first `rows` rows of `range` in key order, as if `batch` were already written. The
+/// result is empty only if the range has no rows.
 pub fn scan(
     view: &dyn View,
     batch: &WriteBatch,
@@ -51,8 +53,8 @@ pub fn scan(
         let last = stored.last().map(|(key, _)| key.clone());
         let mut merged: BTreeMap<Bytes, Bytes> = stored.into_iter().collect();
         merged.retain(|key, _| !removed.iter().any(|range| contains(range, key)));
-        // Leave changes beyond the last row read so far for the next iteration: stored rows that
-        // are still unread may sort before them.
+        // Apply only the pending changes up to the last key read from storage. The rest wait for
+        // the next iteration, to keep the rows in key order.
         let later = match &last {
             Some(last) => changed.split_off(&rest.after(last).start),
             None => BTreeMap::new(),
@@ -73,7 +75,7 @@ pub fn scan(
 struct Changes {
     /// The last change to each row; `None` if the row is deleted.
     changed: BTreeMap<Bytes, Option<Bytes>>,
-    /// Deleted ranges, which hide stored rows.
+    /// The key ranges that the write batch deletes.
     removed: Vec<KeyRange>,
 }
 

@@ -1,29 +1,29 @@
 //! Ranges of keys that a scan has found empty, so that later scans skip their tombstones.
 //!
-//! A lower bound for scans ([`super::bounds`]) is not enough if one old row remains in front of
-//! many deleted ones. The empty ranges, called gaps, are in-memory hints: a scan returns the same
-//! rows without them.
+//! Starting scans at the first live row ([`super::bounds`]) does not help if many deleted rows
+//! follow it. The remembered ranges, called gaps, exist only in memory, and affect only the speed
+//! of a scan.
 
 use std::ops::Range;
 
-/// Maximum number of empty key ranges (32 bytes each) remembered per queue and row kind. The widest
-/// ones are kept.
+/// Maximum number of empty key ranges remembered for each type of row of a queue. Each takes 32
+/// bytes; the largest ranges are kept.
 const GAPS_MAX: usize = 32;
-/// Minimum width of an empty key range worth remembering. A narrower one is cheaper to scan than to
-/// skip.
+/// An empty key range is remembered only if it spans at least this many keys. A shorter one is
+/// cheaper to scan than to skip.
 const WIDTH_MIN: u128 = 32;
 
-/// A range of row keys, each represented by a number that sorts like the key.
+/// A range of row keys. The keys are mapped to numbers that sort in the same order.
 pub(super) type Span = Range<u128>;
 
-/// Key ranges that are known to contain no rows: ascending, and not adjacent.
+/// Key ranges that are known to contain no rows. They are sorted, and no two of them touch.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Gaps(Vec<Span>);
 
 impl Gaps {
-    /// Returns the first `limit` rows of `range`, skipping parts known to be empty. `read` returns
-    /// the first rows of a subrange, each with its key range, and may return fewer than requested
-    /// only if no more exist.
+    /// Returns the first `limit` rows of `range`, skipping parts known to be empty. `read(subrange,
+    /// n)` must return the first `n` rows of the subrange, or all if there are fewer, each with the
+    /// keys that it covers.
     pub(super) fn scan<T, E>(
         &mut self,
         range: Span,
@@ -53,8 +53,8 @@ impl Gaps {
         Ok(found)
     }
 
-    /// Removes `key` from the ranges known to be empty. Must be called for each new row that may
-    /// lie in a previously scanned range.
+    /// Records that a row was written at `key`, so that scans no longer skip it. Must be called for
+    /// each new row that may lie in an already scanned range.
     pub(super) fn put(&mut self, key: u128) {
         if let Some(index) = self.0.iter().position(|gap| gap.contains(&key)) {
             let gap = self.0.remove(index);
@@ -63,8 +63,8 @@ impl Gaps {
         }
     }
 
-    /// Forgets the known empty key ranges that end at or before `key`. No more scans are expected
-    /// there.
+    /// Forgets the empty key ranges that end at or before `key`, because later scans will start
+    /// after them.
     pub(super) fn drop_before(&mut self, key: u128) {
         self.0.retain(|gap| gap.end > key);
     }

@@ -13,7 +13,7 @@ use crate::partition::{PartitionState, Position};
 use crate::queue::QueueState;
 use crate::restore::QueueEnds;
 
-/// Limit of one scan.
+/// Maximum rows and bytes that are read from storage at a time.
 const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
 /// Returns the next offset of each queue that has ever stored a message.
@@ -33,7 +33,8 @@ pub(super) fn queue_ends(
     Ok(ends)
 }
 
-/// Rewrites the rows that clients of the old cluster could otherwise act on.
+/// Updates a shard's rows after a restore from a backup, so that receipts, fencing tokens and group
+/// memberships from the old cluster become invalid.
 pub(super) fn enter(
     view: &dyn View,
     batch: &mut WriteBatch,
@@ -46,16 +47,14 @@ pub(super) fn enter(
     for_each_row(&rows, key::queue::queues(space), |row_key, value| {
         let mut state = QueueState::decode(shard, value)?;
         state.next_lease = state.next_lease.max(era.first_sequence());
-        // The stored demand of waiting consumers refers to consumers and a Raft term of the old
-        // cluster.
+        // Forget the waiting consumers: they were connected to the old cluster.
         state.demand = None;
         changed.push((row_key.clone(), state.encode()));
         Ok(())
     })?;
     for_each_row(&rows, key::all_positions(space), |row_key, value| {
-        // Clear the position's fencing token: it contains a Raft term of the old cluster, and would
-        // fence every new consumer. Skip corrupt rows, which the restore does not detect, so that
-        // they cannot stop the replicas.
+        // Reset each subscription's fencing token: it comes from the old cluster and would lock out
+        // new consumers. Skip corrupt rows, because an error here would stop the replicas.
         let position = Position::decode(shard, value).ok();
         if let Some(position) = position.filter(|position| position.generation != 0) {
             changed.push((row_key.clone(), Position { generation: 0, ..position }.encode()));
@@ -63,8 +62,8 @@ pub(super) fn enter(
         Ok(())
     })?;
     for_each_row(&rows, key::group::groups(space), |row_key, value| {
-        // Remove all group members, so that they rejoin at the restored offsets. Their old offsets
-        // may now belong to other records.
+        // Remove all members from each consumer group, so that they rejoin and continue from the
+        // restored offsets instead of their own.
         let head = GroupSummary::decode(shard, value)?;
         if let Some(name) = key::group::name_of(row_key).filter(|_| head.members > 0) {
             let (kind, protocol) = (GroupKind::Offsets, String::new());

@@ -49,17 +49,19 @@ impl Sample {
         self.op(client, call, OpResponse::Group(GroupResponse::Assigned(assignment)));
     }
 
-    /// Adds a join that returns the given assignment.
+    /// Adds an operation to the test history in which `client` joins the group and is assigned
+    /// partitions.
     pub(super) fn join(&mut self, client: u32, epoch: i32, assigned: &[(u32, Option<u64>)]) {
         self.assign(client, GroupCall::Join { session_ms: SESSION_MS }, epoch, assigned);
     }
 
-    /// Adds an assignment update on the member's stream.
+    /// Adds an operation to the test history in which `client` receives a new partition assignment.
     pub(super) fn reassign(&mut self, client: u32, epoch: i32, assigned: &[(u32, Option<u64>)]) {
         self.assign(client, GroupCall::Poll, epoch, assigned);
     }
 
-    /// Adds a notification that the member was evicted.
+    /// Adds an operation to the test history in which `client` learns that it was removed from the
+    /// group.
     pub(super) fn evict(&mut self, client: u32) {
         let call = Call::Group { group: GROUPS[0].to_owned(), call: GroupCall::Poll };
         let rejection = OpRejection { kind: "NOT_FOUND".to_owned(), text: String::new() };
@@ -75,13 +77,14 @@ impl Sample {
         self.op(client, call, OpResponse::Group(GroupResponse::Committed { refused: Vec::new() }));
     }
 
-    /// Adds a query of the group's committed offset.
+    /// Adds an operation to the test history that reads the group's committed offset and gets
+    /// `offset`.
     pub(super) fn describe(&mut self, partition: u32, offset: u64) {
         let response = GroupResponse::Offsets(vec![(part(partition), offset)]);
         self.op(99, GroupCall::Describe, OpResponse::Group(response));
     }
 
-    /// Adds a fetch of the offsets `from..next`.
+    /// Adds an operation to the test history in which `client` fetches the offsets `from..next`.
     pub(super) fn fetch(&mut self, client: u32, partition: u32, from: u64, next: u64) {
         let records = (from..next).map(fetched).collect();
         let response = OpResponse::Fetched { records, high_watermark: next, log_start: 0, next };
@@ -89,7 +92,8 @@ impl Sample {
         self.add(client, call, Outcome::Ok(response));
     }
 
-    /// Sets the final log of partition 0 to the offsets `log_start..high_watermark`.
+    /// Sets which offsets partition 0 contains at the end of the test history:
+    /// `log_start..high_watermark`.
     pub(super) fn log(&mut self, log_start: u64, high_watermark: u64) {
         let records = (log_start..high_watermark).map(fetched).collect();
         let log = FinalLog { log_start, high_watermark, records };

@@ -1,10 +1,10 @@
-//! Retention, leases and delays follow the true time, not one node's wrong clock.
+//! Checks that one node's wrong clock does not affect retention, leases or delivery delays.
 
 use super::queues::{received, violation};
 use super::{Check, Evidence, Violation};
 use crate::history::Call;
 
-/// Checks that a wrong clock makes nothing expire early.
+/// Checks that a node with a wrong clock does not make records, leases or delays expire early.
 pub const NOT_BEFORE_ITS_TIME: Check = Check {
     name: "not_before_its_time",
     guarantee: "while a majority of clocks is correct, no record is deleted except by retention or \
@@ -12,8 +12,7 @@ pub const NOT_BEFORE_ITS_TIME: Check = Check {
     run,
 };
 
-/// Maximum time by which the cluster's clock may be ahead; clocks that differ by less count as
-/// agreeing.
+/// How far the cluster's clock may be ahead of the true time before this check fails.
 const AHEAD_MS_MAX: i64 = 1_000;
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
@@ -36,8 +35,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Checks that no log start advanced without a request. The default retention is much longer than
-/// any run.
+/// Checks that no records were deleted unless a client asked for it. A simulation is too short for
+/// the default retention to delete any.
 fn check_retention(evidence: &Evidence) -> Result<(), Violation> {
     for (topic, partitions) in &evidence.logs {
         let shortened = evidence.history.ops.iter().any(|op| {
@@ -82,7 +81,8 @@ mod tests {
     fn no_lease_starts_in_the_future() {
         let mut sample = Queues::new();
         sample.0.begun_ms = 1_000_000;
-        // The receive returns at 5 ms.
+        // The simulated receive returns 5 ms after the start, so this lease starts as far in the
+        // future as is allowed.
         sample.receive("jobs", &[(0, "1-0", 1, 1_000_005 + AHEAD_MS_MAX)]);
         assert_eq!(run(&sample.0), Ok(()));
         sample.receive("jobs", &[(1, "1-1", 1, 1_600_000)]);

@@ -5,7 +5,8 @@ use super::{Check, Evidence, ReplicaEvent, Violation};
 use crate::history::{Action, ClientId, Ms, OpId, OpResponse};
 use crate::names::SINGLE;
 
-/// Checks that leases of different consumers do not overlap on such a queue.
+/// Checks that on a queue with a single active consumer, two consumers never hold leases at the
+/// same time.
 pub const ONE_ACTIVE_CONSUMER: Check = Check {
     name: "one_active_consumer",
     guarantee: "while the leader is unchanged, a queue with a single active consumer delivers \
@@ -13,7 +14,7 @@ pub const ONE_ACTIVE_CONSUMER: Check = Check {
     run,
 };
 
-/// Maximum time that a new leader may serve requests before the simulation records its election.
+/// Maximum delay between a leader's election and the simulation noticing it.
 const LEADER_PROBE_DELAY_MS: Ms = 2_000;
 
 /// A lease that a client received.
@@ -21,12 +22,12 @@ struct Lease<'e> {
     client: ClientId,
     id: &'e str,
     op: OpId,
-    /// Times by the client's clock. The lease was certainly in effect from `returned` to `settled`,
-    /// unless it expired.
+    /// When the client sent the receive request, by its own clock. `returned` is when it got the
+    /// message, and `settled` when it settled it.
     invoked: Ms,
     returned: Ms,
     settled: Ms,
-    /// Start and expiry of the lease, by the shard's clock.
+    /// When the lease started, by the clock of the queue's shard. `until_ms` is when it expires.
     granted_ms: i64,
     until_ms: i64,
 }
@@ -67,7 +68,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             let overlaps = next.granted_ms < earlier.until_ms && next.returned < earlier.settled;
             let (from, to) =
                 (earlier.invoked.min(next.invoked), next.returned + LEADER_PROBE_DELAY_MS);
-            // Clients do not know the queue's shard, so a leader change on any shard counts.
+            // A leader change excuses overlapping leases. The queue's shard is not known here, so
+            // accept a change on any shard.
             let leader_changed = evidence.probes.iter().any(|probe| {
                 matches!(probe.deed, ReplicaEvent::Leads { .. }) && (from..=to).contains(&probe.at)
             });

@@ -8,15 +8,15 @@ use crate::describe::{self, time, truncate};
 use crate::trace::{Event, TimedEvent};
 use kontiki_checks::history::{Call, ClientId, Ms, OpId, Outcome};
 
-/// Maximum number of operations that are drawn individually.
+/// The timeline draws one bar per operation only up to this many operations.
 pub(super) const SINGLE_MAX: usize = 4_000;
 /// Maximum number of bars when operations are aggregated.
 const BARS_MAX: usize = 8_000;
-/// Height of a row in pixels, and maximum rows per client for overlapping operations.
+/// Height in pixels of one row of operations in the timeline.
 const ROW_HEIGHT: f64 = 7.0;
 const ROWS_MAX: usize = 4;
-/// Height of one client's strip in the timeline when its operations are drawn as stacked bars, in
-/// pixels.
+/// Height in pixels of one client's area in the timeline, when its operations are summarized as
+/// stacked bars.
 const STACK_HEIGHT: f64 = 22.0;
 /// Maximum characters in an operation's tooltip.
 const TOOLTIP_CHARS_MAX: usize = 130;
@@ -85,7 +85,8 @@ fn ops_by_client(shown: &[TimedEvent]) -> BTreeMap<ClientId, Vec<OpSpan<'_>>> {
 }
 
 fn draw_single(canvas: &mut Canvas, ops: &[OpSpan<'_>]) {
-    // For each row, the time from which it is free.
+    // Overlapping operations are drawn in separate rows. This holds the end time of the last
+    // operation in each row.
     let mut rows: Vec<Ms> = Vec::new();
     for span in ops {
         let until = span.returned.map_or(canvas.scale.end(), |(at, _)| at);
@@ -115,15 +116,16 @@ fn draw_single(canvas: &mut Canvas, ops: &[OpSpan<'_>]) {
     canvas.y += height;
 }
 
-/// Returns the bar width in pixels that keeps the number of bars within [`BARS_MAX`].
+/// Returns how many pixels wide each bar must be, so that the timeline has at most [`BARS_MAX`]
+/// bars.
 fn bar_pixels(clients: usize, width: f64) -> f64 {
     #[expect(clippy::cast_precision_loss, reason = "both counts are small")]
     let share = (clients * OUTCOMES.len()) as f64 / BARS_MAX as f64;
     (width * share).max(2.0)
 }
 
-/// Draws one stacked bar per time bucket of `duration`, colored by the outcomes of the operations
-/// invoked in it.
+/// Draws one stacked bar for each interval of length `duration`. Its colors show the outcomes of
+/// the operations that started in that interval.
 fn draw_bars(canvas: &mut Canvas, ops: &[OpSpan<'_>], duration: Ms) {
     let mut bars: BTreeMap<Ms, [u32; OUTCOMES.len()]> = BTreeMap::new();
     for span in ops {
@@ -136,7 +138,7 @@ fn draw_bars(canvas: &mut Canvas, ops: &[OpSpan<'_>], duration: Ms) {
         let all: u32 = counts.iter().sum();
         let mut y = canvas.y + STACK_HEIGHT;
         for (end, count) in OUTCOMES.iter().zip(counts).filter(|(_, count)| *count > 0) {
-            // A minimum height keeps rare outcomes visible.
+            // Draw each part of the bar at least 2 pixels high, so that rare outcomes stay visible.
             let height = (STACK_HEIGHT * f64::from(count) / f64::from(all)).max(2.0);
             y = (y - height).max(canvas.y);
             let title = format!("{count} of {all} {end}, from {}", time(from));

@@ -66,8 +66,8 @@ async fn is_authorized(
     }
 }
 
-/// Compares the roles that may call each method, on a resource that no rule covers, with
-/// `rights.txt`. A new method fails this test until its permissions are listed there.
+/// Calls every gRPC method with each built-in role, and compares who is allowed with `rights.txt`.
+/// A new method fails this test until it is listed there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_method_enforces_its_listed_permissions() {
     let (cluster, _secrets) = start_with_authentication("rights").await;
@@ -80,7 +80,8 @@ async fn every_method_enforces_its_listed_permissions() {
     let mut lines = Vec::new();
     for method in requests::all() {
         let mut line = method.path.trim_start_matches("/kontiki.v1.").to_owned();
-        // Call as the administrator last: its calls may change the state that the others see.
+        // Test the administrator last, because its calls succeed and could change the results for
+        // the other users.
         for (name, authorization) in [
             ("anonymous", None),
             ("reader", Some(READER)),

@@ -6,7 +6,8 @@ use std::process::{Command, Output, Stdio};
 use kontiki_it::scratch::ScratchDir;
 use kontiki_it::{Cluster, process, wait};
 
-/// Large enough that the leader is killed while producing, small enough for every test run.
+/// Size of the file to produce. It is large enough that producing is still under way when the test
+/// kills the leader.
 const FILE_BYTES: usize = 96 << 20;
 
 /// Builds a `kontiki` command that connects to the cluster.

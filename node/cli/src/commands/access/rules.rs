@@ -37,7 +37,7 @@ pub struct RuleArgs {
     /// create, alter, delete, describe, or all
     #[arg(value_parser = rights)]
     rights: Rights,
-    /// Resource type; `any` covers cluster and access only if NAME is '*'
+    /// Resource type; `any` includes the types `cluster` and `access` only if NAME is '*'
     #[arg(value_enum)]
     kind: Kind,
     /// Resource name, or a prefix followed by *, such as 'orders.*'

@@ -43,7 +43,7 @@ fn options(args: &ConsumeArgs, group: &str) -> Result<GroupOptions, CommandError
             ));
         }
     };
-    // Topic names cannot contain these wildcards.
+    // `*` and `>` cannot occur in a topic name, so they indicate a pattern.
     let is_pattern = args.topic.contains(['*', '>']);
     if is_pattern && args.until_end {
         return Err(CommandError::usage("--until-end requires a topic name, not a pattern"));
@@ -76,7 +76,8 @@ async fn consume_records(
             GroupEvent::Records(fetched) => {
                 let written = write(sink, &fetched, &mut left)?;
                 if written < fetched.next_offset {
-                    // Seek back, so that the unwritten records are not committed.
+                    // Seek back to the first record that was not printed, so that the group does
+                    // not commit past it.
                     let to = Position::Offset(written);
                     consumer.seek(&fetched.topic, fetched.partition, to).await?;
                 }
@@ -90,7 +91,8 @@ async fn consume_records(
     Ok(())
 }
 
-/// Writes at most `left` records and returns the offset at which the group should resume.
+/// Prints at most `left` of the fetched records. Returns the offset at which the consumer group
+/// should continue.
 fn write(sink: &mut Sink, fetched: &Fetched, left: &mut u64) -> Result<u64, CommandError> {
     let mut written = fetched.next_offset;
     for record in &fetched.records {

@@ -28,8 +28,8 @@ pub(crate) struct OutboundMessage {
     pub(crate) redelivered: bool,
     /// Receipt of the message's lease, if it is leased.
     pub(crate) receipt: Option<String>,
-    /// Numeric headers added to each delivery: the counts of earlier deliveries, or the stream
-    /// offset.
+    /// Numeric headers to add on delivery: delivery counts for a queue message, or the offset for a
+    /// stream record.
     pub(crate) counters: [Option<(&'static str, i64)>; 2],
 }
 
@@ -46,9 +46,9 @@ pub(crate) struct MessageView<'a> {
     message: &'a OutboundMessage,
     pub(crate) exchange: &'a str,
     pub(crate) routing_key: Option<&'a str>,
-    /// The message's AMQP properties, as the text stored in its reserved headers.
+    /// The message's AMQP properties in text form, as they are stored in internal headers.
     texts: Properties<'a>,
-    /// Reply address of a requester that uses another protocol.
+    /// The reply address, if the message is a request sent by a client that does not use AMQP.
     requester: Option<&'a str>,
     is_dead_letter: bool,
     has_cc: bool,
@@ -111,7 +111,8 @@ impl MessageView<'_> {
         str::from_utf8(self.texts[at]?).ok()?.parse().ok()
     }
 
-    /// Returns the header entries that the broker adds. They override headers of the same name.
+    /// Returns the AMQP headers that the broker adds on delivery, such as `x-death`. They replace
+    /// the message's own headers of the same name.
     fn broker_headers(&self) -> Vec<(&'static str, AMQPValue)> {
         let OutboundMessage { key, headers, counters, .. } = self.message;
         let mut added = Vec::new();
@@ -125,8 +126,8 @@ impl MessageView<'_> {
 
     fn table(&self) -> Vec<u8> {
         let types = self.texts[HEADERS].filter(|types| fields::check(b'F', types, 1).is_ok());
-        // Restore a header's AMQP type only if its name and value are unchanged. A header that a
-        // redrive has modified is delivered as a string.
+        // Headers are stored as text, with their original AMQP types kept separately. A header that
+        // was modified since is delivered as a string.
         let typed: BTreeMap<_, _> = fields::entries(types.unwrap_or_default())
             .map(|(name, value)| ((name.as_bytes(), header_text(&value.decode())), value))
             .collect();

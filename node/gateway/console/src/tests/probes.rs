@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
 
-/// Warning reported by a node that is ready.
+/// The warning that the test node reports even though it is ready.
 const DISK_WARNING: &str = "low disk space";
 
 struct Node {

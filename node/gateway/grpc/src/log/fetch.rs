@@ -14,7 +14,7 @@ use super::decode::{DecodedRecords, Decoder};
 use crate::deadline::Deadline;
 use crate::{Service, fields, size};
 
-/// Bytes reserved for the `next_offset` field and its tag, which is set after sizing.
+/// Bytes reserved in a response for `next_offset`, which is filled in after the size is computed.
 const NEXT_OFFSET_BYTES: usize = 11;
 
 impl Service {
@@ -30,7 +30,8 @@ impl Service {
             let request = self::parse_request(request, deadline, response_bytes_max)?;
             let from: Vec<u64> =
                 request.partitions.iter().map(|requested| requested.offset).collect();
-            // No timeout is needed here: `max_wait` is already limited to the deadline.
+            // This call needs no timeout, because the request's `max_wait` already ends by the
+            // client's deadline.
             let fetched = self.session.fetch(request).await?;
             let limits = ResponseLimits {
                 response_bytes: self.options.answer_bytes_max,
@@ -97,7 +98,8 @@ struct ResponseLimits {
     response_bytes: usize,
     /// Maximum total size of the decompressed batches.
     decoded_bytes: usize,
-    /// Selects the partition that is served first; changes with every fetch.
+    /// Determines which partition gets space in the response first. It changes with every fetch, so
+    /// that no partition is starved.
     rotation: usize,
 }
 
@@ -155,7 +157,8 @@ pub(super) fn unlimited_result(
     result
 }
 
-/// Splits a fetched partition into a result without records and, on success, the fetched data.
+/// Starts the response entry for one partition, without records. Also returns the fetched records
+/// separately, unless the fetch failed.
 fn split_result(
     fetched: FetchedPartition,
     error: impl Fn(Error) -> v1::Error,
@@ -176,7 +179,8 @@ fn split_result(
     }
 }
 
-/// Adds records within the limits of `allowed`, and returns their encoded size.
+/// Adds as many fetched records to `result` as the byte limits in `allowed` permit. Returns their
+/// encoded size.
 fn add_records(
     result: &mut v1::FetchedPartition,
     mut found: FetchedRecords,

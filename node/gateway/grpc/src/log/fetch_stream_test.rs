@@ -18,11 +18,11 @@ const RESPONSE_BYTES: usize = 4 << 10;
 
 type Read = (FetchedPartition, u32);
 
-/// A fake for opening and closing a fetch stream's partitions. It records its calls and fails to
-/// open the topic "refused".
+/// A test double that records which partitions a fetch stream opens and closes. Opening the topic
+/// "refused" fails.
 struct FakeControl {
     calls: Arc<Mutex<Vec<String>>>,
-    /// Keeps the output channel open.
+    /// Never used; holding this sender keeps the channel of fetched records open.
     _output: mpsc::Sender<Read>,
 }
 
@@ -100,7 +100,8 @@ impl Fixture {
         self.send_request(format.into(), Some(Request::Open(Open { partition }))).await;
     }
 
-    /// Makes the reader return a batch of `count` records.
+    /// Makes the fake partition reader return a batch of `count` records, starting at offset
+    /// `base`.
     async fn read(&self, base: i64, count: i64) {
         let mut builder = BatchBuilder::new(Limits::default());
         for number in 0..count {
@@ -170,7 +171,8 @@ async fn records_start_at_the_offset_that_was_opened() {
     assert_eq!(offsets(&fixture.next_partition().await), [7, 8]);
     fixture.read(9, 2).await;
     assert_eq!(offsets(&fixture.next_partition().await), [9, 10]);
-    // Seek backward: in-flight records are delivered unchanged, then reading resumes at offset 2.
+    // Seek back to offset 2. Records that were already being read still arrive, followed by those
+    // from offset 2.
     fixture.open(RECORDS, "t", 2).await;
     fixture.wait_idle().await;
     fixture.read(11, 1).await;

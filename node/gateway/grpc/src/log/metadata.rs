@@ -7,8 +7,8 @@ use tonic::Status;
 
 use crate::{Service, size};
 
-/// A low estimate of one partition's encoded size, used to choose the number of partitions per
-/// page.
+/// A low estimate of the bytes that one partition adds to a Metadata response. Used to choose the
+/// page size.
 const PARTITION_BYTES: usize = 16;
 
 impl Service {

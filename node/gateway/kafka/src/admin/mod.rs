@@ -72,8 +72,8 @@ impl AdminError {
     /// Converts a broker error. `resource` is the kind of resource that the error concerns.
     fn of(error: &Error, resource: ResourceKind) -> Self {
         let code = if error.kind == Kind::Throttled && error.code.is_state_machine_code() {
-            // A limit enforced by the state machine is not temporary, so return an error that
-            // clients do not retry.
+            // A cluster limit, such as on the number of topics, does not pass with time. So return
+            // an error that clients do not retry.
             ResponseError::PolicyViolation
         } else if error.kind == Kind::Conflict {
             ResponseError::InvalidRequest

@@ -14,7 +14,7 @@ use kafka_protocol::ResponseError;
 
 use crate::api::ApiEntry;
 
-/// The data APIs.
+/// The Kafka APIs for producing, fetching, offsets and metadata.
 pub(crate) const APIS: &[ApiEntry] = &[
     ApiEntry::of::<produce::Produce>(),
     ApiEntry::of::<fetch::Fetch>(),

@@ -60,7 +60,7 @@ async fn describe(call: &RequestContext, group: GroupId) -> DescribedGroup {
         }
     };
     if description.kind != GroupKind::Consumer {
-        // On this code, clients fall back to `DescribeGroups`.
+        // Return GROUP_ID_NOT_FOUND, which makes clients fall back to `DescribeGroups`.
         let reason = "the group does not use the consumer group protocol";
         let failed = entry.with_error_code(ResponseError::GroupIdNotFound.code());
         return failed.with_error_message(Some(text(reason)));
@@ -99,7 +99,7 @@ fn member(
         .with_subscribed_topic_regex(subscription.pattern.map(|pattern| text(pattern.text)))
         .with_assignment(assignment(session, cluster, &member.assignment))
         .with_target_assignment(assignment(session, cluster, &member.target));
-    // Member type 1: the consumer protocol, not the classic one.
+    // Type 1 means that the member uses the KIP-848 consumer protocol.
     if version >= 1 { entry.with_member_type(1) } else { entry }
 }
 

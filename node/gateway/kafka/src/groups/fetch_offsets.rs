@@ -82,7 +82,8 @@ async fn fetch_group(
         topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect()
     });
     if let Ok(epoch) = u32::try_from(group.member_epoch) {
-        // Validate the member epoch with an empty commit, so that a stale member gets no offsets.
+        // Check the member's epoch by committing an empty list of offsets, so that a stale member
+        // gets an error.
         let member = optional_string(&group.member_id).unwrap_or_default();
         let by = Committer { member, epoch: Some(epoch), ..Committer::default() };
         let request = CoordinatorRequest::Commit { by, partitions: Partitions::default() };

@@ -15,7 +15,8 @@ use crate::message::FifoRules;
 use crate::names::{self, FIFO_SUFFIX};
 use crate::wire::{Member, Writer};
 
-/// Maximum topic name length: the exchange name limit minus the prefix.
+/// Maximum length of an SNS topic name. The topic is stored as an exchange with a prefixed name,
+/// which must fit in 255 bytes.
 const NAME_BYTES_MAX: usize = 255 - PREFIX.len();
 const DISPLAY_NAME: &str = "sns.DisplayName";
 const CONTENT_BASED: &str = "sns.ContentBasedDeduplication";
@@ -46,11 +47,11 @@ impl AuthorizedTopic {
         }
     }
 
-    /// Returns the namespace that scopes deduplication IDs to this topic. A recreated topic of the
-    /// same name gets a new namespace.
+    /// Returns a value that keeps this topic's deduplication IDs apart from those of other topics,
+    /// including earlier ones with the same name.
     pub(super) fn deduplication_namespace(&self, call: &RequestContext<'_>) -> Option<[u8; 16]> {
-        // Use a namespace only when all nodes support it. Otherwise a retry through an older node
-        // would not be recognized as a duplicate.
+        // Scope deduplication IDs to the topic only once all nodes support that. Otherwise an older
+        // node would not recognize a retry as a duplicate.
         let has_namespace = self.arn.ends_with(FIFO_SUFFIX)
             && call.session.has_feature_level(FeatureLevel::SNS_TOPICS);
         let Exchange { name, created_ms, .. } = &*self.exchange;

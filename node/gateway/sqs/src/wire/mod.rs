@@ -24,10 +24,10 @@ pub(crate) use self::writer::Writer;
 /// Maximum number of parameter values per request. A full message batch with all attributes has
 /// about 700.
 const VALUES_MAX: usize = 2_048;
-/// Requests with up to this many parameter values, such as a `DeleteMessageBatch`, need no memory
-/// reservation.
+/// A request with at most this many parameter values is small enough not to count against the
+/// memory budget.
 const VALUES_SMALL: usize = 64;
-/// Maximum memory overhead per parsed request parameter, excluding its text: the size of one B-tree
+/// The memory that each parsed request parameter may need in addition to its text: one `BTreeMap`
 /// node.
 const VALUE_BYTES: usize = 832;
 
@@ -55,15 +55,16 @@ impl WireProtocol {
 pub(crate) enum Value {
     Null,
     Integer(i64),
-    /// A JSON boolean, fraction or out-of-range integer. No request parameter accepts these.
+    /// A JSON value that no request parameter accepts: a boolean, a fraction or an out-of-range
+    /// integer.
     Other,
     Text(Bytes),
     List(Vec<Value>),
     Map(BTreeMap<Bytes, Value>),
 }
 
-/// Reserves memory for `values` parsed request parameters, which stay in memory while a long poll
-/// waits.
+/// Reserves memory for the parsed parameters of a request, which can be held for a whole long poll.
+/// `values` is their number.
 pub(crate) fn reserve_values(values: usize, memory: &Arc<Memory>) -> Result<Option<Share>, Error> {
     if values <= VALUES_SMALL {
         return Ok(None);
@@ -77,9 +78,10 @@ pub(crate) fn reserve_values(values: usize, memory: &Arc<Memory>) -> Result<Opti
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Member {
     json: &'static str,
-    /// The element name in the Query protocol. SNS adds a wrapper element: `Topics.member`.
+    /// The parameter's name in the AWS Query protocol, such as `Topics.member`.
     query: &'static str,
-    /// The key and value names of a map entry in the Query protocol.
+    /// The names of the key and of the value in each entry of a map parameter, in the AWS Query
+    /// protocol.
     entry: (&'static str, &'static str),
 }
 
@@ -88,7 +90,8 @@ impl Member {
         Self { json, query, entry: ("Name", "Value") }
     }
 
-    /// Describes an SNS member. SNS supports only the Query protocol.
+    /// Names a list or map parameter of SNS, which has no JSON name because SNS uses only the Query
+    /// protocol.
     pub(crate) const fn query(query: &'static str) -> Self {
         Self::new(query, query)
     }

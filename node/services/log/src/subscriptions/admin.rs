@@ -70,7 +70,8 @@ pub struct Lag {
     pub topic: Arc<str>,
     /// Partition number.
     pub partition: u32,
-    /// The subscription's next offset, and the partition's high watermark.
+    /// The next offset that the subscription will read and the partition's high watermark, or the
+    /// error from querying them.
     pub outcome: Result<(u64, u64), Error>,
 }
 
@@ -206,15 +207,16 @@ impl Log {
             (rows, matching.next().is_some())
         });
         let (open, unavailable) = self.open_on_all_nodes().await;
-        // Ephemeral subscriptions have no name, so they are listed only for users who may see every
-        // subscription.
+        // Filter by permission. An ephemeral subscription has an empty name, so only users who may
+        // see all subscriptions see it.
         let open = open.into_iter().filter(|open| visible.allows(&open.name));
         let (ephemeral, attached): (Vec<OpenSubscription>, Vec<OpenSubscription>) =
             open.partition(|open| open.name.is_empty());
         let mut durable = Vec::with_capacity(rows.len());
         for row in rows {
             let lag = if with_lag { self.lag(&row, deadline).await } else { Vec::new() };
-            // Just after one consumer has replaced another, both may be listed: use the newer one.
+            // Right after a takeover, both the old and the new consumer may be reported. Show the
+            // new one.
             let consumers = attached.iter().filter(|open| open.name == row.name);
             durable.push(SubscriptionDescription {
                 attached: consumers.max_by_key(|open| open.since_ms).cloned(),
@@ -303,8 +305,8 @@ impl Log {
         join_all(requests).await.into_iter().flatten().collect()
     }
 
-    /// Deletes the positions of deleted subscriptions from one page of a shard's rows. Returns the
-    /// key to continue after, if more rows may follow.
+    /// Scans one page of a shard's subscription offsets, and deletes those whose subscription no
+    /// longer exists. Returns where to continue, if there may be more.
     pub(crate) async fn delete_orphaned_positions(
         self: &Arc<Self>,
         replica: &kontiki_raft::Shard,
@@ -313,16 +315,16 @@ impl Log {
         let (view, space) = replica.view();
         let limit = partition::POSITIONS_MAX;
         let found = partition::read::positions(view.as_ref(), space, after, limit)?;
-        // A restore from a backup writes positions before their subscriptions, so delete no
-        // positions while it runs.
+        // Delete nothing during a restore from a backup: a subscription's offsets may be restored
+        // before the subscription itself.
         let is_restoring = shard::is_restoring(view.as_ref(), space)?;
         drop(view);
         let last = found.last().copied().filter(|_| found.len() == limit);
         if found.is_empty() || is_restoring {
             return Ok(None);
         }
-        // Bring the local catalog up to date first. A subscription is created before its positions,
-        // so if the catalog then lacks it, it has been deleted.
+        // Update this node's copy of the catalog first, so that a newly created subscription is not
+        // mistaken for a deleted one.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let orphaned: Vec<partition::PositionKey> = self.node.catalog.read(|catalog| {
             let is_orphaned =

@@ -41,7 +41,8 @@ pub(crate) use self::sessions::Sessions;
 pub use self::sessions::{MatchCounts, OpenSubscription};
 pub use self::stream::SubscriptionStream;
 
-/// Maximum outstanding credit of a client, in messages.
+/// Maximum number of records that a client may allow the node to send ahead (its flow-control
+/// credit).
 pub const CREDIT_MAX: u32 = 10_000;
 /// Maximum number of positions in one request.
 pub const POSITIONS_MAX: usize = 10_000;
@@ -64,8 +65,8 @@ pub struct SubscribeParams {
     pub takeover: bool,
     /// Whether to reset the positions of a durable subscription to `start`.
     pub reset: bool,
-    /// Positions at which an ephemeral subscription resumes. Partitions that are not listed count
-    /// as new and start at their log start offset.
+    /// The offsets at which an ephemeral subscription resumes after a reconnect. Other partitions
+    /// are read from their start.
     pub positions: Vec<PartitionPosition>,
 }
 
@@ -85,13 +86,13 @@ pub struct PartitionPosition {
 pub enum SubscriptionOutput {
     /// Matching records of one partition, with their offsets, in order.
     Records {
-        /// Position after these records: all earlier records were delivered or do not match.
+        /// The offset at which the subscription continues after these records.
         position: PartitionPosition,
         /// The records, each with its offset.
         records: Vec<(u64, kontiki_records::Record)>,
     },
-    /// The subscription's positions: first for all partitions, later for new partitions and for
-    /// those where it skipped non-matching records.
+    /// The next offsets to read, without any records. Sent at the start for all partitions, and
+    /// later when a partition is added or non-matching records were skipped.
     Positions(Vec<PartitionPosition>),
 }
 
@@ -110,8 +111,8 @@ pub(crate) fn compile_pattern(text: &str, syntax: PatternSyntax) -> Result<Patte
     Pattern::compile(text, syntax).map_err(to_error)
 }
 
-/// Compiles the pattern of a new subscription, and checks that some valid topic name can match it.
-/// A pattern in the wrong syntax would otherwise silently match nothing.
+/// Compiles the topic pattern of a new subscription. Rejects a pattern that no valid topic name
+/// could match, which usually means that it uses the wrong syntax.
 ///
 /// # Errors
 /// The pattern is invalid, or no topic name can match it.

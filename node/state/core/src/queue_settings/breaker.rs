@@ -8,7 +8,7 @@ use crate::rejection::Rejection;
 
 /// Maximum window: one hour.
 const WINDOW_MS_MAX: i64 = 3_600_000;
-/// Upper bound of `half_open_probes`.
+/// Maximum number of trial deliveries that a half-open circuit breaker can be set to make.
 const PROBES_MAX: u32 = 10_000;
 /// Upper bound of `min_attempts`.
 const ATTEMPTS_MAX: u32 = 1_000_000;

@@ -1,5 +1,5 @@
-//! Drops messages older than the queue's retention, before the feature level `QUEUE_SETTINGS`.
-//! Batches are stored oldest first, so only the first ones need checking.
+//! Drops messages that are older than the queue's retention. Used only while the cluster's feature
+//! level is below `QUEUE_SETTINGS`.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -8,7 +8,7 @@ use super::QueueUpdate;
 use super::purge::{RemovalCause, sweep};
 use crate::settings::UNLIMITED;
 
-/// Maximum number of batches whose age one command checks.
+/// Maximum number of record batches that one command checks against the queue's retention.
 const BATCHES_PER_SCAN: usize = 64;
 
 pub(super) fn apply(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Error> {
@@ -34,7 +34,7 @@ pub(super) fn apply(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), 
     Ok(())
 }
 
-/// Returns the time at which the oldest batch not yet handled by retention expires.
+/// Returns when the queue's retention next has a batch of messages to drop.
 pub(super) fn next_due(update: &mut QueueUpdate<'_>) -> Result<Option<i64>, Error> {
     let retention_ms = update.settings.retention_ms;
     let from = Offset(update.queue.state.retained_to);

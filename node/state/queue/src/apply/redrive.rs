@@ -34,8 +34,8 @@ pub(super) fn start(
     }
     let evicted = evictable_tasks(&mut update)?;
     let left = update.queue.redrives.len() - evicted.len();
-    // Reject a new redrive if too many old ones must be kept, because their header changes still
-    // apply to messages being moved.
+    // A finished redrive is kept while messages in transit still need its header edits. If too many
+    // are kept, reject the new redrive.
     if left >= 2 * limits::FINISHED_MAX {
         let redrive = *update.queue.redrives.first().expect("the count checked above is not 0");
         return Err(Rejection::RedriveUnfinished(RedriveUnfinished { queue: id, redrive }).into());
@@ -68,8 +68,8 @@ pub(super) fn start(
     Ok(save(update, number, &task))
 }
 
-/// Returns the shard's era, which changes with each restore from a backup. Redrive numbers are
-/// derived from it, so a number from before a restore never matches a later redrive.
+/// Returns a value that changes with each restore from a backup. It is part of every redrive's id,
+/// so that ids from before a restore are never reused.
 fn era(update: &mut QueueUpdate<'_>) -> Result<Era, Error> {
     let space = update.ctx.space;
     let row = overlay::get(update.ctx.view, update.ctx.batch, &key::restore(space))?;
@@ -77,8 +77,8 @@ fn era(update: &mut QueueUpdate<'_>) -> Result<Era, Error> {
     Ok(progress.and_then(|progress| progress.era).unwrap_or(Era::FIRST))
 }
 
-/// Returns the oldest finished redrives that exceed the history limit. Stops at one whose header
-/// changes must still be applied to messages being moved.
+/// Returns the oldest finished redrives, which can be deleted to keep the history within its limit.
+/// A redrive is kept while messages in transit still need its header edits.
 fn evictable_tasks(update: &mut QueueUpdate<'_>) -> Result<Vec<u64>, Error> {
     let too_many = (update.queue.redrives.len() + 1).saturating_sub(limits::FINISHED_MAX);
     let oldest: Vec<u64> = update.queue.redrives.iter().take(too_many).copied().collect();
@@ -205,7 +205,8 @@ fn read(update: &mut QueueUpdate<'_>, number: u64) -> Result<RedriveTask, Error>
     RedriveTask::decode(space.shard, &row)
 }
 
-/// Writes the rows of a redrive and of its queue, and returns the reply.
+/// Stores the state of a redrive (a bulk move of messages) and of its queue, and returns the
+/// redrive's status.
 fn save(mut update: QueueUpdate<'_>, number: u64, task: &RedriveTask) -> Reply {
     update.queue.active_redrive = task.status.is_active().then_some(number);
     let (space, id) = (update.ctx.space, update.ctx.id);

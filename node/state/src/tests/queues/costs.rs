@@ -8,7 +8,7 @@ use crate::queue::{Action, Attributes, Command, Grant, Overflow, QueueSettings, 
 const DELAY_MS: i64 = 1_000;
 
 impl Fixture {
-    /// Runs `work` and returns the number of engine reads and of tombstones skipped.
+    /// Runs `work`. Returns how many storage reads it made, and how many tombstones they skipped.
     fn count_reads(&mut self, work: impl FnOnce(&mut Self)) -> (usize, usize) {
         self.shard.write();
         let rows = &self.shard.rows;
@@ -41,7 +41,7 @@ fn due_messages_are_read_in_pages() {
     let mut fixture = Fixture::new(QueueSettings::default());
     fixture.send_delayed(1_000);
     fixture.advance(DELAY_MS);
-    // Each tick processes 100 messages.
+    // Each timer tick makes 100 of the delayed messages available.
     let (reads, _) = fixture.count_reads(|fixture| while fixture.tick() {});
     assert!(reads <= 60, "{reads} reads to find the due messages");
     let mut grants = Vec::new();
@@ -72,8 +72,8 @@ fn tombstones_are_not_scanned_repeatedly() {
     assert!(skipped <= 10_000, "{skipped} tombstones skipped for 1,000 messages");
 }
 
-/// Leases one message, runs `round` 1,000 times, and returns the number of tombstones skipped in
-/// 100 more rounds.
+/// Keeps one message leased while `round` runs many times. Returns how many tombstones the last 100
+/// rounds had to skip.
 fn tombstones_behind_a_lease(mut fixture: Fixture, round: impl Fn(&mut Fixture)) -> usize {
     fixture.send(1);
     assert_eq!(fixture.offsets(1), [0]);
@@ -123,8 +123,8 @@ fn retention_does_not_scan_settled_messages_behind_an_old_lease() {
 #[test]
 fn a_tick_does_not_scan_the_expiries_of_settled_messages() {
     let mut fixture = Fixture::new(QueueSettings::default());
-    // A delayed message has its own row, and while such a row exists each timer tick scans for
-    // expired messages.
+    // Keep one delayed message in the queue, because that makes every timer tick scan for expired
+    // messages.
     fixture.send_with(Attributes { delay_ms: Some(3_600_000), ..Attributes::default() }).unwrap();
     let rounds = |fixture: &mut Fixture, count: u32| {
         for _ in 0..count {

@@ -16,8 +16,8 @@ use super::unacked::DeliveryOrigin;
 use crate::context::ConnectionContext;
 use crate::message::outbound::OutboundMessage;
 
-/// Approximate size limit of one batch of direct reply-to messages. Further replies stay buffered,
-/// and count toward the node's memory budget.
+/// Approximate maximum bytes of direct reply-to messages that are passed to an AMQP channel at
+/// once.
 const REPLIES_BYTES: usize = 64 << 10;
 
 pub(super) enum FeedSource {
@@ -26,22 +26,22 @@ pub(super) enum FeedSource {
     Replies(Mailbox),
 }
 
-/// The result of one fetch for a consumer: at least one message, or the error that ended the
-/// consumer.
+/// A message from a consumer's fetch task to its AMQP channel: either messages to deliver, or the
+/// error that ended the consumer.
 pub(super) struct FeedEvent {
     pub(super) origin: Arc<DeliveryOrigin>,
     pub(super) outcome: Result<Vec<OutboundMessage>, Box<Error>>,
 }
 
-/// A channel's handle to the task that fetches messages for one consumer. Dropping it stops the
-/// task gracefully.
+/// A handle to the task that fetches messages for one AMQP consumer. Dropping it stops the task
+/// gracefully.
 pub(super) struct Feed {
     demand: watch::Sender<usize>,
     task: JoinHandle<()>,
 }
 
-/// The channels through which a consumer's fetch task receives requests for messages and returns
-/// the messages.
+/// Links the task that fetches messages for a consumer to its AMQP channel: requests come in, and
+/// messages go out.
 struct FeedSink {
     conn: Arc<ConnectionContext>,
     origin: Arc<DeliveryOrigin>,
@@ -77,14 +77,14 @@ impl Feed {
 }
 
 impl FeedSink {
-    /// Waits until the channel asks for messages, and returns how many; `None` if the consumer has
-    /// stopped.
+    /// Waits until the AMQP channel asks for more messages, and returns how many. Returns `None` if
+    /// the consumer has stopped.
     async fn next_demand(&mut self) -> Option<usize> {
         self.demand.changed().await.ok()?;
         Some(*self.demand.borrow())
     }
 
-    /// Runs `work`; returns `None` if the consumer stops first.
+    /// Runs `work`, but cancels it and returns `None` if the AMQP consumer is stopped first.
     async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut demand = self.demand.clone();
         tokio::select! {

@@ -138,7 +138,8 @@ fn records(batch: Bytes) -> Result<RecordIter, Error> {
 /// Resolves a position to an offset. Returns the end offset if no record matches.
 async fn resolve_offset(session: &Session, topic: &str, at: OffsetSpec) -> Result<u64, Error> {
     let query = |at| Query { topic: topic.to_owned(), partition: 0, at };
-    // Query the end offset first: querying it later would skip records appended in between.
+    // The end offset is the fallback if no record matches. Query it first, so that no record
+    // appended between the two queries is skipped.
     let queries = vec![query(OffsetSpec::Latest), query(at)];
     for found in session.list_offsets(queries, Routing::Forward).await?.into_iter().rev() {
         if let Some((offset, _)) = found?.offset {
@@ -148,7 +149,8 @@ async fn resolve_offset(session: &Session, topic: &str, at: OffsetSpec) -> Resul
     Err(Error::internal("partition returned no end offset"))
 }
 
-/// Parses `x-stream-offset` into a position and the number of records to rewind from it.
+/// Parses `x-stream-offset`. Returns a position in the log, and how many records before that
+/// position to start.
 fn parse_start_position(value: Option<&AMQPValue>, now_ms: i64) -> Option<(OffsetSpec, u64)> {
     let text = match value {
         None => "next".to_owned(),

@@ -1,7 +1,7 @@
 //! Transactions are not supported: listings are empty, and all other requests are rejected.
 //!
-//! Producers already fail at `FindCoordinator`. These APIs exist because they are part of the Kafka
-//! release that this node advertises.
+//! A transactional producer never gets this far, because its `FindCoordinator` request fails. These
+//! APIs exist only because the Kafka version that this node advertises includes them.
 
 pub(super) mod add_offsets;
 pub(super) mod add_partitions;

@@ -17,8 +17,8 @@ const COMPACT_SINCE: i16 = 12;
 pub(crate) struct FetchResult {
     pub(super) throttle_ms: i32,
     pub(super) error: i16,
-    /// Whether the isolation level is `read_committed`, which requires a list of aborted
-    /// transactions (always empty).
+    /// Whether the client asked for `read_committed`. The response then includes an empty list of
+    /// aborted transactions.
     pub(super) read_committed: bool,
     pub(super) topics: Vec<TopicResult>,
     pub(super) endpoints: Vec<Endpoint>,
@@ -83,7 +83,8 @@ impl Encoding {
         to.put_slice(text.as_bytes());
     }
 
-    /// Writes the tagged fields: at most one.
+    /// Writes a Kafka tagged fields section that contains `field`, or is empty. Older versions have
+    /// no such section.
     fn put_tagged_fields(self, to: &mut BytesMut, field: Option<(u32, BytesMut)>) {
         if !self.compact {
             return;
