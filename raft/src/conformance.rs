@@ -1,8 +1,8 @@
 //! Runs openraft's test suite for log stores and state machines against this crate.
 //!
-//! The suite applies entries that it has not appended, and passes snapshots directly between state
-//! machines. This crate applies only durable entries and receives snapshots in parts. The adapter
-//! under test therefore has a separate log that is always flushed, and streams each snapshot.
+//! The suite makes two assumptions that this crate does not meet. It applies entries without
+//! appending them, so the adapter gives the state machine a separate log that always counts as
+//! flushed. It passes snapshots whole, so the adapter splits each into parts.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -31,11 +31,12 @@ use crate::{Metrics, Options};
 
 const SHARD: ShardId = ShardId(1);
 
-/// The storage of one store under test, and a guard that keeps it alive until dropped.
+/// The key-value engine and payload store for one test, and a value that must outlive them, such as
+/// a temporary directory.
 pub type TestStorage<G> = (Arc<dyn Engine>, Arc<dyn Payloads>, G);
 
-/// Runs the suite, creating empty storage for each test (about 50 in total). One test sleeps for a
-/// second, so the runtime's clock may be paused.
+/// Runs openraft's storage test suite, with empty storage for each of its roughly 50 tests. Pausing
+/// tokio's clock skips a one-second sleep in one test.
 ///
 /// # Errors
 /// The message of the first failed test. Some tests panic instead.
@@ -106,14 +107,14 @@ impl<F> Builder<F> {
     }
 }
 
-/// Adapts the state machine to the suite.
+/// Wraps this crate's state machine for openraft's test suite.
 struct SuiteMachine {
     machine: StateMachine,
     staging: Staging,
 }
 
 impl SuiteMachine {
-    /// Stages a snapshot as if it had been received from another node.
+    /// Passes a snapshot through the receiving code, as if it had come from another node.
     fn receive(&self, data: SnapshotData) -> Result<SnapshotData, Error> {
         let SnapshotData::Live(live) = data else { return Ok(data) };
         let mut incoming = self.staging.begin(SHARD)?.expect("no other snapshot is staged");
@@ -214,7 +215,7 @@ mod tests {
         let (_log, mut adapter) = builder.open(engine, payloads).unwrap();
         let live = SnapshotData::Live(adapter.staging.live(SHARD).unwrap());
         let received = adapter.receive(live).unwrap();
-        // While a received snapshot awaits installation, a sender's retry must not start another.
+        // A second snapshot cannot be received while the first one awaits installation.
         assert!(adapter.staging.begin(SHARD).unwrap().is_none());
         adapter.machine.install_snapshot(&SnapshotMeta::default(), received).await.unwrap();
         let next = adapter.staging.begin(SHARD).unwrap();

@@ -1,10 +1,9 @@
 //! Fast failover: when the connection to a leader's node is lost, an election starts as soon as the
 //! leader lease expires.
 //!
-//! A process that exits closes its connections, which its peers notice immediately. That does not
-//! prove that the leader has stopped, so followers still wait for its lease to expire, which keeps
-//! its reads current. They skip only the election timeout that would follow, whose purpose is to
-//! tell a slow leader from a failed one.
+//! Peers notice at once when a process exits, because its connections close. But a closed
+//! connection does not prove that the leader has stopped, so followers still wait until its lease
+//! expires. They skip only the election timeout that would follow.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -15,8 +14,8 @@ use tokio::sync::watch;
 use crate::node::{NodeInner, RaftNode};
 use crate::shard::Shard;
 
-/// Extra wait after the leader lease expires here, because it may expire slightly later on other
-/// followers.
+/// Extra wait before an election, because the old leader's lease may expire slightly later on other
+/// followers than on this one.
 const LEASE_MARGIN: Duration = Duration::from_millis(10);
 /// Interval between election attempts after a leader is lost. Each attempt has a single, different
 /// candidate, to avoid split votes.
@@ -62,8 +61,8 @@ fn led_by(shard: &Shard, node: NodeId) -> bool {
     shard.role().leader.is_some_and(|leader| leader.node() == node)
 }
 
-/// Whether this replica stands for election in this failover attempt. Voters take turns, and each
-/// shard starts with a different one, which spreads leadership across nodes.
+/// Whether this replica is the one to stand for election in the given attempt. The candidate
+/// rotates by attempt and by shard id, which spreads leaders across nodes.
 fn is_candidate(shard: &Shard, lost: NodeId, attempt: usize) -> bool {
     let mut voters: Vec<ReplicaId> = shard.status().voters;
     voters.retain(|voter| voter.node() != lost);

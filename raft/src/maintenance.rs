@@ -14,11 +14,11 @@ use crate::shard::Shard;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Number of maintenance rounds (one per second) between deletions of the rows of abandoned
-/// snapshots.
+/// Interval in seconds at which the leftover rows of interrupted snapshot transfers are deleted.
 const DISCARD_ROUNDS: u32 = 15;
 
-/// The log retention limit with low disk space; followers that lag further need a snapshot.
+/// Maximum number of Raft log entries retained while disk space is low. A follower that lags
+/// further needs a snapshot.
 const LOW_ENTRIES_KEEP: u64 = 1_000;
 const LOW_BYTES_KEEP: u64 = 16 << 20;
 
@@ -70,8 +70,8 @@ fn update_metrics(node: &RaftNode, shards: &[Shard]) {
     metrics.applied.set(shards.iter().map(|shard| shard.applied().0).sum());
 }
 
-/// Purges applied entries that no follower needs, and evicts from memory those that all followers
-/// have. Returns the number of entries retained only for followers that are catching up.
+/// Purges Raft log entries that are no longer needed, and uncaches those that all followers have.
+/// Returns the number of entries that are kept only for lagging followers.
 async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leaders: usize) -> u64 {
     let (log, bytes_max) = (&shard.0.log, catch_up_bytes_max(node, leaders));
     let status = log_status(node, shard, bytes_max);
@@ -85,7 +85,8 @@ async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leader
             "follower is catching up too slowly for the retained log and needs a new snapshot; \
              raise raft.log_bytes_catch_up_max, free disk space, or reduce the write rate");
     }
-    // openraft purges the log only up to its last snapshot. Taking a snapshot is cheap here.
+    // openraft purges the log only up to its last snapshot, so trigger a snapshot when needed. That
+    // is cheap in this implementation.
     let snapshot = shard.0.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
     let (trigger, target) = (shard.0.raft.trigger(), decision.purge.min(snapshot));
     let mut done = Ok(());
@@ -102,8 +103,8 @@ async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leader
     decision.retained
 }
 
-/// Returns the log bytes that each of `leaders` shards may retain for a lagging follower. Together
-/// they use at most the free space above the disk's warning threshold.
+/// Returns how many log bytes each shard led by this node may retain for a lagging follower. The
+/// disk's spare space is divided equally among these `leaders` shards.
 fn catch_up_bytes_max(node: &RaftNode, leaders: usize) -> u64 {
     let options = &node.0.options;
     let filling = options.free_bytes_propose_min.saturating_mul(2);
@@ -146,17 +147,17 @@ fn discard_stale(node: &RaftNode) {
     }
 }
 
-/// Returns the full payload files (sealed segments) that no Raft log refers to, and this node's
-/// replicas. `None` if no segment is sealed, or if the logs' references are not known yet.
+/// Returns the payload segment files that may be compacted (sealed, and not referenced by any Raft
+/// log), and this node's replicas. `None` if compaction cannot run now.
 fn candidates(node: &RaftNode) -> Option<(BTreeSet<SegmentId>, Vec<Shard>)> {
-    // List the segments before reading the logs: payloads appended meanwhile go to newer segments.
+    // List the sealed segments before reading the logs. A later log entry cannot refer to them,
+    // because its payload goes to a newer segment.
     let sealed = node.0.staging.payloads.segments().into_iter().filter(|segment| segment.sealed);
     let mut candidates: BTreeSet<SegmentId> = sealed.map(|segment| segment.id).collect();
     if candidates.is_empty() {
         return None;
     }
-    // Give up while a replica is being added or removed: its log may be on disk although the
-    // replica is not listed.
+    // Skip this round if a replica is being created or dropped, because its log could be missed.
     let shards = node.0.lifecycle.try_lock().ok().map(|_lifecycle| node.shards())?;
     if node.has_unopened_log() {
         return None;
@@ -175,7 +176,7 @@ fn candidates(node: &RaftNode) -> Option<(BTreeSet<SegmentId>, Vec<Shard>)> {
     is_complete.then_some((candidates, shards))
 }
 
-/// Runs one bounded step of compaction.
+/// Does a limited amount of work to compact sparsely used payload segment files.
 async fn compact(node: &RaftNode, compactor: &mut Compactor) {
     let Some((candidates, shards)) = candidates(node) else {
         // Take replicas with a corrupt log out of service; they would otherwise block compaction

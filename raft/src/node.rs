@@ -50,7 +50,8 @@ pub struct RaftNodeConfig {
     pub engine: Arc<dyn Engine>,
     /// The segment store for payloads.
     pub payloads: Arc<dyn Payloads>,
-    /// Tracks which payloads are live.
+    /// Tracks which stored payloads are still referenced, so that the space of the others can be
+    /// reclaimed.
     pub accounting: Arc<Accounting>,
     /// Connects to other nodes.
     pub dialer: Arc<dyn Dialer>,
@@ -60,8 +61,8 @@ pub struct RaftNodeConfig {
     pub clock: Clock,
     /// Called on an error that must terminate the process, such as a storage failure.
     pub fatal: FatalHook,
-    /// Observes replica events in tests; [`NoProbe`](crate::NoProbe), which ignores them, in
-    /// production.
+    /// A hook through which tests observe replica events. Production uses
+    /// [`NoProbe`](crate::NoProbe).
     pub probe: Arc<dyn Probe>,
     /// The metrics to update.
     pub metrics: Metrics,
@@ -74,7 +75,7 @@ pub struct RaftNode(pub(crate) Arc<NodeInner>);
 pub(crate) struct NodeInner {
     pub(crate) node: NodeId,
     pub(crate) options: Options,
-    /// A time by which the node's previous process had certainly stopped.
+    /// When this node started. Its previous process had stopped by then.
     started: Instant,
     pub(crate) staging: Staging,
     pub(crate) links: Arc<Links>,
@@ -91,7 +92,8 @@ pub(crate) struct NodeInner {
     shards: RwLock<BTreeMap<ShardId, Shard>>,
     /// Replicas whose stored data failed to open.
     broken: Mutex<BTreeMap<ShardId, ReplicaId>>,
-    /// The replicas in `broken` whose failure may be transient, with the time of that failure.
+    /// Replicas that failed to open for a possibly transient reason, with the time of the failure.
+    /// A subset of `broken`.
     unopened: Mutex<BTreeMap<ShardId, Instant>>,
     /// Serializes creating and dropping replicas.
     pub(crate) lifecycle: tokio::sync::Mutex<()>,
@@ -191,13 +193,13 @@ impl RaftNode {
         self.0.node
     }
 
-    /// Sets this node's cluster id. Links to peers connect only after this call, and incoming links
-    /// are accepted only from the same cluster.
+    /// Sets this node's cluster id. Raft connections are opened only after this call, and are
+    /// accepted only from nodes of the same cluster.
     pub fn set_cluster(&self, cluster_id: &str) {
         self.0.links.set_cluster(cluster_id);
     }
 
-    /// Returns the nodes whose links were rejected because this node is not in their cluster.
+    /// Returns the nodes of other clusters whose Raft connections this node has rejected.
     #[must_use]
     pub fn foreign_callers(&self) -> &ForeignCallers {
         &self.0.foreign_callers
@@ -221,28 +223,29 @@ impl RaftNode {
     }
 
     /// Returns the time that a majority of the nodes' clocks agree on, in milliseconds since the
-    /// Unix epoch. Until that is known, extrapolates from the latest command of any shard.
+    /// Unix epoch. Until they agree, it is estimated from the timestamp of the latest Raft command.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
         let last = || self.shards().iter().filter_map(|shard| shard.0.progress.time_ms()).max();
         self.0.clocks.time_ms().or_else(last).unwrap_or_else(|| self.0.clocks.wall_ms())
     }
 
-    /// Returns how far the majority's wall clocks are ahead of [`time_ms`](Self::time_ms) after a
-    /// clock step; negative if behind, and normally 0.
+    /// Returns how far most nodes' wall clocks are ahead of [`time_ms`](Self::time_ms); negative if
+    /// behind. It is 0 unless those clocks have jumped.
     #[must_use]
     pub fn clock_skew_ms(&self) -> i64 {
         self.0.clocks.skew_ms()
     }
 
-    /// Returns the cluster time at the moment when the wall clocks reach `wall_ms`.
+    /// Converts a wall clock time to the cluster's agreed time ([`time_ms`](Self::time_ms)). The
+    /// two differ after the nodes' clocks have jumped.
     #[must_use]
     pub fn time_at_wall_ms(&self, wall_ms: i64) -> i64 {
         self.0.clocks.time_at_wall_ms(wall_ms)
     }
 
-    /// Returns the offset of each reachable node's clock from the cluster time. Empty while the
-    /// cluster time is unknown.
+    /// Returns how far each reachable node's clock is from the time that the cluster agrees on.
+    /// Empty until the cluster has agreed.
     #[must_use]
     pub fn clock_offsets(&self) -> Vec<ClockOffset> {
         self.0.clocks.offsets()
@@ -291,8 +294,8 @@ impl RaftNode {
         rows.into_iter().map(decode).collect()
     }
 
-    /// Starts a replica. Until `bound_until` it may not vote for a new candidate, because it may
-    /// have promised that to its leader before the restart.
+    /// Starts a replica. It votes for no new candidate until `bound_until`, because its leader's
+    /// lease from before the restart may still be valid.
     ///
     /// Boxed, so that openraft is compiled in this crate and not again in every caller's crate.
     fn open(
@@ -318,8 +321,7 @@ impl RaftNode {
         let log =
             ShardLog::open(shard, inner.log_context()).map_err(|error| open_error(shard, error))?;
         let progress = Arc::new(Progress::new(shard));
-        // Reuse the lock of a replica that is being reopened, because payload compaction may still
-        // hold it.
+        // When reopening a replica, keep its apply lock: segment compaction may still hold it.
         let lock = self.shard(shard).map(|old| old.apply_lock()).unwrap_or_default();
         let context = ReplicaContext {
             shard,
@@ -429,11 +431,13 @@ impl RaftNode {
         self.shards_mut().remove(&shard);
         if let Some(existing) = existing {
             stop(&existing).await;
-            // openraft does not wait for its state machine, which may still be applying entries.
+            // openraft's shutdown does not wait for the state machine, so wait here until it has
+            // stopped applying entries.
             let mut closed = existing.0.progress.machine_closed.subscribe();
             let _ = closed.wait_for(|closed| *closed).await;
         }
-        // First delete the replica row and log atomically, so it cannot rejoin; then its state.
+        // Delete the replica's metadata and Raft log first, in one write, so that it cannot rejoin
+        // the group after a crash. Then delete its state.
         let mut rows = WriteBatch::new();
         rows.delete(Family::State, key::replica(shard));
         rows.delete_range(Family::Log, key::raft_rows(shard));
@@ -444,8 +448,8 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Deletes a shard's state, including a partly installed snapshot. Returns a batch that deletes
-    /// its remaining state rows.
+    /// Deletes a shard's current state and any partly received snapshot. Returns a batch that the
+    /// caller must write to delete the shard's remaining rows.
     fn erase_state(&self, shard: ShardId) -> Result<WriteBatch, ControlError> {
         let staging = &self.0.staging;
         let failed = |error: Error| ControlError::Storage(Arc::new(error));
@@ -517,14 +521,15 @@ impl RaftNode {
     /// Stops all replicas and rejects queued commands. Everything acknowledged is durable.
     pub async fn shutdown(&self) {
         self.0.admission.stop();
-        // Wait for replicas that are still starting: they would fail the process by writing after
-        // the log writer has stopped.
+        // Wait for replicas that are still starting. If one wrote to its log after the log writer
+        // stopped, that would be a fatal error.
         let _lifecycle = self.0.lifecycle.lock().await;
         for shard in self.shards() {
             stop(&shard).await;
         }
         self.0.links.set_peers(&BTreeMap::new());
-        // Sync all pending writes. The log writer thread reports a failure itself.
+        // Sync all pending writes. The result can be ignored, because the log writer reports its
+        // own errors.
         let _ = self.0.staging.queue.write(WriteBatch::new(), true).await;
         self.0.staging.queue.stop().await;
     }

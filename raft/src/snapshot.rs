@@ -57,8 +57,8 @@ impl StagedSnapshot {
 
 type ReservedShards = Arc<Mutex<BTreeSet<ShardId>>>;
 
-/// Reserves the key prefix for a shard's incoming snapshot while it is received or awaits
-/// installation.
+/// Marks a shard as having an incoming snapshot, so that a second one cannot be received at the
+/// same time. Released on drop.
 struct Reservation {
     shard: ShardId,
     all: ReservedShards,
@@ -70,7 +70,8 @@ impl Drop for Reservation {
     }
 }
 
-/// Returns the key range that holds the shard's current state.
+/// Returns the key prefix under which the shard's current state is stored. It changes with each
+/// installed snapshot.
 pub(crate) fn current_space(view: &dyn View, shard: ShardId) -> Result<Space, Error> {
     let row = view.get(Family::State, &key::generation(shard))?;
     let generation = match row {
@@ -96,7 +97,7 @@ impl RowReader {
         Self { live, payloads, ranges, current, part_bytes }
     }
 
-    /// Skips the rows up to and including `last`, a key without the shard's key prefix.
+    /// Resumes reading after the row with the key `last`, which omits the shard's key prefix.
     pub(crate) fn after(mut self, last: &[u8]) -> Self {
         let last = key::with_space(self.live.space, last);
         self.current = self.current.map(|range| range.after(&last));
@@ -172,8 +173,8 @@ impl Staging {
         Self { engine, payloads, accounting, queue, reserved: ReservedShards::default() }
     }
 
-    /// Takes a point-in-time view of a shard's state. Payload files are protected from deletion
-    /// both before and after taking the view, to cover files created in between.
+    /// Takes a point-in-time view of a shard's state, and protects the payload files that it refers
+    /// to from deletion.
     pub(crate) fn live(&self, shard: ShardId) -> Result<LiveSnapshot, Error> {
         let before = self.payloads.pin();
         let view = self.engine.snapshot();
@@ -182,8 +183,8 @@ impl Staging {
         Ok(LiveSnapshot { view, space, _pins: [before, after] })
     }
 
-    /// Starts receiving a snapshot under a new key prefix, after clearing any rows left by an
-    /// interrupted attempt. `None` if another snapshot is being received or awaits installation.
+    /// Starts receiving a snapshot, which is stored separately from the shard's current state.
+    /// Returns `None` if another snapshot is being received or awaits installation.
     pub(crate) fn begin(&self, shard: ShardId) -> Result<Option<IncomingSnapshot>, Error> {
         let Some(reservation) = self.reserve(shard) else { return Ok(None) };
         let current = current_space(self.engine.as_ref(), shard)?;
@@ -197,8 +198,8 @@ impl Staging {
         is_free.then(|| Reservation { shard, all: Arc::clone(&self.reserved) })
     }
 
-    /// Removes leftover copies of a shard's state after an interrupted snapshot download or
-    /// installation. The replica must not be created or dropped concurrently.
+    /// Deletes the rows that an interrupted snapshot transfer or installation left behind. Must not
+    /// run while the replica is being created or dropped.
     pub(crate) fn discard_stale(&self, shard: ShardId) -> Result<(), Error> {
         let Some(_reservation) = self.reserve(shard) else { return Ok(()) };
         let current = current_space(self.engine.as_ref(), shard)?.generation;
@@ -217,13 +218,14 @@ impl Staging {
         self.accounting.delete_space(self.engine.as_ref(), space)
     }
 
-    /// Durably makes a received snapshot the shard's current state, and removes the old state.
+    /// Installs a received snapshot as the shard's state, durably, and deletes the previous state.
     pub(crate) async fn switch(&self, old: Space, staged: StagedSnapshot) -> io::Result<()> {
         let new = staged.space;
         assert!(new.generation > old.generation, "the new generation is later than the old one");
         let mut rows = WriteBatch::new();
         rows.put(Family::State, key::generation(new.shard), key::encode_generation(new.generation));
-        // This synced write activates the snapshot, and also makes its rows and payloads durable.
+        // This write switches the shard to the snapshot. Its sync also makes the snapshot's rows
+        // and payloads durable.
         self.queue.write(rows, true).await.map_err(io::Error::other)?;
         self.clear(old).map_err(crate::error::io)
     }
@@ -250,7 +252,8 @@ pub(crate) enum ReceiveError {
 }
 
 impl IncomingSnapshot {
-    /// Stores one part's rows, and appends their payloads to this node's segments.
+    /// Stores one chunk of the snapshot, after verifying that the running checksum equals
+    /// `expected`.
     pub(crate) fn write_part(&mut self, rows: Vec<Row>, expected: u32) -> Result<(), ReceiveError> {
         self.crc = checksum(self.crc, &rows);
         if self.crc != expected {
@@ -258,8 +261,8 @@ impl IncomingSnapshot {
         }
         self.rows += rows.len() as u64;
         let payloads: Vec<Bytes> = rows.iter().filter_map(|row| row.payload.clone()).collect();
-        // Protect the current segment file from deletion before appending: the append may close it
-        // and then stall, and no row refers to the new payloads yet.
+        // No row refers to the new payloads until the batch below is written, so pin their segment
+        // files to keep compaction from deleting them.
         let _before = self.staging.payloads.pin();
         let stored = self.staging.payloads.append(self.space.shard, &payloads)?;
         let _after = self.staging.payloads.pin();

@@ -45,7 +45,8 @@ pub struct Start {
     pub random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
     /// Called when storage fails.
     pub fatal: FatalHook,
-    /// Observes replica events; [`NoProbe`](kontiki_raft::NoProbe) in production.
+    /// A hook through which tests observe replica events. Production uses
+    /// [`NoProbe`](kontiki_raft::NoProbe).
     pub probe: Arc<dyn kontiki_raft::Probe>,
     /// Observes changes of queues and exchanges.
     pub queues: Arc<dyn QueueEvents>,
@@ -97,12 +98,12 @@ pub struct Node {
     reads_waiting: Gauge,
     raft_metrics: kontiki_raft::Metrics,
     stopping: watch::Sender<bool>,
-    /// The number of live shutdown guards.
+    /// The number of existing [`ShutdownGuard`]s, each of which delays shutdown.
     guards: watch::Sender<usize>,
 }
 
-/// Delays shutdown while its holder cleans up, for example by releasing leased messages. The node
-/// accepts commands until this is dropped, for at most 2 s after [`stopped`](Node::stopped).
+/// Delays the node's shutdown so that its holder can clean up, for example release leased messages.
+/// Shutdown waits at most 2 s for it.
 pub struct ShutdownGuard(Arc<Node>);
 
 impl Drop for ShutdownGuard {
@@ -188,7 +189,8 @@ impl Node {
         self.read_handler.get().and_then(Weak::upgrade)
     }
 
-    /// Tracks leaders and lost quorums, and renews the catalog lease. Never returns.
+    /// Tracks shard leaders and quorum losses, and renews the lease that guarantees that this
+    /// node's catalog copy is current. Never returns.
     pub async fn watch_shards(&self) {
         let leaders = self.router.watch_leaders(Duration::from_secs(1));
         let expiry = self.catalog.watch_lease();
@@ -236,7 +238,7 @@ impl Node {
 
     /// Resolves when shutdown starts.
     pub async fn stopped(&self) {
-        // The sender lives as long as the node.
+        // `wait_for` cannot fail, because the node owns the watch channel's sender.
         let _ = self.stopping.subscribe().wait_for(|stopping| *stopping).await;
     }
 
@@ -251,8 +253,8 @@ impl Node {
         share.ok_or_else(|| Error::throttled(name, limit, options.retry_after_ms))
     }
 
-    /// The cluster time, in milliseconds since 1970. Unlike the local clock, which may be wrong, it
-    /// never jumps.
+    /// Returns the time that the cluster's nodes agree on, in milliseconds since 1970. Unlike the
+    /// local wall clock, it never jumps.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.raft.time_ms()
@@ -283,7 +285,7 @@ impl Node {
         shards.filter(|shard| shard.id() != ShardId::CATALOG && is_ready_leader(shard)).collect()
     }
 
-    /// Registers the fetch and routing metrics. `broker` is the registry with the broker's prefix.
+    /// Registers the fetch and routing metrics in `broker`, the sub-registry for broker metrics.
     pub fn register(&self, broker: &mut Registry) {
         let help = "Fetches that are waiting for records";
         broker.register("fetch_waiting", help, self.reads_waiting.clone());
@@ -303,7 +305,7 @@ pub fn is_ready_leader(shard: &Shard) -> bool {
     shard.role().ready && !shard.has_failed()
 }
 
-/// Returns the result of a row read, or `None` on error. If the error is corruption, also takes the
+/// Converts the result of a storage read to an `Option`. If the read found corruption, takes the
 /// replica out of service.
 pub async fn check_corruption<T>(
     shard: &Shard,

@@ -18,9 +18,9 @@ pub struct Limits {
     pub records_max: u32,
     /// Maximum number of headers per record. 0 ..= 2^31 - 1; default 1,024.
     pub headers_max: u32,
-    /// Maximum window of a zstd stream of unknown size, as a power of two. 10 ..= 27; default 27
-    /// (128 MiB, which Kafka clients use at the highest compression level). The window is reserved,
-    /// but only touched as far as the stream expands.
+    /// Base-2 logarithm of the largest window allowed for a zstd stream of unknown size. 10 ..= 27;
+    /// default 27 (128 MiB, which Kafka clients use at the highest compression level). Only the
+    /// part of the window that is filled uses physical memory.
     pub zstd_window_log_max: u32,
 }
 

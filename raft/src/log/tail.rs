@@ -10,7 +10,7 @@ use kontiki_storage::id::SegmentId;
 
 use crate::types::{Entry, entry_size};
 
-/// The memory budget shared by all log tails of a node, in bytes.
+/// The memory budget that the log caches of all shards on a node share, in bytes.
 #[derive(Debug)]
 pub(crate) struct TailBudget {
     used: AtomicUsize,
@@ -31,8 +31,7 @@ impl TailBudget {
     }
 }
 
-/// The log's cumulative size is recorded every this many entries, and also every `SAMPLE_BYTES`
-/// bytes.
+/// The log's total size is sampled once per this many entries, and once per `SAMPLE_BYTES` bytes.
 pub(super) const SAMPLE_EVERY: u64 = 256;
 const SAMPLE_BYTES: u64 = 4 << 20;
 
@@ -41,11 +40,12 @@ pub(crate) struct Tail {
     entries: VecDeque<Entry>,
     /// The index of the first entry in memory, or of the next entry if there is none.
     first: u64,
-    /// Bytes appended since the log was opened. `samples` holds this value at selected indexes.
+    /// Total bytes appended since the log was opened. `samples` holds earlier totals as `(index,
+    /// total)`.
     appended_bytes: u64,
     samples: VecDeque<(u64, u64)>,
-    /// For each payload segment file, the index of the last log entry that refers to it, whether
-    /// cached or not.
+    /// For each payload segment file: the index of the last entry in the whole log that refers to
+    /// it.
     segments: BTreeMap<SegmentId, u64>,
 }
 
@@ -66,7 +66,8 @@ impl Tail {
     pub(crate) fn push(&mut self, entry: Entry) {
         let index = entry.log_id.index;
         if self.entries.is_empty() {
-            // After a snapshot or a full purge, the log continues at a different index.
+            // The cache restarts at this entry, because a snapshot or purge may have skipped
+            // indexes.
             self.first = index;
         }
         assert_eq!(index, self.next(), "a log has no gaps");
@@ -82,7 +83,7 @@ impl Tail {
         self.entries.push_back(entry);
     }
 
-    /// Records the segments that an entry refers to.
+    /// Records which payload segment files a log entry refers to.
     pub(crate) fn record_segments(&mut self, entry: &Entry) {
         let crate::types::EntryPayload::Normal(proposal) = &entry.payload else { return };
         let payloads = proposal.commands.iter().flat_map(|command| &command.payloads);
@@ -92,13 +93,15 @@ impl Tail {
         }
     }
 
-    /// Returns the segments referenced by entries from `first` on, and stops tracking the others.
+    /// Returns the payload segment files that the log entries from index `first` on refer to, and
+    /// forgets all others.
     pub(crate) fn segments_from(&mut self, first: u64) -> Vec<SegmentId> {
         self.segments.retain(|_, last| *last >= first);
         self.segments.keys().copied().collect()
     }
 
-    /// Entries of `[from, to)` that are in memory; `from` must not be before [`Self::first`].
+    /// Returns the cached entries with indexes in `from..to`. `from` must be at least
+    /// [`Self::first`].
     pub(crate) fn range(&self, from: u64, to: u64) -> impl Iterator<Item = &Entry> {
         assert!(from >= self.first, "older entries are read from the engine");
         let skip = (from - self.first) as usize;
@@ -106,12 +109,13 @@ impl Tail {
         self.entries.iter().skip(skip).take(take)
     }
 
-    /// Drops durable entries while the node is over its budget.
+    /// Evicts cached entries up to the durable index `flushed`, while the node's log caches exceed
+    /// their memory budget.
     pub(crate) fn evict(&mut self, flushed: u64) {
         while self.budget.is_exceeded() && self.first <= flushed && self.pop_front() {}
     }
 
-    /// Drops entries up to an index.
+    /// Drops the cached entries up to and including index `upto`.
     pub(crate) fn trim(&mut self, upto: u64) {
         while self.first <= upto && self.pop_front() {}
     }
@@ -123,7 +127,7 @@ impl Tail {
         true
     }
 
-    /// Drops entries from an index on.
+    /// Drops the cached entries from index `from` on.
     pub(crate) fn truncate(&mut self, from: u64) {
         while self.next() > from {
             let Some(entry) = self.entries.pop_back() else { break };
@@ -135,14 +139,15 @@ impl Tail {
         while self.samples.back().is_some_and(|(index, _)| *index >= from) {
             self.samples.pop_back();
         }
-        // Lower each segment's last referring index to the new log end. Otherwise an idle log might
-        // never be purged that far, and would keep the segment forever.
+        // Truncated entries no longer refer to their payload segments. Without this update, a
+        // segment would be kept until the log is purged past them, which may never happen.
         for last in self.segments.values_mut() {
             *last = from.saturating_sub(1).min(*last);
         }
     }
 
-    /// Drops the cached entries and recorded log sizes up to a purged index.
+    /// Forgets the cached entries and log size samples up to `upto`, after the log was purged to
+    /// that index.
     pub(crate) fn purged(&mut self, upto: u64) {
         self.trim(upto);
         while self.samples.front().is_some_and(|(index, _)| *index <= upto) {
@@ -150,8 +155,8 @@ impl Tail {
         }
     }
 
-    /// Returns the last index with a recorded log size that has more than `bytes` appended after
-    /// it; 0 if there is none.
+    /// Returns the index that lies roughly `bytes` before the end of the log, rounded down to a
+    /// sampled index. Returns 0 if there is no such sample.
     pub(crate) fn index_before(&self, bytes: u64) -> u64 {
         let Some(limit) = self.appended_bytes.checked_sub(bytes) else { return 0 };
         let after = self.samples.partition_point(|(_, at)| *at <= limit);

@@ -42,8 +42,8 @@ pub(crate) struct ShardInner {
     pub(crate) submitter: Submitter,
     pub(crate) lock: ApplyLock,
     pub(crate) links: Arc<Links>,
-    /// The promise not to vote for other candidates for a while, which this replica may have given
-    /// a leader before the process restarted.
+    /// Before the process restarted, this replica may have promised its leader not to vote for
+    /// others for some time. This keeps that promise.
     pub(crate) promise: Option<VotePromise>,
     pub(crate) clock: Arc<ShardClock>,
 }
@@ -77,13 +77,13 @@ pub struct Status {
     pub failed: bool,
 }
 
-/// A leader has lost its quorum after this long without responses. Much longer than the heartbeat
-/// interval, so that a busy machine is not mistaken for a failed one.
+/// A leader considers its quorum lost after this long without responses. It is much longer than the
+/// heartbeat interval, to tolerate busy machines.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Shard {
-    /// Returns the shard time: the timestamp that a command proposed now would get, in milliseconds
-    /// since the Unix epoch. It can differ from the node's wall clock.
+    /// Returns the timestamp that a command proposed now would get, in milliseconds since the Unix
+    /// epoch. It can differ from the node's wall clock.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.0.clock.now_ms()
@@ -134,7 +134,7 @@ impl Shard {
     /// Waits until this replica has applied `index`. May wait forever, so use a timeout.
     pub async fn wait_applied(&self, index: LogIndex) {
         let mut applied = self.0.progress.applied_index.subscribe();
-        // The sender lives as long as the shard.
+        // `wait_for` cannot fail, because the shard owns the watch channel's sender.
         let _ = applied.wait_for(|applied| *applied >= index.0).await;
     }
 
@@ -144,8 +144,8 @@ impl Shard {
         self.0.progress.has_failed()
     }
 
-    /// Whether this replica has withdrawn from the shard because the node's disk is stalled. A
-    /// withdrawn replica applies no new entries.
+    /// Whether this replica has stopped taking part in its Raft group because the node's disk is
+    /// stalled. It applies no new entries meanwhile.
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.0.progress.is_withdrawn()
@@ -162,9 +162,8 @@ impl Shard {
         self.0.progress.set_leader(None, self.role().term, false);
     }
 
-    /// Takes this replica out of service after a failed read. If the data was unreadable rather
-    /// than corrupt, the failure may be transient, so the replica is marked as
-    /// [suspended](crate::RaftNode::suspended).
+    /// Takes this replica out of service after a failed read. An I/O error may be transient, unlike
+    /// corruption, so in that case the replica is only [suspended](crate::RaftNode::suspended).
     pub async fn quarantine_for(&self, error: &kontiki_storage::Error) {
         if error.is_unreadable() {
             self.0.progress.suspend();

@@ -1,5 +1,5 @@
-//! Selects the events for a failure report: those of the operations involved, and the last ones on
-//! the nodes involved before the violation.
+//! Selects the events to show in a failure report: the operations that violated a check, and the
+//! last preceding events on the affected nodes.
 
 use std::collections::BTreeSet;
 
@@ -40,8 +40,8 @@ pub fn select_events<'a>(
     chosen.into_iter().map(|index| all[index]).collect()
 }
 
-/// Returns the timeline events that precede the most recent events, followed by the most recent
-/// events.
+/// Returns all events that a report can use, in order: older events that were kept for the
+/// timeline, then the full list of recent events.
 fn merged_events(details: &Details) -> Vec<&TimedEvent> {
     let begin = details.events.first().map_or(u64::MAX, |timed| timed.at);
     let before = details.shown.iter().filter(|timed| timed.at < begin);
@@ -66,7 +66,8 @@ fn is_relevant(event: &Event, nodes: &[u32]) -> bool {
         Event::Log { node, .. } => {
             nodes.is_empty() || nodes.iter().any(|number| *node == format!("n{number}"))
         }
-        // Events of the operations involved are already selected; messages are too numerous.
+        // Omit network messages, which are too numerous. The relevant client operations are
+        // selected separately.
         Event::Message { .. } | Event::Invoke { .. } | Event::Return { .. } => false,
     }
 }

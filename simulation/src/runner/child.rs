@@ -44,7 +44,7 @@ pub enum ChildOutcome {
     Finished(Box<RunResult>),
     /// The process was killed because its result is no longer needed.
     Canceled,
-    /// The process cannot run the simulation at all, so no other one can either.
+    /// The child process could not start the simulation, for a reason that would affect every seed.
     Fatal(String),
 }
 
@@ -59,7 +59,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone)]
 pub struct Spawner {
     program: PathBuf,
-    /// Arguments that precede those of the run.
+    /// Command-line arguments that every child process gets, before the arguments for its seed.
     base_args: Vec<String>,
     timeout: Duration,
 }

@@ -45,15 +45,16 @@ impl OneArgs {
     }
 }
 
-/// The line that a child process prints before its faults begin.
+/// The line in which a child process reports its fault plan to the parent, before any fault is
+/// injected.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct PlanAnnouncement {
     /// The fault plan derived from the seed.
     pub plan: Plan,
 }
 
-/// Prints the planned faults before they begin, so that the parent process knows them even if this
-/// one crashes.
+/// Prints the fault plan in advance, so that the parent process has it even if this process
+/// crashes.
 pub fn announce(plan: &Plan) {
     let line = serde_json::to_string(&PlanAnnouncement { plan: plan.clone() });
     terminal::print(&line.expect("a plan always serializes"));

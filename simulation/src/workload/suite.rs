@@ -1,5 +1,5 @@
-//! Optional sets of simulated clients. Each set has its own queues, so that enabling it does not
-//! change what the other clients of a run do.
+//! Optional sets of simulated clients, each of which tests one feature. Each set has its own
+//! queues, so it does not interfere with other clients.
 
 use kontiki_checks::names::*;
 
@@ -84,7 +84,8 @@ impl Suite {
         }
     }
 
-    /// Returns the suite's queues. Each dead-letter target comes after its source queue.
+    /// Returns the queues that these clients use. A dead-letter queue is listed after the queue
+    /// that feeds it.
     #[must_use]
     pub fn queues(self) -> Vec<Queue> {
         let queue = |name: &str, settings: &[(&str, &str)], has_senders: bool| {
@@ -122,9 +123,8 @@ impl Suite {
 }
 
 impl Workload {
-    /// Returns the minimum and maximum pause between two operations, given the base workload's
-    /// maximum `base_max_ms`. Clients of optional suites mostly pause longer, because there are
-    /// many of them.
+    /// Returns the minimum and maximum pause between two operations of this workload. `base_max_ms`
+    /// is the maximum for the basic workloads; the many optional ones mostly pause longer.
     #[must_use]
     pub fn pace_ms(self, base_max_ms: u64) -> (u64, u64) {
         match self {

@@ -7,15 +7,16 @@ use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, UdpSocket};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Start of the range. It is above Kontiki's default ports, which another node on this machine may
-/// bind at any time.
+/// The first port that tests use. It is above Kontiki's default ports, to avoid conflicts with a
+/// real node on this machine.
 const FIRST: u16 = 16_000;
 const COUNT: u16 = 14_000;
 
-/// A UDP socket on the same port number reserves a TCP port against other test processes, also
-/// while its node is stopped.
+/// UDP sockets that act as locks on TCP port numbers. Other test processes skip these ports, even
+/// while the node that uses one is stopped.
 static RESERVATIONS: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
-/// Bounded, because under `cargo test` all tests share one process and its open file limit.
+/// Maximum number of reserved ports. Each needs a socket, and under `cargo test` all tests share
+/// one limit on open files.
 const RESERVATIONS_MAX: usize = 256;
 
 static NEXT: AtomicU16 = AtomicU16::new(0);

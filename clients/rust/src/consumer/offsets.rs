@@ -10,7 +10,8 @@ use super::{PartitionKey, Position};
 use crate::backoff::Backoff;
 use crate::{Client, Error};
 
-/// Resolves a position to an offset by querying the partition's leader.
+/// Resolves a start position (earliest, latest, a timestamp or an offset) to an offset, asking the
+/// partition's leader if needed.
 pub(crate) async fn find(
     client: &Client,
     topic: &str,
@@ -23,8 +24,8 @@ pub(crate) async fn find(
         Position::Latest => At::Latest(true),
         Position::Timestamp(ms) => At::TimestampMs(ms),
     };
-    // If no record is as new as the timestamp, the end offset is used. Read it first: reading it
-    // after the search would skip records that arrive in between.
+    // A timestamp later than all records resolves to the end offset. Read that offset before the
+    // search, so that records appended in between are not skipped.
     let end = match at {
         At::TimestampMs(_) => query_offset(client, topic, partition, At::Latest(true)).await?,
         At::Earliest(_) | At::Latest(_) => None,

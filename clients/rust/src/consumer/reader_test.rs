@@ -106,8 +106,8 @@ async fn close_reports_the_next_offset_unless_it_is_stale() {
     );
 }
 
-/// A task that cannot connect must report all its partitions as closed, or the consumer would never
-/// fetch them again.
+/// If the task that fetches from a node cannot connect, it must report all its partitions as
+/// closed. Otherwise the consumer would never fetch them again.
 #[tokio::test]
 async fn a_reader_that_cannot_connect_reports_all_partitions() {
     // Bound but not listening: connections are refused, and no other process can take the port.

@@ -153,7 +153,7 @@ mod tests {
         let mut children =
             Children::new_in(&std::env::temp_dir(), "go").expect("temporary directory is writable");
         start_sleeper(&mut children);
-        // Wait for output: a process that is still in exec may show no resident memory.
+        // Wait until the process prints something. Before that, it may report no resident memory.
         while !children.log_tail("one").contains("hello") {
             children.check().expect("process is running");
             std::thread::yield_now();

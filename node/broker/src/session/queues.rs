@@ -35,9 +35,9 @@ impl Session {
         .await
     }
 
-    /// Creates a queue whose settings may come from a RabbitMQ policy. Permission is checked only
-    /// for the dead-letter destination that the client named (`requested`), because a policy is
-    /// authorized when it is set.
+    /// Creates a queue whose settings may come from a RabbitMQ policy. The client needs permission
+    /// only for the dead-letter destination that it named itself (`requested`), not for one that
+    /// the policy sets.
     ///
     /// # Errors
     /// As [`Session::create_queue`].
@@ -111,7 +111,8 @@ impl Session {
         self.services.queues.queue_info(name)
     }
 
-    /// Looks up at most `max` visible queues whose names start with `prefix` and follow `after`.
+    /// Returns up to `max` queues whose names start with `prefix` and sort after `after`. Omits
+    /// queues that the client may not see.
     ///
     /// # Errors
     /// `max` is out of range, or the node has no catalog yet.
@@ -196,7 +197,8 @@ impl Session {
     pub async fn receive(&self, mut receive: Receive) -> Result<Vec<Message>, Error> {
         let call = self.caller.start(Verb::Receive, &receive.queue)?;
         if self.caller.protocol == Protocol::Amqp {
-            // AMQP consumers have ids and are served round-robin; `basic.get` is not a consumer.
+            // In AMQP, deliveries are spread evenly over consumers. A receive without a consumer id
+            // is a `basic.get`, which does not register a consumer.
             (receive.unregistered, receive.evenly) = (receive.consumer.is_empty(), true);
         }
         let result = self.receive_while_permitted(receive).await;
@@ -237,8 +239,7 @@ impl Session {
         self.services.queues.heartbeat_interval(queue)
     }
 
-    /// Records a consumer's heartbeat. It is not counted in the request metrics, because the
-    /// consumer's stream already was.
+    /// Records a consumer's heartbeat. Heartbeats are not counted in the request metrics.
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
@@ -262,8 +263,8 @@ impl Session {
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
     pub async fn detach(&self, queue: &str, consumer: &str) -> Result<(), Error> {
-        // An AMQP consumer is gone for good; consumers of other protocols may reconnect with the
-        // same id.
+        // An AMQP consumer never comes back, so its queue may be auto-deleted. Consumers of other
+        // protocols may reconnect with the same id.
         let permanent = self.caller.protocol == Protocol::Amqp;
         self.services.queues.detach(queue, consumer, permanent).await
     }
@@ -354,8 +355,8 @@ impl Session {
         call.ensure(self.check_redrive(redrive).await)
     }
 
-    /// Authorizes sending a reply. Replying to a queue needs write permission; an address that a
-    /// node generated needs none, because it cannot be guessed.
+    /// Checks that the client may send a reply to `reply_to`. A queue requires write permission. A
+    /// generated reply address requires none, because it is unguessable.
     fn check_reply(&self, reply_to: &str) -> Result<(), Error> {
         self.caller.admit()?;
         match reply_to.strip_prefix("queue:") {

@@ -1,4 +1,5 @@
-//! Reply addresses that accept many replies. They cannot be guessed, so they need no permission.
+//! Temporary addresses at which a client receives replies to its requests. They are unguessable, so
+//! using them needs no permission.
 
 use kontiki_queues::requests::Mailbox;
 

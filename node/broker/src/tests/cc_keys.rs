@@ -124,7 +124,7 @@ async fn a_message_with_no_matching_key_goes_to_the_alternate_or_is_returned() {
     bind(&node, "late", "rest", "r").await;
     let mandatory =
         |cc: &[&str], bcc: &[&str]| Publication { mandatory: true, ..with("x", "m", cc, bcc) };
-    // If any key matches, the alternate exchange is not used for the other keys.
+    // The alternate exchange is used only if none of a message's routing keys matches a binding.
     let sent = vec![mandatory(&["r"], &["a"]), mandatory(&["y", "r"], &[]), mandatory(&[], &["r"])];
     assert_eq!(copies(&publish(&node, "direct", sent).await), [1, 1, 1]);
     assert_eq!(bodies(&node, "a").await.len(), 1);
@@ -222,7 +222,7 @@ async fn dead_letters_are_routed_by_their_cc_keys_unless_the_key_is_overridden()
     assert_eq!(values(&dead, ROUTING_KEY), ["new"]);
     assert_eq!(values(&dead, CC), [""; 0]);
     assert_eq!(values(&dead, ORIGINAL_CC), ["c1", "c2"]);
-    // Both dead letters have been transferred, so no more copies can arrive.
+    // Wait until both queues have finished dead-lettering, so that no more copies can arrive.
     for queue in ["plain", "other"] {
         node.until(queue, |queue| queue.moving == 0 && queue.totals.moved == 1).await;
     }

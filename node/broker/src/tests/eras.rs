@@ -1,5 +1,5 @@
-//! Tests of clients that keep running while a backup is restored, and still hold ids that the old
-//! cluster issued after the backup.
+//! Tests of clients that outlive a restore from a backup, and still hold receipts or ids that were
+//! issued after the backup was taken.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +46,8 @@ async fn receipts_and_message_ids_stay_unique_across_restores() {
     let old = with_jobs().await;
     let early = back_up(&old.session).await;
     let mut lost = vec![send_and_receive(&old, "jobs").await];
-    // Restore the same backup twice. Each cluster uses offset 0 for a different message.
+    // Restore the same backup twice. Each restored cluster reuses offset 0 for a new message, and
+    // must reject the receipts of the earlier clusters.
     for minutes in [1, 2] {
         let new = restored(&early, minutes).await;
         new.send_one("jobs", vec![2]).await;
@@ -58,7 +59,8 @@ async fn receipts_and_message_ids_stay_unique_across_restores() {
     let ids: BTreeSet<_> = lost.iter().map(|message| &message.message_id).collect();
     assert_eq!(ids.len(), 3);
     assert!(lost.is_sorted_by(|a, b| sequence_of(&a.message_id) < sequence_of(&b.message_id)));
-    // The original cluster's backup contains only the first message in `lost`.
+    // A later backup of the original cluster contains `lost[0]`, so only that receipt is valid
+    // after restoring it.
     let new = restored(&back_up(&old.session).await, 3).await;
     assert_eq!(settle(&new, "jobs", &lost[2], Action::Delete).await, Err(Code::LEASE_ENDED));
     assert_eq!(settle(&new, "jobs", &lost[0], Action::Acknowledge).await, Ok(()));

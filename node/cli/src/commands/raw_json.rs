@@ -1,8 +1,7 @@
 //! Splits JSON into values that keep their original text.
 //!
-//! serde_json's `RawValue` is avoided. With its feature flag, every `Value` in the program parses
-//! strings under a reserved key as JSON without a nesting limit, so a message could overflow the
-//! stack.
+//! serde_json's `RawValue` is not used, because enabling its Cargo feature makes all `Value`
+//! parsing unsafe: a crafted message could bypass the nesting limit and overflow the stack.
 
 use std::collections::BTreeMap;
 

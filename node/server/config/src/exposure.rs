@@ -21,8 +21,8 @@ impl Config {
         let named = self.listen.iter();
         let named = named.map(|(name, one)| (format!("listen.{name}.address"), &*one.address));
         let own = ("node.client_listen".to_owned(), &*self.node.client_listen);
-        // Gateways without an explicit address use the host of `client_listen`, which is checked
-        // too.
+        // Skip gateways without an address of their own. They use the host of `client_listen`,
+        // which is already checked.
         let gateways = GATEWAYS.iter().filter_map(|gateway| {
             Some((format!("node.{}", gateway.key), gateway.explicit_address(&self.node)?))
         });
@@ -42,7 +42,8 @@ impl Config {
             }
         }
         let has_mutual_tls = self.tls.is_required() && self.tls.authority_file.is_some();
-        // While TLS is optional, the node also accepts peers that lack the peer secret.
+        // During a migration to TLS, the peer secret is not enforced, so it does not count as
+        // authentication.
         let is_migrating = self.tls.is_on() && !self.tls.is_required();
         let peers_authenticate =
             has_mutual_tls || (self.access.peer_secret_file.is_some() && !is_migrating);

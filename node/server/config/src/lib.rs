@@ -135,8 +135,8 @@ impl Config {
         })?;
         self.telemetry.validate().map_err(|(key, reason)| joined("telemetry", &key, &reason))?;
         self.cluster.validate().map_err(|error| InvalidSetting {
-            // The field name already includes its section; the message has an extra `broker.`
-            // prefix.
+            // Unlike in the sections below, `error.field` is already the full key. Remove the wrong
+            // `broker.` prefix from the message.
             key: error.field.to_owned(),
             text: error.to_string().trim_start_matches("broker.").to_owned(),
         })?;
@@ -180,8 +180,8 @@ impl Config {
         signed.map_err(|error| invalid("sqs", error.field, &error))
     }
 
-    /// Checks that Raft's free disk space threshold is reached before those of storage. Raft can
-    /// reject writes gracefully, whereas storage can only stop the node.
+    /// Checks that, as the disk fills, Raft starts rejecting writes before the storage layer
+    /// reaches its own free space limits, which would stop the node.
     fn check_free_bytes(&self) -> Result<(), InvalidSetting> {
         let limit = self.raft.free_bytes_append_min;
         let segments = self.segments.free_bytes_min + self.segments.segment_bytes;

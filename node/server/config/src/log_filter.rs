@@ -17,15 +17,15 @@ pub enum FilterError {
     Level(String),
 }
 
-/// Crate names that are accepted as bare words. All other log targets contain `_` or `::`, so they
-/// cannot be confused with a misspelled level.
+/// Crate names that may appear alone in a log filter. Any other word without `_` or `::` is
+/// probably a misspelled log level.
 const MODULES: [&str; 7] = ["h2", "hyper", "kontiki", "openraft", "tokio", "tonic", "tower"];
 
 /// Parses a log filter: a level, or levels by module.
 ///
 /// # Errors
-/// The syntax is invalid, or the filter has no default level and contains a word that is neither a
-/// level nor a module.
+/// The syntax is invalid, or the filter appears to contain a misspelled level and sets no default
+/// level.
 pub fn filter(text: &str) -> Result<EnvFilter, FilterError> {
     // Accept the level names that other programs use.
     let normalize = |word: &str| match word.trim().to_ascii_lowercase().as_str() {

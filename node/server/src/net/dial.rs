@@ -40,16 +40,16 @@ impl PeerDialer {
         let endpoint = self.endpoint(address);
         let tls = self.guard.tls.as_ref().map(|(tls, _)| Arc::clone(tls));
         let secret = self.guard.secret.clone();
-        // Early in a migration to TLS, peers may not support TLS or the peer secret yet, so use
-        // neither.
+        // In the first phase of a migration to TLS, connect without TLS and without the peer
+        // secret, because peers may not support them yet.
         let dials_plain_text =
             tls.as_ref().is_some_and(|tls| tls.plain_text() == PlainText::Preferred);
         let (tls, secret) = if dials_plain_text { (None, None) } else { (tls, secret) };
         let timeout = Duration::from_millis(self.options.connect_timeout_ms);
         endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: http::Uri| {
             let (tls, secret) = (tls.clone(), secret.clone());
-            // Spawned because a channel polls its connector only while a request is pending, and a
-            // DNS lookup may outlast the request that started it.
+            // Connect in a separate task, so that a slow DNS lookup can finish even if the request
+            // that triggered it is canceled.
             let task = tokio::spawn(open(uri, tls, secret, timeout));
             async move { task.await.map_err(io::Error::other)?.map(TokioIo::new) }
         }))
@@ -58,8 +58,8 @@ impl PeerDialer {
     fn endpoint(&self, address: &str) -> Endpoint {
         let options = &self.options;
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap_or_else(|error| {
-            // Addresses are validated before they enter the catalog. If one is still not a valid
-            // URI, use an unreachable endpoint, so that callers get a connection error.
+            // This should not happen, because addresses are validated earlier. Return an
+            // unreachable endpoint, so that callers get a connection error.
             tracing::error!(address, %error, "invalid node address");
             Endpoint::from_static("http://127.0.0.1:0")
         });
@@ -136,7 +136,8 @@ impl Dialer for PeerDialer {
             return channel.clone();
         }
         if channels.len() >= self.options.addresses_max {
-            // Callers keep their clones, so connections in use stay open.
+            // Clearing the cache does not close connections that are in use, because their users
+            // hold clones of the channels.
             channels.clear();
         }
         let channel = self.connect(address);

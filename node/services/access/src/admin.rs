@@ -93,8 +93,8 @@ impl Authenticator {
         self.propose_change(Command::AlterUser(alter)).await
     }
 
-    /// Changes individual limits of a user's quota. The other limits keep their values; for a user
-    /// without a quota, these are this node's defaults.
+    /// Changes some limits of a user's quota and keeps the others. A user without a quota starts
+    /// from this node's default quota.
     ///
     /// # Errors
     /// The user does not exist, a limit is out of range, or the catalog is unavailable.

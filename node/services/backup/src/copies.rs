@@ -39,7 +39,8 @@ impl Copies {
         self.all.lock().expect("the lock is not poisoned")
     }
 
-    /// Pauses shards that this node leads for a backup, for at most `timeout`.
+    /// Pauses the given shards, which this node must lead, so that they can be backed up. The pause
+    /// lasts at most `timeout`.
     pub(crate) async fn hold(
         self: &Arc<Self>,
         backup: BackupId,
@@ -86,7 +87,7 @@ impl Copies {
         Ok(paused)
     }
 
-    /// Extends the lifetime of a backup's shard copies, or drops them if `end` is set.
+    /// Keeps a backup's shard snapshots from expiring. If `end` is set, drops them instead.
     pub(crate) fn keep(&self, backup: BackupId, end: bool) -> Result<(), Error> {
         if end {
             self.end(backup);

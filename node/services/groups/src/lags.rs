@@ -1,8 +1,8 @@
 //! Consumer lag metrics for the groups whose shards this node leads.
 //!
-//! Committed offsets are stored locally, but end offsets mostly have to be requested from other
-//! nodes. That is done periodically, in batches, using at most 2% of a core. It covers only groups
-//! that have members, were [recently used](crate::recent), or were exported last time.
+//! Committed offsets are local, but most end offsets must be requested from other nodes. Lag is
+//! therefore computed periodically, using at most 2% of a core. Only groups that have members, were
+//! [recently used](crate::recent) or already have a lag metric are included.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,13 +30,14 @@ use crate::recent::used_ms;
 
 /// Minimum interval between two recomputations of the lag of all groups.
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// The interval between lag recomputations is at least this long per group that has members.
+/// Each group with members adds this much to the minimum interval between lag recomputations.
 const INTERVAL_PER_GROUP: Duration = Duration::from_millis(30);
-/// After each request for end offsets, pause for this multiple of the request's duration.
+/// To limit the load, each request for end offsets is followed by a pause this many times as long
+/// as the request took.
 const PAUSE_FACTOR: u32 = 50;
 /// Number of groups to read before yielding to other tasks.
 const GROUPS_PER_YIELD: usize = 100;
-/// One in this many exported lag series is reserved for empty groups that have lag, because their
+/// One in this many lag metrics is reserved for groups that have lag but no members, whose
 /// consumers may have crashed.
 const RESERVED_DIVISOR: usize = 10;
 
@@ -60,7 +61,8 @@ type LagsByGroup = BTreeMap<(ShardId, String), GroupLag>;
 /// The most recently computed lag of the consumer groups.
 #[derive(Debug, Default)]
 pub(crate) struct LagCache {
-    /// The exported groups, and the number of omitted groups.
+    /// The groups whose lag is exported as metrics, and the number of groups omitted because of the
+    /// limit.
     exported: Mutex<(LagsByGroup, usize)>,
     /// Triggers an early recomputation of the groups' lag.
     pub(crate) refresh: Notify,
@@ -71,8 +73,8 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
     let interval =
         INTERVAL_MIN.min(Duration::from_millis(groups.node.options.timers.expiry_check_ms));
     let max = groups.node.options.groups.gauges_max;
-    // Groups selected in the previous iteration are checked again, so that newer groups cannot
-    // displace one that has lag.
+    // The groups whose lag was exported last time. They are rechecked even if they are inactive, so
+    // that a lagging group keeps its metric.
     let mut candidates: BTreeSet<(ShardId, String)> = BTreeSet::new();
     loop {
         let mut names: BTreeSet<(ShardId, String)> = groups.active_groups().into_iter().collect();
@@ -97,8 +99,8 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
     }
 }
 
-/// Selects at most `max` groups whose lag is exported as metrics. Groups with members come first,
-/// highest lag first. Empty groups follow: those with lag first, then by most recent use.
+/// Selects at most `max` groups to export lag metrics for. Prefers groups with members and high
+/// lag, then empty groups with lag, then recently used ones.
 fn select(found: LagsByGroup, max: usize) -> LagsByGroup {
     // Omit groups with unknown lag instead of reporting zero.
     let known = found.into_iter().filter(|(_, one)| !one.unknown);
@@ -135,16 +137,16 @@ async fn collect_shard(
         let had_members = head.epoch > 0;
         let lag = GroupLag { has_members, had_members, used_ms, ..GroupLag::default() };
         let mut named = groups.with_topic_names(committed);
-        // Count partitions without a commit only if the group has no commits at all. A group that
-        // starts at the end never commits in an idle partition, whose old records would count as
-        // lag forever.
+        // Normally, lag covers only partitions with a committed offset: in the others, the group
+        // may have skipped old records on purpose. If it has no commits at all, count the
+        // uncommitted partitions too.
         if named.is_empty() {
             match Coordinator::load(Limits::default(), head.epoch, &members, 0) {
                 Ok(stored) => groups.add_uncommitted(&stored.describe(), &mut named),
                 Err(error) => tracing::debug!(group = name, %error, "failed to decode members"),
             }
         }
-        // Skip a group without partitions: its lag is unknown, not zero.
+        // If the group has no known partitions, export no lag for it instead of a lag of zero.
         if named.is_empty() {
             continue;
         }

@@ -1,4 +1,5 @@
-//! Forwards members' join, heartbeat and leave requests to the coordinator, and checks patterns.
+//! Forwards members' join, heartbeat and leave requests to the group coordinator, and authorizes
+//! their topic patterns.
 
 use kontiki_coordinator::{CoordinatorRequest, CoordinatorResponse, GroupRejection, Pattern};
 use kontiki_shards::{Code, Error, Kind, Routing};

@@ -25,7 +25,7 @@ use crate::state::Queues;
 const REMOVABLE: &str = "kontiki.dlq.";
 /// Initial interval for polling a redrive's progress; doubles after each poll.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum polling interval.
+/// Maximum interval for polling a redrive's progress.
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// A request to start a redrive.

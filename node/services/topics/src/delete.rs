@@ -46,7 +46,8 @@ impl Topics {
         let partitions = match outcome {
             Ok(Reply::TopicDeleted { partitions }) => partitions,
             Ok(_) => return Err(unexpected_reply(topic)),
-            // An earlier attempt already deleted the topic, and the catalog has since forgotten it.
+            // The topic is unknown because an earlier attempt of this request deleted it, so report
+            // success.
             Err(error) if maybe_before && error.code == unknown_topic_code => Vec::new(),
             Err(error) => return Err(entity.named(topic, error)),
         };
@@ -54,9 +55,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Marks a deleted topic's partitions as deleted on their shards, so that clients with stale
-    /// metadata are rejected. Best effort: a background task later removes the rows and handles any
-    /// partitions missed here.
+    /// Tells the shards of a deleted topic to reject further requests for its partitions. Failures
+    /// are ignored, because a background task retries them.
     async fn close_partitions(&self, partitions: Vec<PartitionPlacement>) {
         let deadline = Instant::now() + Duration::from_millis(self.node.options.topics.visible_ms);
         let closed = partitions.into_iter().map(|at| async move {

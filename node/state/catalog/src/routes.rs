@@ -1,7 +1,7 @@
 //! In-memory exchanges and bindings, with their indexes.
 //!
-//! Each binding uses about 300 bytes plus its strings. [`RoutingChange`] reports a command's
-//! changes to the routing table.
+//! Each binding uses about 300 bytes plus its strings. Changes are reported as [`RoutingChange`]s,
+//! so that each node can update its routing table.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -12,15 +12,15 @@ use std::sync::Arc;
 use super::exchange::{Binding, BindingId, Destination, Exchange, Route};
 use crate::rejection::{ExchangeRejection, Rejection};
 
-/// A change to an exchange or binding. Applied in the order emitted, each change leaves a
-/// consistent state.
+/// A change to an exchange or binding. Changes must be applied in the order in which they are
+/// reported.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RoutingChange {
     /// An exchange was created.
     ExchangeCreated(Arc<Exchange>),
     /// An exchange's alternate exchange or client-defined metadata changed.
     ExchangeAltered(Arc<Exchange>),
-    /// An exchange was deleted. Its bindings were removed by earlier changes.
+    /// An exchange was deleted. The removal of its bindings is reported before this.
     ExchangeDeleted(Arc<Exchange>),
     /// A binding was created.
     Bound(Arc<Binding>),
@@ -28,7 +28,8 @@ pub enum RoutingChange {
     Unbound(Arc<Binding>),
 }
 
-/// A binding that is ordered by its route.
+/// A binding, wrapped so that it sorts by its `Route`: source exchange, destination and routing
+/// key.
 #[derive(Debug, Clone)]
 struct ByRoute(Arc<Binding>);
 
@@ -65,7 +66,8 @@ pub struct Routes {
     bindings: BTreeMap<BindingId, Arc<Binding>>,
     by_route: BTreeSet<ByRoute>,
     incoming: BTreeMap<Destination, BTreeSet<BindingId>>,
-    /// Bindings whose queue was deleted and then recreated with the same name, by source exchange.
+    /// Suspended bindings (their queue was deleted) that can be reactivated because a queue of that
+    /// name exists again. Keyed by source exchange.
     resumable: BTreeSet<(String, BindingId)>,
     suspended_count: usize,
 }
@@ -101,7 +103,8 @@ impl Routes {
         self.bindings.len()
     }
 
-    /// Returns the number of [suspended](Destination::Suspended) bindings, whose queue was deleted.
+    /// Returns the number of bindings that are [kept](Destination::Suspended) although their queue
+    /// was deleted.
     pub fn suspended_count(&self) -> usize {
         self.suspended_count
     }
@@ -126,15 +129,14 @@ impl Routes {
         self.bindings_starting_at(Route::first_of(source))
     }
 
-    /// Returns the bindings of the exchange `source`, except [suspended](Destination::Suspended)
-    /// ones, whose queue was deleted.
+    /// Returns the bindings of the exchange `source`, except those whose queue was deleted.
     pub fn active_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
-        // Bindings to deleted queues sort last.
+        // `take_while` is enough, because bindings to deleted queues sort last.
         self.bindings_from(source).take_while(|binding| !is_suspended(binding))
     }
 
-    /// Returns the exchange's bindings whose queue was deleted and then recreated with the same
-    /// name.
+    /// Returns the exchange's bindings that can be reactivated: their queue was deleted, but a
+    /// queue of that name exists again.
     pub fn resumable_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
         let key = |id| (source.to_owned(), BindingId(id));
         self.resumable.range(key(0)..=key(u64::MAX)).filter_map(|(_, id)| self.bindings.get(id))
@@ -174,7 +176,7 @@ impl Routes {
                 path.reverse();
                 return Err(ExchangeRejection::Loop { path }.into());
             }
-            // Skip the bindings to queues, which sort first.
+            // Start at the first exchange-to-exchange binding. Bindings to queues sort before it.
             let destination = Destination::Exchange(String::new());
             for binding in
                 self.bindings_starting_at(Route { destination, ..Route::first_of(&current) })
@@ -198,8 +200,8 @@ impl Routes {
         self.exchanges.remove(name).expect("the exchange to remove exists")
     }
 
-    /// Records whether the bindings of a deleted queue can be reactivated, which they can while a
-    /// queue with that name exists.
+    /// Marks the bindings of the deleted queue `queue` as ready to be reactivated, or not. They are
+    /// ready while a new queue has that name.
     pub(super) fn set_resumable(&mut self, queue: &str, is_resumable: bool) {
         let Some(ids) = self.incoming.get(&Destination::Suspended(queue.to_owned())) else {
             return;

@@ -1,4 +1,5 @@
-//! Applies partition commands to queue state: create, alter, delete, and raise the feature level.
+//! Updates a queue's state when its underlying partition is created, altered or deleted, or when
+//! the feature level is raised.
 
 use kontiki_state_core::apply::Context;
 use kontiki_storage::engine::KeyRange;
@@ -13,8 +14,8 @@ use crate::partition::{Partitions, QueueHooks};
 /// A key range with fewer rows than this is deleted row by row, because a range tombstone slows
 /// every later read.
 const POINT_DELETES_MAX: usize = 256;
-/// A queue that has stored more messages than this may have too many tombstones to scan, so its
-/// rows are deleted by range.
+/// If a queue has held more messages than this over its lifetime, its rows are deleted by range,
+/// because a scan could hit too many tombstones.
 const SCANNED_MESSAGES_MAX: u64 = 10_000;
 
 impl QueueHooks for Queues {
@@ -53,8 +54,8 @@ impl QueueHooks for Queues {
 
     fn must_drain(&self, queue: PartitionId, since_ms: i64, has_dead_letter: bool) -> bool {
         self.get(queue).is_some_and(|queue| {
-            // Messages that expired before the deletion may still have to be dead-lettered, if the
-            // queue's timer is overdue.
+            // If the queue's timer was due before the deletion, expired messages may still need to
+            // be dead-lettered.
             let is_due = queue.due_ms.is_some_and(|due_ms| due_ms <= since_ms);
             queue.moving() > 0 || (is_due && has_dead_letter)
         })

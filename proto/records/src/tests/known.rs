@@ -69,7 +69,8 @@ fn the_builder_writes_the_frozen_bytes() {
     let producer = Producer { id: 7, epoch: 3, base_sequence: 11 };
     let batch = builder.finish(Compression::None, Some(producer)).unwrap();
     let mut frozen = unhex(frozen::NONE).to_vec();
-    // The independent encoder writes leader epoch 0; the checksum does not cover this field.
+    // The expected bytes come from another encoder, which writes leader epoch 0 instead of -1.
+    // Patch that field; the checksum does not cover it.
     frozen[12..16].copy_from_slice(&(-1_i32).to_be_bytes());
     assert_eq!(batch.bytes(), &frozen);
     assert_eq!(batch.header().producer, Some(producer));

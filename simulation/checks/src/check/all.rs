@@ -1,5 +1,5 @@
-//! All checks in execution order. Lower layers come first, because a violation there explains
-//! violations in the layers above.
+//! All checks of a simulation run, in execution order. The most basic guarantees come first,
+//! because violating one of them often makes later checks fail too.
 
 use super::acknowledged_not_lost::ACKNOWLEDGED_NOT_LOST;
 use super::attempts_exact::{ATTEMPTS_EXACT, NO_MORE_THAN_ASKED};

@@ -5,8 +5,8 @@ use crate::history::{Op, OpId, OpResponse, Outcome, PartitionName, Producer, Rec
 
 const WRITER: u32 = 1;
 
-/// Builds the record of a run in which node 1 is healthy from 100 to 400 ms and acknowledges writes
-/// at the given times.
+/// Builds a simulation history in which node 1 is healthy from 100 to 400 ms and acknowledges
+/// writes at the given times.
 fn evidence(acknowledged: &[Ms]) -> Evidence {
     let scenario = ScenarioRecord {
         name: "leader-stall".to_owned(),
@@ -36,7 +36,8 @@ fn evidence(acknowledged: &[Ms]) -> Evidence {
     evidence
 }
 
-/// Applies one change to a passing run and returns the resulting violation.
+/// Applies `change` to a history that passes the check, and returns the violation that the check
+/// then reports.
 fn violation_after(change: impl FnOnce(&mut ScenarioRecord, &mut Op)) -> Violation {
     let mut evidence = evidence(&[200, 300]);
     change(evidence.scenario.as_mut().unwrap(), &mut evidence.history.ops[0]);

@@ -17,22 +17,22 @@ pub(super) struct Membership<'e> {
     pub(super) ownerships: Vec<Ownership<'e>>,
     /// The accepted commits.
     pub(super) commits: Vec<Commit<'e>>,
-    /// Invocation time of the last request that a coordinator accepted. The session was renewed at
-    /// this time or later.
+    /// When the member sent its last request that the coordinator accepted. Its session timeout
+    /// cannot have started earlier.
     pub(super) last_active: Ms,
     /// Set if the client was notified that it is no longer a member.
     pub(super) eviction: Option<Eviction<'e>>,
     /// The member's fetch operations.
     reads: Vec<&'e Op>,
-    /// Whether an earlier reconnect attempt with an unknown outcome may still arrive and replace
-    /// the member's next connection.
+    /// Whether an earlier reconnect request may still be in flight. If it arrives late, it can
+    /// displace the member's newer connection.
     has_pending_resume: bool,
 }
 
 /// A member's ownership of a partition, from its assignment until its release.
 pub(super) struct Ownership<'e> {
     pub(super) at: &'e PartitionName,
-    /// The operation that returned the assignment; `assigned_at` is its return time.
+    /// The operation that assigned the partition to the member.
     pub(super) op: &'e Op,
     pub(super) assigned_at: Ms,
     pub(super) epoch: i32,
@@ -60,8 +60,8 @@ pub(super) struct Commit<'e> {
 pub(super) struct Eviction<'e> {
     pub(super) op: &'e Op,
     pub(super) at: Ms,
-    /// Whether the removal from the group was justified: the member had not released a revoked
-    /// partition, or another of its own connections may have replaced this one.
+    /// Whether the eviction had a valid cause: the member failed to release a revoked partition, or
+    /// its own delayed reconnect may have displaced its connection.
     pub(super) is_justified: bool,
 }
 
@@ -192,7 +192,7 @@ pub(super) fn by_group<'e>(
     groups
 }
 
-/// Returns, per partition, the highest offset delivered to any of `members` over time.
+/// For each partition, returns how far `members` had read at each point in time.
 pub(super) fn delivered<'e>(members: &[&Membership<'e>]) -> RunningMaxima<'e> {
     running_maxima(members.iter().flat_map(|membership| membership.reads()).filter_map(
         |(at, op)| {

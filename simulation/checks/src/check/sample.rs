@@ -68,8 +68,8 @@ impl Sample {
         self.op(Call::DeleteRecords { at: part(), before }, OpResponse::LogStart(before));
     }
 
-    /// Sets the partition's contents at the end of the run: the records with the given numbers,
-    /// from `log_start` on.
+    /// Sets the partition's final contents: the test records identified by `numbers`, starting at
+    /// offset `log_start`.
     pub(super) fn log(&mut self, log_start: u64, high_watermark: u64, numbers: &[u64]) {
         let log = FinalLog { log_start, high_watermark, records: fetched_from(log_start, numbers) };
         self.evidence.logs.entry("t".to_owned()).or_default().insert(0, log);

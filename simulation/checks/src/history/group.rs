@@ -14,8 +14,8 @@ pub enum GroupCall {
     },
     /// Resumes the membership on a new connection, keeping the owned partitions.
     Resume,
-    /// Reads the next message of the member's stream. Recorded only if the message is an assignment
-    /// or an eviction.
+    /// Waits for the coordinator's next message to the member. It appears in the history only if it
+    /// is an assignment or an eviction.
     #[serde(rename = "Hear")]
     Poll,
     /// Releases revoked partitions, so that they can be assigned to other members.
@@ -26,7 +26,8 @@ pub enum GroupCall {
     Leave,
     /// Queries the group's committed offsets.
     Describe,
-    /// After the faults end, waits until each partition has an owner and is read to its end.
+    /// The final step, after all faults have ended: waits until every partition is assigned to a
+    /// member and read to its end.
     Gather,
 }
 

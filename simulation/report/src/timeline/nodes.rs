@@ -119,8 +119,8 @@ fn ended(leadership: Leadership, until: Ms) -> Leadership {
     Leadership { span: Span { until, ..leadership.span }, ..leadership }
 }
 
-/// Extracts the node ids from a fault's detail text: words such as `n2`, or a list of numbers in
-/// brackets.
+/// Extracts the node ids from the description of a fault, where they appear as `n2` or as a list
+/// like `[1, 3]`.
 pub(super) fn nodes_in(detail: &str) -> Vec<u32> {
     let words = |text: &'_ str, prefix: &str| -> Vec<u32> {
         let words = text.split(|c: char| !c.is_ascii_alphanumeric());

@@ -23,7 +23,7 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         }
         let (queue, node) = (format!("deleted-{round}"), ledger.any_node());
         ledger.create(&queue, None, Some(DEAD_LETTERS)).await?;
-        // Sometimes use more messages than a queue can dead-letter in one command.
+        // Sometimes send so many messages that dead-lettering them takes several Raft commands.
         let count_max = if ledger.context.rng.random_bool(0.15) { 600 } else { 20 };
         let count = ledger.context.rng.random_range(count_max / 2..count_max);
         let batch = ledger.batch(count, 0);
@@ -42,8 +42,8 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
     ledger.list(DEAD_LETTERS, &rejected).await.map(drop)
 }
 
-/// Retries deleting a queue until it succeeds. No such queue may remain, because its messages are
-/// not checked at the end of the run.
+/// Deletes a queue, retrying until it succeeds. If the queue survived, the checks at the end of the
+/// run would not cover its messages.
 async fn delete_with_retries(ledger: &Ledger, queue: String) -> Result<(), String> {
     let admin = ledger.context.client.admin();
     let delete =

@@ -72,7 +72,8 @@ impl ConsumeArgs {
     }
 }
 
-/// Returns a hint if the output file is named like a format: in `kubectl`, `-o` selects the format.
+/// Returns a warning if the output file has a name like `json`. The user probably expected `-o` to
+/// select a format, as it does in `kubectl`.
 fn format_hint(path: &Path) -> Option<String> {
     let name = path.to_str()?;
     let formats = ["json", "jsonl", "yaml", "wide", "text", "human"];
@@ -132,7 +133,8 @@ pub(super) async fn run(args: ConsumeArgs, globals: &Globals) -> Result<(), Comm
 }
 
 fn consumer(client: &Client, args: &ConsumeArgs) -> Result<Consumer, CommandError> {
-    // With `--from earliest`, skip records that were deleted after the start offset was resolved.
+    // With `--from earliest`, the oldest records may be deleted before they are read. Skip them
+    // instead of failing.
     let is_earliest = args.from() == Start::At(Position::Earliest);
     let on_out_of_range = if is_earliest { OutOfRange::Earliest } else { OutOfRange::Error };
     Ok(client.consumer(ConsumerOptions { on_out_of_range, ..ConsumerOptions::default() })?)
@@ -202,7 +204,8 @@ async fn start_offsets(
     }
     found.extend(offsets(client, &args.topic, partitions, at).await?);
     if let Start::Last(count) = args.from() {
-        // With --until-end, count back from the offsets at which reading stops.
+        // For `last:N`, subtract N from the end offsets. With --until-end, reuse the end offsets at
+        // which reading will stop.
         let ends = match args.until_end {
             true => until.clone(),
             false => offsets(client, &args.topic, partitions, At::Latest(true)).await?,

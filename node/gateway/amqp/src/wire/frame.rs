@@ -23,8 +23,8 @@ pub(crate) struct Frame<'a> {
     pub(crate) payload: &'a [u8],
 }
 
-/// Parses the first frame; `None` if it is incomplete. As in RabbitMQ, the payload alone may be
-/// `frame_max` bytes long, because some clients ignore the frame overhead.
+/// Parses the first frame in `bytes`; `None` if it is incomplete. As in RabbitMQ, `frame_max`
+/// limits only the payload, because some clients do not count the frame's overhead.
 pub(crate) fn parse(bytes: &[u8], frame_max: usize) -> Result<Option<Frame<'_>>, AmqpError> {
     let Some((&[kind, high, low, size @ ..], rest)) = bytes.split_first_chunk::<7>() else {
         return Ok(None);

@@ -1,5 +1,5 @@
-//! Replica placement. The cluster chooses the number and location of replicas; a client's choice is
-//! accepted only if the cluster satisfies it anyway.
+//! Validates the replica counts and assignments in Kafka requests. The cluster places replicas
+//! itself, so it accepts only requests that its own placement satisfies.
 
 use std::collections::BTreeSet;
 

@@ -39,7 +39,7 @@ async fn only_api_versions_is_allowed_before_authentication() {
     assert_eq!(client.call(4, &ApiVersionsRequest::default()).await.error_code, 0);
     client.send(12, &MetadataRequest::default()).await;
     assert!(client.read().await.is_none());
-    // Exceeds the size limit for unauthenticated requests.
+    // A request above the size limit for unauthenticated clients closes the connection.
     let mut client = node.connect().await;
     let head = [&(100_000_i32).to_be_bytes()[..], &[0, 36, 0, 2, 0, 0, 0, 0]].concat();
     tokio::io::AsyncWriteExt::write_all(&mut client.stream, &head)

@@ -19,10 +19,11 @@ use crate::wire::{Member, Writer};
 const RESULTS: Member = Member::new("Results", "ListMessageMoveTasksResultEntry");
 const RATE: &str = "MaxNumberOfMessagesPerSecond";
 const RATE_MAX: u32 = 500;
-/// The header that names a message's original queue: the default destination of a move task.
+/// The header that names the queue from which a message was dead-lettered. By default, a message
+/// move task returns the message there.
 const ORIGIN: &str = "kontiki.dlq.original-queue";
-/// Maximum number of messages whose original queue is checked for permission before a message move
-/// task starts.
+/// Maximum number of messages that are scanned before a message move task starts, to check that the
+/// caller may send to their original queues.
 const ORIGINS_MESSAGES_MAX: usize = 100_000;
 /// Number of queues or messages to read per call.
 const PAGE: u32 = 200;
@@ -94,11 +95,12 @@ pub(super) async fn cancel(call: &RequestContext<'_>, out: &mut Writer) -> Resul
     Ok(())
 }
 
-/// Fails if a message would return to a queue whose policy denies the caller `SendMessage`. The
-/// broker checks the cluster's access rules, but does not evaluate policies.
+/// Fails if a redrive would return a message to a queue whose SQS policy denies the caller
+/// `SendMessage`. The gateway must check this, because the broker ignores SQS policies.
 async fn check_origins(call: &RequestContext<'_>, source: &str) -> Result<(), Fault> {
     let denying = denying_queues(call)?;
-    // Skip the expensive scan of all messages if no queue policy denies the caller.
+    // If no queue's policy denies the caller, there is no need to scan the messages for their
+    // original queues.
     if denying.is_empty() {
         return Ok(());
     }
@@ -109,8 +111,8 @@ async fn check_origins(call: &RequestContext<'_>, source: &str) -> Result<(), Fa
             if let Some(origin) = header(&message.headers, ORIGIN)
                 && denying.contains(origin)
             {
-                // Fails with the same error and audit entry as if the caller had named this queue
-                // as the destination.
+                // Authorize against this queue, so that the error and audit entry are the same as
+                // for an explicit destination.
                 call.queue_named(origin, Sqs::SendMessage, None)?;
             }
         }

@@ -50,8 +50,8 @@ pub(super) async fn send_batch(
 ) -> Result<(), Fault> {
     let (ids, entries) = BATCH.read(call.input)?;
     for entry in &entries {
-        // If an entry lacks an ID that FIFO queues require, SQS rejects the whole batch. The error
-        // code differs from that of `SendMessage`.
+        // As in SQS, one entry without a required FIFO group or deduplication ID fails the whole
+        // batch, with a different error code than in `SendMessage`.
         fifo_rules(queue).check(*entry).map_err(|fault| Fault::invalid(fault.message))?;
     }
     let all: Vec<_> = entries.into_iter().map(|entry| parse_message(queue, entry)).collect();
@@ -86,8 +86,8 @@ async fn store_entries(
     if !queue.info.settings.admits_individually() {
         return Ok(store(queue, messages).await?.into_iter().map(Ok).collect());
     }
-    // Calling `store` fixes a message's position in the queue, so awaiting the results concurrently
-    // keeps the order.
+    // Each `store` call enqueues its message before returning a future, so awaiting the futures
+    // concurrently preserves the order.
     let calls = messages.into_iter().map(|message| store(queue, vec![message]));
     let results = join_all(calls.collect::<Vec<_>>()).await;
     Ok(results.into_iter().map(|sent| sent.map(|mut sent| sent.remove(0))).collect())

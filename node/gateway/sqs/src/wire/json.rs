@@ -10,7 +10,8 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 use super::{VALUES_MAX, Value};
 use crate::fault::{Code, Fault, truncated};
 
-/// Parses a request body. Returns the parameters and the number of values; none if it is empty.
+/// Parses a JSON request body. Returns its parameters and the number of JSON values in it. An empty
+/// body has no parameters.
 pub(crate) fn parse(body: &Bytes) -> Result<(Value, usize), Fault> {
     if body.is_empty() {
         return Ok((Value::Null, 0));
@@ -21,7 +22,7 @@ pub(crate) fn parse(body: &Bytes) -> Result<(Value, usize), Fault> {
 
 /// Parses a JSON object embedded in a parameter, such as a policy.
 pub(crate) fn parse_document(text: &str) -> Result<Document, String> {
-    // Check for duplicates first: serde_json would keep the last of two equal keys.
+    // Reject duplicate keys first, because serde_json would silently keep the last value.
     parse_object(&Bytes::copy_from_slice(text.as_bytes()))?;
     serde_json::from_str(text).map_err(|error| error.to_string())
 }

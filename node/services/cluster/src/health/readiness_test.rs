@@ -27,14 +27,14 @@ fn placement(shard: u32) -> Placement {
     }
 }
 
-/// A catalog shard and a data shard, both led by node 1, as seen by node 3.
+/// The view of node 3 on a cluster in which node 1 leads the catalog and one data shard.
 struct Fixture {
     gate: Readiness,
     started: Instant,
     placements: [Placement; 2],
     /// Whether each shard has a leader.
     has_leader: [bool; 2],
-    /// For each shard: the applied index of the leader and of this node.
+    /// For each shard: `[the leader's applied index, this node's applied index]`.
     applied: [[u64; 2]; 2],
     /// This node's replica of the data shard.
     here: ReplicaId,
@@ -103,14 +103,14 @@ fn replicas_must_reach_the_index_of_the_first_check() {
     fixture.applied = [[100, 40], [50, 20]];
     let catalog = Err("this node's copy of the catalog has not caught up yet".to_owned());
     assert_eq!(fixture.check(0), catalog);
-    // The leader has advanced, but this node only has to reach the index that the leader had at the
-    // first check.
+    // The leader has applied more entries since. This node needs to reach only the index that the
+    // leader had at the first readiness check.
     fixture.applied = [[200, 100], [50, 20]];
     let data = Err("1 of 2 replicas on this node have not caught up yet: shard 1".to_owned());
     assert_eq!(fixture.check(1), data);
     fixture.applied = [[300, 299], [90, 50]];
     assert_eq!(fixture.check(2), Ok(()));
-    // Lag after startup does not affect readiness.
+    // Once the node is ready, it stays ready even if a replica falls behind.
     fixture.applied[1] = [9_000, 60];
     assert_eq!(fixture.check(3), Ok(()));
 }
@@ -149,7 +149,7 @@ fn waiting_for_a_shard_without_quorum_times_out() {
     let mut third = placement(2);
     third.voters = vec![replica(3, 1), replica(4, 1), replica(5, 1)];
     fixture.placements[0].shard = ShardId::CATALOG;
-    // Shard 1 works, but no node reports on shard 2.
+    // No node reports a status for shard 2, so the readiness check waits until its timeout.
     fixture.placements[1] = third;
     fixture.has_leader = [true, true];
     assert!(fixture.check(1).is_err());

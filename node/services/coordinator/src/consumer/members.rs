@@ -21,8 +21,8 @@ pub(super) struct Member {
     /// Deadline by which the member must acknowledge its pending revocations.
     pub(super) revoke_until: Option<u64>,
     pub(super) long_poll: Option<LongPoll>,
-    /// Partitions that were just assigned to the member. Until the given time, its heartbeats need
-    /// not list them as owned.
+    /// Newly assigned partitions, each with the deadline until which the member's heartbeats may
+    /// still omit it from their owned partitions.
     pub(super) recently_assigned: BTreeMap<TopicPartition, u64>,
 }
 
@@ -31,9 +31,11 @@ pub(super) struct Member {
 pub(super) struct LongPoll {
     pub(super) token: Token,
     pub(super) until: u64,
-    /// The member's epoch when the heartbeat arrived. A change triggers the response.
+    /// The member's epoch when the heartbeat arrived. The heartbeat is answered as soon as the
+    /// epoch changes.
     pub(super) epoch: i32,
-    /// The member's assignment when the heartbeat arrived. A change triggers the response.
+    /// The member's assignment when the heartbeat arrived. The heartbeat is answered as soon as the
+    /// assignment changes.
     pub(super) assignment: Partitions,
 }
 
@@ -93,8 +95,8 @@ impl Member {
         let missed_response = || {
             let owned = request.owned.as_ref()?;
             let is_assigned = |at| assigned.0.contains_key(at) || revoking.0.contains_key(at);
-            // A member can be several epochs behind if another node forwards its heartbeats,
-            // because several responses in a row may be lost.
+            // Normally only the previous epoch is accepted. If another node forwards the
+            // heartbeats, several responses in a row can be lost, so accept any earlier epoch.
             let is_earlier_epoch =
                 reported == *previous_epoch || request.connection.is_some() && reported < *epoch;
             (is_earlier_epoch && owned.0.iter().all(is_assigned)).then_some(())
@@ -150,8 +152,8 @@ impl Member {
         Ok(found)
     }
 
-    /// Checks a commit's epoch. An older epoch is accepted for partitions that the member has owned
-    /// continuously since that epoch.
+    /// Checks the member epoch of an offset commit. An older epoch is accepted for partitions that
+    /// the member has owned ever since that epoch.
     pub(super) fn check_commit(
         &self,
         by: &Committer,

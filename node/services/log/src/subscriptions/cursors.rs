@@ -21,16 +21,16 @@ pub(super) struct PartitionCursor {
     pub(super) shard: ShardId,
     /// Offset at which the next fetch from the partition's leader starts.
     pub(super) next: u64,
-    /// All records below this offset were delivered or do not match.
+    /// All records below this offset were either delivered or skipped by the subscription's filter.
     pub(super) delivered: u64,
-    /// Offset after the last delivered record. Non-matching records beyond it can be committed
-    /// without an acknowledgment.
+    /// Offset after the last record that was sent to the client. Later records that the filter
+    /// skipped need no acknowledgment.
     last_record: u64,
     /// The client has acknowledged all records below this offset.
     acknowledged: u64,
     committed: u64,
-    /// Whether the leader returned an error. The partition is then skipped until the next catalog
-    /// refresh.
+    /// Whether the last fetch from the partition's leader failed. The partition is skipped until
+    /// the subscription next updates its partition list.
     pub(super) failed: bool,
 }
 
@@ -40,7 +40,8 @@ impl PartitionCursor {
         PartitionPosition { topic, partition, offset: self.delivered }
     }
 
-    /// Returns the offset that a durable subscription may commit.
+    /// Returns the offset up to which every record was acknowledged or filtered out, and which can
+    /// therefore be committed.
     fn committable(&self) -> u64 {
         if self.acknowledged >= self.last_record { self.delivered } else { self.acknowledged }
     }
@@ -61,13 +62,14 @@ pub(super) struct Cursors {
     readable: NameFilter,
     /// Matching topics, each with the number of its partitions that have a cursor.
     topics: BTreeMap<TopicId, usize>,
-    /// Topics with a lower id have already been matched against the pattern.
+    /// The lowest topic id that has not been checked against the subscription's topic pattern yet.
     next_topic: TopicId,
     /// Catalog version at which the set of partitions was last updated.
     version: CatalogVersion,
     pub(super) all: BTreeMap<PartitionId, PartitionCursor>,
     numbers: BTreeMap<(Arc<str>, u32), PartitionId>,
-    /// Partitions whose position has changed since it was last sent to the client.
+    /// Partitions whose position has changed without the client being told, for example because
+    /// records were filtered out.
     moved: BTreeSet<PartitionId>,
     /// Partitions whose position has changed since it was last committed.
     uncommitted: BTreeSet<PartitionId>,
@@ -88,15 +90,15 @@ impl Cursors {
         }
     }
 
-    /// Whether `catalog` is older than the version last seen, as happens while a node rebuilds a
-    /// corrupt catalog replica. Topics missing from it must not be treated as deleted.
+    /// Whether `catalog` is older than one that this subscription has already seen, for example
+    /// while the node rebuilds its catalog replica. Topics that it lacks may still exist.
     pub(super) fn is_ahead_of(&self, catalog: &Catalog) -> bool {
         catalog.version() < self.version
     }
 
-    /// Adds and removes partitions to match the catalog, unless [the catalog is
-    /// stale](Self::is_ahead_of). New partitions start at their log start offset;
-    /// [`set_start`](Self::set_start) overrides that.
+    /// Updates the subscription's partitions to match `catalog`, unless that is
+    /// [outdated](Self::is_ahead_of). New partitions are read from the beginning unless
+    /// [`set_start`](Self::set_start) is called.
     pub(super) fn refresh(&mut self, catalog: &Catalog) -> PartitionChanges {
         let mut change = PartitionChanges::default();
         if self.is_ahead_of(catalog) {
@@ -161,7 +163,8 @@ impl Cursors {
     fn remove(&mut self, id: PartitionId) {
         if let Some(cursor) = self.all.remove(&id) {
             let name = (cursor.topic, cursor.number);
-            // The name may now belong to a newer topic.
+            // Keep the entry if it now refers to a partition of a recreated topic with the same
+            // name.
             if self.numbers.get(&name) == Some(&id) {
                 self.numbers.remove(&name);
             }
@@ -181,8 +184,8 @@ impl Cursors {
         }
     }
 
-    /// Rewinds a cursor to the log end offset. A cursor can be past the end if its offset came from
-    /// a deleted topic with the same name.
+    /// Moves a partition's read position back to the log end offset `end`. It can be beyond the end
+    /// if the topic was deleted and recreated.
     pub(super) fn rewind(&mut self, id: PartitionId, end: u64) {
         let Some(cursor) = self.all.get_mut(&id) else { return };
         cursor.next = end;
@@ -197,8 +200,8 @@ impl Cursors {
         self.numbers.get(&(Arc::clone(&position.topic), position.partition)).copied()
     }
 
-    /// Records that all records below `offset` were delivered or do not match. `last_record` is the
-    /// offset after the last delivered record, if there was one.
+    /// Advances a partition's delivery position to `offset`. `last_record` is the offset after the
+    /// last record sent to the client; `None` if the filter matched none.
     pub(super) fn deliver(&mut self, id: PartitionId, offset: u64, last_record: Option<u64>) {
         let Some(cursor) = self.all.get_mut(&id) else { return };
         cursor.delivered = cursor.delivered.max(offset);
@@ -214,9 +217,9 @@ impl Cursors {
         }
     }
 
-    /// Acknowledges all records below a position, but none beyond those delivered here. A client
-    /// can send a higher offset if it read from another node (those records are redelivered) or
-    /// from a deleted topic with the same name.
+    /// Acknowledges the records below `position`, but only those that this stream has delivered.
+    /// The position can be higher if the client previously read from another node or from a deleted
+    /// topic of the same name.
     pub(super) fn acknowledge(&mut self, position: &PartitionPosition) {
         let Some(id) = self.partition_id(position) else { return };
         let Some(cursor) = self.all.get_mut(&id) else { return };
@@ -227,7 +230,8 @@ impl Cursors {
         }
     }
 
-    /// Takes up to `max` positions that have not been sent to the client yet.
+    /// Returns up to `max` changed partition positions to report to the client, and marks them as
+    /// reported.
     pub(super) fn take_moved(&mut self, max: usize) -> Vec<PartitionPosition> {
         let ids: Vec<PartitionId> = self.moved.iter().take(max).copied().collect();
         let mut positions = Vec::with_capacity(ids.len());

@@ -1,5 +1,5 @@
-//! Background work for durable subscriptions: deletes the stored positions of deleted
-//! subscriptions, and records when this node became the catalog's leader.
+//! Background work for durable subscriptions, such as deleting the stored positions of deleted
+//! subscriptions.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! Read-ahead buffer of one partition. Batches stay encoded, and only the first one is decoded,
-//! when its records are requested.
+//! A subscription's read-ahead buffer for one partition. Batches are decoded one at a time, when
+//! their records are needed.
 //!
-//! Memory: the encoded batches, plus the decoded records of one batch, which was checked against
-//! `broker.produce.decompressed_bytes_max` when it was produced.
+//! Memory: the encoded batches plus one decoded batch, whose size
+//! `broker.produce.decompressed_bytes_max` limits.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ use kontiki_storage::id::PartitionId;
 #[derive(Debug)]
 pub(super) struct PrefetchBuffer {
     pub(super) partition: PartitionId,
-    /// The subscription's position once all these records are delivered.
+    /// The offset from which the subscription continues after all buffered records are delivered.
     pub(super) next: u64,
     batches: VecDeque<EncodedBatch>,
     /// Total size of `batches`, in bytes.
@@ -28,7 +28,8 @@ pub(super) struct PrefetchBuffer {
 #[derive(Debug)]
 struct EncodedBatch {
     batch: Batch,
-    /// Log offsets of the records; empty if the batch's own offsets apply.
+    /// The offset of each record in the partition. Empty if the offsets encoded in the batch are
+    /// correct.
     offsets: Vec<u64>,
 }
 
@@ -113,7 +114,8 @@ impl PrefetchBuffer {
         Ok(taken)
     }
 
-    /// Takes the partly delivered batch, or decodes the next one.
+    /// Returns the batch to deliver from: the one that is already decoded, or else the next one,
+    /// which it decodes.
     fn take_decoded(&mut self) -> Result<Option<DecodedBatch>, Error> {
         if let Some(first) = self.first.take() {
             return Ok(Some(first));

@@ -12,7 +12,8 @@ use crate::receipt::Ids;
 use crate::state::Queues;
 
 impl Queues {
-    /// Appends messages as one batch. Their order is fixed when this function returns.
+    /// Appends messages to a partition as one batch. Their position relative to other appends is
+    /// fixed before the returned future is polled.
     pub(super) fn append(
         &self,
         location: PartitionLocation,
@@ -30,7 +31,8 @@ impl Queues {
         self.append_records(location, records.iter().collect(), deadline)
     }
 
-    /// Appends records as one batch. Their order is fixed when this function returns.
+    /// Appends records to a partition as one batch. Their position relative to other appends is
+    /// fixed before the returned future is polled.
     pub(crate) fn append_records(
         &self,
         location: PartitionLocation,

@@ -21,7 +21,8 @@ pub(super) fn create_user(
     check_name("user", &create.name)?;
     let roles = validate_roles(access, &create.roles)?;
     if let Some(existing) = access.user(&create.name) {
-        // Salt and keys are random, so equal credentials mean a retry of the same command.
+        // A password hash has a random salt, so an identical hash means that this command is a
+        // retry.
         if create.password.is_some()
             && existing.password == create.password
             && existing.roles == roles
@@ -182,7 +183,7 @@ pub(super) fn add_rule(
         return Ok(Reply::RuleAdded { number: existing.number, existed: true });
     }
     check_count("rules", access.rules.len(), RULES_MAX)?;
-    // Each command produces a different catalog version, so the number is unique.
+    // Use the next catalog version as the rule's number, because it is unique.
     let number = catalog.version().0 + 1;
     catalog.put_rule(RuleRow { number, rule: rule.clone(), created_ms: stamp.time_ms }, batch);
     Ok(Reply::RuleAdded { number, existed: false })

@@ -33,7 +33,7 @@ pub(super) fn apply(
         catalog.put_node(Node { spec, state: NodeState::Active, incarnation: 1, joined_ms }, batch);
     }
     let mut catalog_shard = Placement::initial(ShardId::CATALOG, &init.catalog_nodes);
-    // This command was committed by the catalog's Raft group, so that group is initialized.
+    // The catalog's own Raft group must already be initialized, because it committed this command.
     catalog_shard.initialized = true;
     catalog.put_placement(catalog_shard, batch);
 

@@ -14,9 +14,9 @@ pub struct DrainPlan {
     pub blocked: Vec<ShardId>,
 }
 
-/// Plans to move every replica off `node`. If no other node is eligible, a replica is dropped
-/// instead, provided that its shard still meets the replication factor. The catalog can have such
-/// surplus replicas, because it starts with one on every initial node.
+/// Plans to move every replica off `node`. If a replica has no eligible target, it is removed
+/// instead, provided that its shard still meets the replication factor. That can apply to the
+/// catalog, which starts with a replica on every initial node.
 ///
 /// Skips shards that are not initialized yet or have a lost replica: plan again later.
 pub fn plan_drain(catalog: &Catalog, node: NodeId) -> DrainPlan {

@@ -90,8 +90,8 @@ pub(super) fn record(
 ) -> Result<(), Error> {
     let (space, queue) = (update.ctx.space, update.ctx.id);
     if let Some(previous) = read(update, id)? {
-        // This id was used before and its window has ended. Delete its old expiry row, which
-        // cleanup has not removed yet.
+        // The id is being reused after its window ended. Delete its previous entry in the expiry
+        // index.
         update.ctx.delete(keys::deduplication_expiry(space, queue, previous.cleanup_ms, id));
         update.queue.state.deduplication_ids -= 1;
     }
@@ -117,8 +117,8 @@ fn write_rows(
     update.queue.state.wake_at(cleanup_ms);
 }
 
-/// Removes expired deduplication ids. If the queue's window has been extended, postpones their
-/// removal instead.
+/// Removes deduplication ids whose window has ended. Keeps those that are still valid because the
+/// queue's window was lengthened.
 pub(super) fn remove_expired(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Error> {
     if update.queue.state.deduplication_ids == 0 || *left == 0 {
         return Ok(());

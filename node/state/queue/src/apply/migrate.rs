@@ -1,9 +1,8 @@
 //! Migrates queues of earlier releases, so that their current settings apply to stored messages.
 //!
-//! Earlier releases copied the queue's time to live into each message, where it looks like the
-//! message's own. To recognize such copies, the migration records the queue's current time to live:
-//! a message that expires exactly that long after its append is treated as holding a copy. Copies
-//! of older settings are not recognized.
+//! Earlier releases copied the queue's time to live into each message. The migration records the
+//! queue's current time to live, and messages with exactly that value are then treated as having
+//! none of their own. Messages that copied an older value keep it.
 
 use kontiki_state_core::apply::Context;
 use kontiki_storage::Error;
@@ -38,8 +37,8 @@ fn migrate_queue(update: &mut QueueUpdate<'_>) -> Result<(), Error> {
         update.queue.state.copied_ttl = Some((end, time_to_live_ms));
     }
     if update.settings.fifo && update.queue.state.scheduled > 0 {
-        // If the queue's delay was ever shortened, older messages may be due after newer ones.
-        // Record the latest due time, so that FIFO order can be kept.
+        // Older messages may be due later than newer ones if the queue's delay was ever shortened.
+        // Record the latest due time, after which all existing messages are in order again.
         let all = keys::due_range(update.ctx.space, update.ctx.id, (0, Offset(0)), i64::MAX - 1);
         let last = update.ctx.last(&all)?.and_then(|(row_key, _)| keys::time_of(&row_key));
         update.queue.state.unordered = last.map(|(due_ms, _)| (end, due_ms));
