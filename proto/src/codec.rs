@@ -1,6 +1,6 @@
-//! The gRPC message codec. Works like tonic's Prost codec, but reserves the exact encoded size.
-//! Tonic's codec doubles and copies its buffer as a message grows, and starts each call with two 8
-//! KiB buffers, which idle streams retain.
+//! The gRPC message codec. It works like tonic's Prost codec, but allocates exactly the encoded
+//! size. Tonic's codec copies its buffer repeatedly as a message grows, and holds 16 KiB for every
+//! stream, even an idle one.
 
 use std::marker::PhantomData;
 
@@ -11,7 +11,7 @@ use tonic_prost::ProstDecoder;
 
 /// Initial buffer size of a call.
 const BUFFER_BYTES: usize = 1 << 10;
-/// Small messages on a stream are coalesced up to this size.
+/// Small messages on a gRPC stream are combined into one write of up to this many bytes.
 const COALESCE_BYTES: usize = 32 << 10;
 
 /// A codec that encodes `T` and decodes `U`.

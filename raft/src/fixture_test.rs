@@ -48,7 +48,7 @@ pub(crate) fn config(node: NodeId, disk: &Disk) -> RaftNodeConfig {
     }
 }
 
-/// Starts a node and its committer, without opening its replicas.
+/// Starts a node and its background task that writes the Raft logs. Does not open its replicas.
 pub(crate) fn start(config: RaftNodeConfig) -> RaftNode {
     let (node, committer) = RaftNode::start(config).unwrap();
     tokio::spawn(committer.run());

@@ -22,7 +22,8 @@ async fn start(disk: &Disk, options: Options) -> RaftNode {
     let mut config = testing::config(NodeId(1), disk);
     config.payloads = MemoryPayloads::open(disk, memory::Options { segment_bytes: 8 << 10 });
     config.machines = Arc::new(DISCARD);
-    // Ignore fatal errors: a simulated disk crash raises one on the node, which is still running.
+    // Ignore fatal errors: the tests crash the simulated disk under a running node, which raises
+    // one.
     config.fatal = Arc::new(|_| {});
     config.options = options;
     let node = testing::start(config);
@@ -78,7 +79,8 @@ async fn corrupt_applied_entry_is_purged_without_suspending_its_replica() {
     drop(node);
     disk.faults().crash(CrashRetention::SYNCED);
     let node = start(&disk, Options::default()).await;
-    // The Raft log is scanned for payload references only after a segment file fills up.
+    // Fill a segment file first: only then is the Raft log scanned for the payloads that it still
+    // needs.
     assert_eq!(sealed_after(&node, 1).await, 0);
     let mut batch = WriteBatch::new();
     batch.put(Family::Log, key::raft_entries(IDLE, 10, 11).start, "damaged");

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use crate::id::SegmentId;
 use crate::payload::SegmentPin;
 
-/// Counts the pins that protect segment files from deletion, keyed by the newest segment that each
-/// pin covers.
+/// Reference counts that protect segment files from deletion. Each reference (a "pin") protects all
+/// segments up to a given id.
 #[derive(Debug, Default)]
 pub struct Pins {
     newest: Mutex<BTreeMap<SegmentId, usize>>,
@@ -18,8 +18,8 @@ impl Pins {
         self.newest.lock().expect("lock is not poisoned")
     }
 
-    /// Protects all segment files up to the newest one from deletion. `newest` is called under the
-    /// lock.
+    /// Protects all existing segment files from deletion until the returned guard is dropped.
+    /// `newest` returns the id of the newest segment, and is called with the lock held.
     pub fn pin(self: &Arc<Self>, newest: impl FnOnce() -> SegmentId) -> SegmentPin {
         let mut pins = self.lock();
         let newest = newest();

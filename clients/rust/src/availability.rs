@@ -32,7 +32,8 @@ impl Availability {
         }
     }
 
-    /// Reports an outage because a pending call has had no response for a long time.
+    /// Reports the cluster as unavailable, because a call has been waiting a long time for its
+    /// response.
     pub(crate) fn on_stall(&self, failure: &Error) {
         self.failing_since().get_or_insert_with(Instant::now);
         self.report(failure);

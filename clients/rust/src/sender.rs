@@ -166,7 +166,7 @@ impl Sender {
         });
         let (response_tx, response_rx) = oneshot::channel();
         let request = self.request(messages);
-        // The send fails only during runtime shutdown, in which case nothing is sent.
+        // This fails only if the runtime is shutting down, and then the request is never sent.
         let _ = self.jobs.send(Job { request, response_tx, permit }).await;
         Ok(Sending { response_rx, retry_request, retry: None })
     }
@@ -244,7 +244,8 @@ async fn resend(client: Client, request: v1::SendRequest) -> Result<Vec<Sent>, E
     sent.await.map(|response| response.results)
 }
 
-/// The sender's stream task. Runs until all clones are dropped and all requests have completed.
+/// The background task that writes a [`Sender`]'s requests to its gRPC stream. It ends once every
+/// clone of the sender is dropped and all requests have completed.
 async fn run(client: Client, queue: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
     let mut next = jobs.recv().await;
     while let Some(first) = next {

@@ -43,7 +43,7 @@ pub enum Command {
     Client(ClientCommand),
     /// Run benchmarks on this machine
     Bench(kontiki_bench::BenchArgs),
-    /// Test clusters on a simulated clock, network and disk
+    /// Run deterministic simulations of a cluster
     ///
     /// Runs the separate program `kontiki-sim`, which `make sim` builds. See `kontiki sim --help`
     /// for its commands.
@@ -81,7 +81,7 @@ pub enum ConfigCommand {
         /// Configuration file and overrides.
         #[command(flatten)]
         settings: SettingArgs,
-        /// Check for a server that is started with --insecure
+        /// Check the settings as if the server were started with --insecure
         #[arg(long, env = "KONTIKI_INSECURE")]
         insecure: bool,
         /// Do not check the files and directories that the settings name

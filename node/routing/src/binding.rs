@@ -18,12 +18,13 @@ pub enum Destination<'a> {
     Queue(QueueId),
     /// The exchange with this name, which must be declared.
     Exchange(&'a str),
-    /// The exchange with this name, only for messages that satisfy the caller-defined condition
-    /// with this ID.
+    /// A conditional destination: the named exchange, which receives a message only if the caller
+    /// finds that the condition with this ID holds.
     Gate(GateId, &'a str),
 }
 
-/// A destination of a matching binding, which the caller may accept or reject for a message.
+/// A destination whose binding matches a message. The caller decides whether the message is
+/// actually routed there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Candidate {
     /// A queue.
@@ -39,8 +40,8 @@ pub enum Verdict {
     Accepted,
     /// The message is not routed to this destination.
     Rejected,
-    /// The caller has not decided yet, so the message is routed neither to this destination nor to
-    /// the alternate exchange.
+    /// The caller has not decided yet. The message is not routed to this destination, but it also
+    /// does not count as unroutable, so it does not go to the alternate exchange.
     Undecided,
 }
 
@@ -66,10 +67,10 @@ pub struct Binding<'a> {
     pub syntax: Syntax,
     /// Name-value pairs, which a headers exchange matches against message headers.
     ///
-    /// `x-match` sets how many of the other pairs must match: `all` (the default) or `any`. Names
-    /// that start with `x-` are matched only with `all-with-x` and `any-with-x`. A value of `None`
-    /// requires only that the header is present. The value of `x-match` is plain text without a
-    /// type tag.
+    /// `x-match` sets how many of the other pairs must match: `all` (the default) or `any`. Pairs
+    /// whose names start with `x-` are ignored, unless it is `all-with-x` or `any-with-x`. A value
+    /// of `None` requires only that the header is present. Pass the value of `x-match` as plain
+    /// text, without a type prefix.
     pub arguments: &'a [(&'a str, Option<&'a [u8]>)],
 }
 
@@ -133,9 +134,9 @@ pub(crate) struct StoredBinding {
 /// The location of a binding in the index of its source exchange.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct IndexLocation {
-    /// ID of the trie node (topic exchange) or header rule (headers exchange) that holds the
-    /// binding; 0 for other exchange types.
+    /// ID of the binding's trie node in a topic exchange, or of its header rule in a headers
+    /// exchange. 0 for other exchange types.
     pub(crate) entry_id: u32,
-    /// The binding's position in the list of destinations that holds it.
+    /// The binding's index in its list of destinations, for example the list for its routing key.
     pub(crate) position: u32,
 }

@@ -1,8 +1,8 @@
 //! Waits until committed catalog changes are applied on this node or on all nodes.
 //!
-//! Each node applies a committed change at its own pace. A client that receives "created" may use
-//! any node next, so the request waits until every node has applied the change or lost its lease
-//! (`catalog_lease`).
+//! After a catalog change, such as creating a topic, a client may use any node. The request
+//! therefore waits until every node has applied the change, or has lost its lease to serve from its
+//! own copy of the catalog (see `catalog_lease`).
 
 use std::time::Duration;
 
@@ -25,11 +25,11 @@ const BACKOFF_MAX: Duration = Duration::from_millis(20);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Waits until every node has either applied all catalog changes committed so far, or stopped
-    /// serving from its outdated catalog. Call it before acknowledging a change.
+    /// Waits until no node can serve an outdated catalog: each has either applied all committed
+    /// changes or stopped using its copy. Call this before acknowledging a catalog change.
     pub async fn sync_catalog_all(&self) {
-        // If the catalog's leader cannot confirm that all nodes are up to date, wait until their
-        // catalog leases have expired.
+        // A node trusts its copy of the catalog only while it holds a lease. If the leader cannot
+        // confirm that all nodes are up to date, wait until all current leases have expired.
         let expired = Instant::now() + LEASE;
         let leases = async {
             if self.wait_for_barrier(true, expired).await.is_err() {
@@ -45,7 +45,7 @@ impl Node {
     }
 
     /// Waits up to `topics.visible_ms` for all reachable nodes to apply the latest catalog changes.
-    /// Needed for older releases, which have no catalog leases.
+    /// Used while the cluster's feature level is too low for catalog leases.
     async fn poll_reachable_nodes(&self) {
         let limit = self.visibility_deadline();
         let (newest, indexes) = self.newest_catalog(limit).await;
@@ -63,8 +63,8 @@ impl Node {
         self.wait_local_index(newest, limit).await;
     }
 
-    /// Waits until this node's copy has every change that the catalog's leader acknowledged before
-    /// the call, so that later lookups are current.
+    /// Waits until this node's copy of the catalog includes every change that was acknowledged
+    /// before this call.
     ///
     /// # Errors
     /// No leader responded in time.
@@ -108,7 +108,8 @@ impl Node {
             if let Some(index) = self.catalog_index(request, deadline).await
                 && let Some(replica) = self.raft.shard(ShardId::CATALOG)
             {
-                // This node's catalog cannot catch up until its stalled disk recovers.
+                // Fail immediately if this node's disk has stalled: its copy of the catalog cannot
+                // catch up until the disk recovers.
                 if replica.is_withdrawn() && replica.applied().0 < index {
                     return Err(Error::not_caught_up());
                 }
@@ -124,7 +125,7 @@ impl Node {
         }
     }
 
-    /// Returns the applied index of the catalog's leader, after it has confirmed its leadership.
+    /// Asks the catalog's leader to confirm its leadership, and returns its applied log index.
     pub(crate) async fn catalog_index(
         &self,
         request: BarrierRequest,
@@ -139,8 +140,8 @@ impl Node {
         let response = if leader == self.id {
             tokio::time::timeout_at(limit, Box::pin(self.serve_barrier(request))).await.ok()?
         } else {
-            // Renew the catalog lease over the control connection, so that client requests cannot
-            // delay the renewal.
+            // Renew the catalog lease over the connection that is reserved for control traffic,
+            // where client requests cannot delay it.
             let mut client = if request.lease.is_some() {
                 self.router.control_peer(leader)?
             } else {
@@ -149,7 +150,7 @@ impl Node {
             let rpc = tokio::select! {
                 biased;
                 rpc = tokio::time::timeout_at(limit, client.barrier(request)) => rpc,
-                // Abandon an unresponsive leader as soon as another node leads.
+                // Stop waiting for the old leader as soon as a new one is elected.
                 _ = self.router.successor(ShardId::CATALOG, leader) => return None,
             };
             rpc.ok()?.ok()?.into_inner()
@@ -162,8 +163,7 @@ impl Node {
     }
 
     /// Returns the highest catalog log index that any reachable node has applied, and each peer's
-    /// index. The leader applies a change before acknowledging it, so its index covers every
-    /// acknowledged change.
+    /// index. If the leader is reachable, the highest index includes every acknowledged change.
     async fn newest_catalog(&self, limit: Instant) -> (u64, Vec<(NodeId, u64)>) {
         let nodes: Vec<NodeId> = self.catalog.read(|catalog| {
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
@@ -182,7 +182,7 @@ impl Node {
 
     async fn wait_local_index(&self, index: u64, limit: Instant) {
         if let Some(replica) = self.raft.shard(ShardId::CATALOG) {
-            // A timeout is not an error: callers check the catalog again.
+            // Ignore a timeout: the caller then continues with the catalog as it is.
             let _ = tokio::time::timeout_at(limit, replica.wait_applied(LogIndex(index))).await;
         }
     }

@@ -51,21 +51,21 @@ pub enum Request {
     /// Register or unregister the consumer of a durable subscription; sent to the catalog's leader.
     #[n(10)]
     Attach(#[n(0)] Attach),
-    /// Report an event of a queue's consumer. Nodes on earlier releases reject the request, and
-    /// callers ignore that error.
+    /// Tell a queue's leader about a consumer event, such as a disconnect. Earlier releases reject
+    /// this request; callers ignore that error.
     #[n(6)]
     Consumer(#[n(0)] Consumer),
     /// List the redrives of a queue: tasks that move its messages to other queues.
     #[n(11)]
     Redrives(#[n(0)] u64),
-    /// A consumer group request, encoded by the groups service. Nodes on earlier releases reject
-    /// it.
+    /// A consumer group request, in the encoding of the consumer group service. Earlier releases
+    /// reject it.
     #[n(12)]
     Group {
         /// The encoded request.
         #[cbor(n(0), with = "minicbor::bytes")]
         request: Vec<u8>,
-        /// Whether the request is not idempotent.
+        /// Whether the request must be served at most once, because it is not idempotent.
         #[n(1)]
         once: bool,
     },
@@ -176,7 +176,7 @@ pub enum ConsumerEvent {
     /// A client has declared the queue.
     #[n(2)]
     Declared,
-    /// The consumer is alive, and requires exclusive access to the queue.
+    /// The consumer is alive, and wants to be the queue's only consumer.
     #[n(3)]
     Sole,
     /// The consumer has left permanently: an `auto_delete` queue does not wait for it to return.
@@ -211,7 +211,8 @@ pub struct DeliveredMessage {
     /// The time at which the message was stored, in milliseconds since 1970.
     #[n(5)]
     pub append_time_ms: i64,
-    /// The message's delivery state, encoded as a number; 0 if it is leased to the caller.
+    /// The message's state (such as available or scheduled), encoded as a number. 0 means that it
+    /// was just leased to the caller.
     #[n(6)]
     pub state: u8,
     /// The index of the payload (a record batch) that holds the record.
@@ -282,8 +283,8 @@ pub struct Fetch {
     /// The number of bytes to wait for; 0 returns immediately.
     #[n(1)]
     pub min_bytes: u32,
-    /// The size limit over all partitions; at least one batch is returned. With 0, the fetch waits
-    /// for new records in any partition, but returns only offsets.
+    /// Maximum total size of the returned batches, although at least one is returned. 0 is special:
+    /// the fetch waits for new records, but returns only offsets.
     #[n(2)]
     pub max_bytes: u32,
     #[n(3)]
@@ -310,7 +311,7 @@ pub struct OffsetQuery {
     pub at: OffsetSpec,
 }
 
-/// The offset to look up.
+/// Specifies which offset of a partition to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum OffsetSpec {
     #[n(0)]
@@ -319,11 +320,12 @@ pub enum OffsetSpec {
     Latest,
     #[n(2)]
     Timestamp(#[n(0)] i64),
-    /// This offset, or the next one that exists, with the append time of its batch. Nodes on
-    /// earlier releases reject this query.
+    /// Looks up this offset, or the next one that exists, and also returns when it was appended.
+    /// Earlier releases reject this query.
     #[n(3)]
     Offset(#[n(0)] u64),
-    /// The record with the newest timestamp. Nodes on earlier releases reject this and `EpochEnd`.
+    /// The offset of the record with the highest timestamp. Earlier releases reject this query, and
+    /// also `EpochEnd`.
     #[n(4)]
     Newest,
     /// The end offset of a leader epoch.
@@ -356,7 +358,8 @@ pub enum Response {
     /// The result of [`Request::Select`]. Omits partitions that have nothing to report.
     #[n(8)]
     Selected(#[n(0)] Vec<SelectedPart>),
-    /// One position for each partition; `None` if none is committed.
+    /// A durable subscription's committed offset in each requested partition; `None` if there is
+    /// none.
     #[n(9)]
     Positions(#[n(0)] Vec<Option<u64>>),
     #[n(10)]
@@ -390,8 +393,8 @@ pub struct Fetched {
     pub leader_epoch: u64,
     #[n(3)]
     pub next_offset: u64,
-    /// The number of this partition's batches in the response's payloads, which are ordered by
-    /// partition.
+    /// How many of the record batches attached to the response belong to this partition. They are
+    /// attached in partition order.
     #[n(4)]
     pub batches: u32,
 }
@@ -436,7 +439,7 @@ pub struct Size {
     pub bytes: u64,
 }
 
-/// An error that concerns one partition.
+/// The error for one partition of a request; the other partitions may have succeeded.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PartFailure {
     #[n(0)]

@@ -11,8 +11,8 @@ use super::InputEncoding;
 const CHUNK_BYTES: usize = 64 << 10;
 /// Maximum line length in bytes. No record can be larger than this.
 const LINE_BYTES_MAX: usize = 64 << 20;
-/// Maximum number of blank lines buffered until a non-blank line follows. Beyond this, the buffered
-/// lines are yielded.
+/// Blank lines are held back, so that trailing ones can be dropped. If there are more than this
+/// many in a row, they are yielded anyway.
 const BLANK_LINES_MAX: usize = 1_024;
 
 /// A line of input, without its line ending.
@@ -61,8 +61,8 @@ pub enum LineError {
     TooLong(u64),
 }
 
-/// An iterator over the lines of an input. Text may use LF or CRLF line endings, or CR if it
-/// contains no LF. Trailing blank lines are dropped, unless all lines are blank.
+/// An iterator over the lines of an input. Lines end with LF or CRLF, or with CR if the input has
+/// no LF at all. Trailing blank lines are dropped, unless all lines are blank.
 pub struct LineReader<R> {
     source: R,
     state: DecodeState,
@@ -76,7 +76,7 @@ pub struct LineReader<R> {
     begin: usize,
     /// Offset up to which `text` has been searched for a line ending.
     searched: usize,
-    /// The line terminator: `\n`, or `\r` if the input ended without any `\n`.
+    /// The byte that ends a line: `\n`, or `\r` if the whole input contains no `\n`.
     line_end: u8,
     /// Number of the last line read.
     number: u64,
@@ -91,7 +91,7 @@ pub struct LineReader<R> {
 
 /// The decoding state of the reader.
 enum DecodeState {
-    /// Initial state: text in this encoding, unless the input starts with a byte-order mark.
+    /// Initial state: checking for a byte-order mark. If there is none, this encoding is used.
     Detecting(&'static Encoding),
     /// UTF-8, validated line by line.
     Utf8,
@@ -126,9 +126,9 @@ impl<R: Read> LineReader<R> {
         }
     }
 
-    /// Makes the reader yield invalid text lines unchanged once a valid line has been read, so that
-    /// one bad character does not end a long-running stream. The callback is called for the first
-    /// invalid line.
+    /// Passes lines with invalid text through unchanged instead of failing, so that one bad
+    /// character does not end a long stream. This applies only after one valid line has been read.
+    /// `on_invalid` is called for the first invalid line.
     #[must_use]
     pub fn tolerate_invalid_lines(self, on_invalid: fn(&LineError)) -> Self {
         Self { on_invalid: Some(on_invalid), ..self }
@@ -253,7 +253,8 @@ impl<R: Read> LineReader<R> {
         };
         loop {
             let begin = self.text.len();
-            // The extra 16 bytes cover the decoder's minimum output space for one character.
+            // One input byte decodes to at most 3 bytes. Add 16, because the decoder always needs
+            // room for a whole character.
             self.text.resize(begin + 3 * input.len() + 16, 0);
             let output = &mut self.text[begin..];
             let (result, read, output_len) =

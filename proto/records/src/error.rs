@@ -67,7 +67,7 @@ pub enum Error {
     /// Unexpected bytes follow the end of a structure.
     #[error("{field}: {bytes} unexpected trailing bytes")]
     Trailing {
-        /// The structure that the bytes follow.
+        /// Name of the structure after which the extra bytes were found.
         field: &'static str,
         /// Number of trailing bytes.
         bytes: u64,
@@ -77,7 +77,7 @@ pub enum Error {
     Record {
         /// Zero-based index of the record in the batch.
         index: u32,
-        /// The record's error.
+        /// The reason why the record is invalid.
         source: Box<Error>,
     },
 }

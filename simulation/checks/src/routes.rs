@@ -17,8 +17,8 @@ pub const BY_HEADER: &str = "by-header";
 pub const BY_HASH: &str = "by-hash";
 /// The name of a header that contains the routing key.
 pub const KIND: &str = "kind";
-/// The name of a second message header for headers exchanges to match on. [`tint`] returns its
-/// value.
+/// The name of a message header that the headers exchange matches on, in addition to [`KIND`].
+/// [`tint`] returns its value.
 pub const TINT: &str = "tint";
 /// The filter expression of the filtered bindings.
 pub const BINDING_FILTER: &str = "headers.kind == 'sift-yes'";
@@ -62,27 +62,29 @@ pub fn tint(key: &str) -> &'static str {
 pub struct Route {
     /// Queues that all receive the message.
     pub all: &'static [&'static str],
-    /// Queues of which exactly one receives the message, always the same one for a key.
+    /// Exactly one of these queues receives the message. The same routing key always selects the
+    /// same queue.
     pub one: &'static [&'static str],
     /// A temporary binding that may route the message to a further queue.
     pub temporary: Option<TemporaryRoute>,
 }
 
-/// How a message's target queues depend on whether a temporary binding exists.
+/// The queues that a message should reach with and without a temporary binding.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TemporaryRoute {
     /// The binding.
     pub binding: BindingSpec,
-    /// The target queue while the binding exists.
+    /// The queue to which this temporary binding routes the message while it exists.
     pub queue: &'static str,
-    /// The target queues while the binding does not exist.
+    /// The queues that get the message instead while the temporary binding does not exist.
     pub without: &'static [&'static str],
 }
 
 /// The prefix of the routing keys that match temporary bindings.
 const TEMPORARY_PREFIX: &str = "moving";
 
-/// Returns the two temporary bindings with the given number, each with a matching routing key.
+/// Returns two bindings that exist only for part of a run, one on the topic exchange and one on the
+/// direct exchange. Each comes with a routing key that matches it.
 pub fn temporary_bindings(number: u64) -> [(BindingSpec, String); 2] {
     let binding = |exchange: &str, key: String, queue: &str| BindingSpec {
         exchange: exchange.to_owned(),
@@ -124,7 +126,8 @@ pub fn route(exchange: &str, key: &str) -> Route {
     let [by_topic, by_key] = temporary_bindings(number);
     if exchange == BY_TOPIC {
         let moving = TemporaryRoute { binding: by_topic.0, queue: ROUTED[2], without: &[] };
-        // The permanent binding `#.b` matches these keys as well.
+        // The routing key also matches the permanent binding `#.b`, so that binding's queue always
+        // gets the message.
         Route { all: &[ROUTED[1]], temporary: Some(moving), ..Route::default() }
     } else {
         let moving = TemporaryRoute { binding: by_key.0, queue: ROUTED[1], without: &[UNROUTED] };

@@ -28,8 +28,8 @@ impl Cluster {
         }
     }
 
-    /// Whether every shard has a leader that has replicated its entire log to all voters except the
-    /// one on the node `stopped`.
+    /// Whether every shard has a leader, and all its voters are fully caught up. Ignores replicas
+    /// on the node `stopped`.
     #[must_use]
     pub fn is_replicated_without(&self, stopped: u32) -> bool {
         let brokers = self.running_nodes().filter_map(|node| self.nodes[&node].broker());
@@ -99,7 +99,8 @@ impl Cluster {
     ) {
         let shard = status.shard;
         let expected = self.members().count().min(self.params.cluster.replication_factor as usize);
-        // The catalog may have more voters: one on each bootstrap node, up to five.
+        // The catalog's shard may exceed the replication factor: it has a voter on each bootstrap
+        // node, up to five.
         let voters = &status.voters;
         if voters.len() < expected || (voters.len() > expected && shard != ShardId::CATALOG) {
             health_problems
@@ -111,8 +112,8 @@ impl Cluster {
                 health_problems
                     .push(format!("shard {shard} still has {voter} on removed node n{voter_node}"));
             } else if !self.hosts_replica(voter_node, *voter, status) {
-                // Check the node itself: the leader may still report progress from before the node
-                // lost its disk.
+                // The voter's node does not host the replica, for example after losing its disk,
+                // although the leader may still report its old progress.
                 health_problems.push(format!("shard {shard}: {voter} is not on n{voter_node}"));
             }
         }

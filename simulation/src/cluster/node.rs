@@ -1,4 +1,4 @@
-//! One node: the production components on a simulated disk, network and clock.
+//! One simulated node: the production code, running on a simulated disk, network and clock.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -35,7 +35,7 @@ pub fn host(node: u32) -> String {
     format!("n{node}")
 }
 
-/// Events reported by the replicas of all nodes.
+/// A shared log of the Raft events that the replicas of all simulated nodes report.
 pub type Probes = Arc<Mutex<Vec<Probe>>>;
 
 /// The harness's state for one node, which persists across restarts of the node's process.
@@ -44,13 +44,14 @@ pub struct Node {
     pub id: u32,
     /// The node's clock.
     pub clock: NodeClock,
-    /// The fatal error that the node has reported; the harness then stops the process.
+    /// The fatal error that this node has reported, if any. The simulator then stops the node's
+    /// process.
     exit_reason: Mutex<Option<String>>,
     /// The broker of the running process.
     broker: Mutex<Option<Broker>>,
     disk: Mutex<Disk>,
     starts: AtomicU64,
-    /// Time for which the node, at its next start, accepts peer connections before it opens its
+    /// Delay, at the node's next start, between accepting peer connections and opening its Raft
     /// replicas.
     opening_ms: AtomicU64,
     params: Arc<SeedParams>,
@@ -261,7 +262,8 @@ impl Node {
 }
 
 async fn serve_amqp(broker: Broker, incoming: impl Stream<Item = std::io::Result<TracedStream>>) {
-    // Use the shortest leases, so that they are renewed and expire many times in a run.
+    // Use the shortest allowed lease on delivered messages, so that leases are renewed and expire
+    // often in a run.
     let options = kontiki_amqp::Options { lease_ms: 3_000, ..kontiki_amqp::Options::default() };
     let gateway = Gateway::new(broker, &options, None, Registry::default());
     let mut incoming = std::pin::pin!(incoming);

@@ -1,9 +1,8 @@
 //! Fault injection, with one file for each family of faults.
 //!
-//! The seed determines the kind and start time of each fault. A fault picks its target when it
-//! begins, from its own random stream, so that dropping one fault does not change the others. A
-//! fault that would impair more nodes than the profile allows is skipped, and the trace records
-//! that.
+//! The seed determines the kind and start time of each fault. Each fault has its own random number
+//! generator, so removing one fault from a run does not change the others. A fault is skipped, with
+//! a note in the trace, if too many nodes would be impaired at once.
 
 mod addresses;
 mod clocks;
@@ -62,10 +61,10 @@ pub struct FaultKind {
     pub disk: bool,
     /// Whether the fault changes membership, replica placement or leadership.
     pub membership: bool,
-    /// Whether the fault targets leader leases.
+    /// Whether the fault is designed to test Raft leader leases.
     pub leases: bool,
-    /// Whether this fault is injected only by simulation profiles that name it, because it
-    /// conflicts with some other faults.
+    /// Whether this fault conflicts with other faults, and so is injected only if a simulation
+    /// profile names it explicitly.
     pub dedicated: bool,
     /// Minimum and maximum duration in milliseconds.
     pub duration_ms: (u64, u64),
@@ -146,8 +145,8 @@ pub struct Nemesis {
 }
 
 impl Nemesis {
-    /// Plans the seed's faults for the work phase that starts at `from`, except those whose numbers
-    /// are in `dropped`.
+    /// Plans the faults of one simulation run from its seed, starting at time `from`. Leaves out
+    /// those whose numbers are in `dropped`.
     #[must_use]
     pub fn new(params: &SeedParams, from: Ms, dropped: &[usize]) -> Self {
         let mut rng = SmallRng::seed_from_u64(derive_seed(params.seed, "nemesis"));
@@ -232,7 +231,7 @@ impl Nemesis {
 fn pick_victim(cluster: &Cluster, rng: &mut SmallRng) -> Result<u32, String> {
     let up: Vec<u32> = cluster.running_nodes().collect();
     let node = *up.choose(rng).ok_or("no node is running")?;
-    // Pick a shard leader half of the time, because its failure exposes more bugs.
+    // Half of the time, pick a shard's leader, because leader failures expose more bugs.
     let shard = rng.random_range(0..=cluster.params.cluster.shards);
     let node = if rng.random_bool(0.5) { cluster.leader(shard).unwrap_or(node) } else { node };
     if cluster.may_impair(node) {

@@ -19,7 +19,8 @@ use crate::report::{Details, Failure, RunResult, timeline};
 /// Settings for shrinking failures and writing their reports.
 #[derive(Debug, Clone)]
 pub struct ShrinkArgs {
-    /// Maximum number of runs for shrinking; 0 disables it.
+    /// Maximum number of reruns used to find the smallest set of faults that causes a failure; 0
+    /// disables that search.
     pub runs: usize,
     /// Number of parallel runs.
     pub jobs: usize,
@@ -72,7 +73,8 @@ impl<'a> FailureAnalyzer<'a> {
         Ok(self.failures.last().expect("a failure was just pushed"))
     }
 
-    /// Returns the run's configuration with all faults dropped that the failure does not need.
+    /// Reruns a failure with fewer and fewer faults. Returns the configuration with only the faults
+    /// needed to reproduce it.
     fn shrink_config(
         &self,
         config: RunConfig,

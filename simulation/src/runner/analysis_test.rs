@@ -29,8 +29,8 @@ fn finished(seed: u64, faults: &[usize]) -> RunResult {
     }
 }
 
-/// Returns a fake simulator that fails only if faults 2 and 3 are both injected. It passes whenever
-/// a range of faults is dropped, because every such range includes 2 or 3.
+/// Returns a fake simulator that fails only if faults 2 and 3 are both injected. It assumes that
+/// any dropped range of faults includes one of them.
 fn program() -> Spawner {
     let json = |finished| serde_json::to_string(&finished).expect("the result serializes");
     let passed = RunResult { seed: 8, ..RunResult::default() };
@@ -65,7 +65,8 @@ fn failure_is_shrunk_and_its_report_is_written() {
     let json: serde_json::Value = serde_json::from_str(&text).expect("the report is valid JSON");
     assert_eq!(json["replay"], serde_json::json!(failure.replay));
 
-    // A second failure with the same signature is neither shrunk nor written.
+    // A second failure of the same check counts as a repetition: it is not minimized and gets no
+    // report file.
     let again =
         analyzer.analyze(template().with_seed(9), finished(9, &[0])).expect("no file is written");
     assert!(again.is_repetition && again.written.is_empty());

@@ -46,8 +46,8 @@ pub fn numbers(view: &dyn View, family: Family, order: Order) -> Vec<u32> {
 pub fn crash_image(dir: &Path, to: &Path) -> PathBuf {
     fs::create_dir_all(to).unwrap();
     let mut names: Vec<_> = fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name()).collect();
-    // Copy the file that records the highest synced sequence number first, so that it does not
-    // claim writes that the other copies lack.
+    // One file records the last synced write. Copy it first, so that the other copied files contain
+    // at least that write.
     names.sort_by_key(|name| name != crate::mark::FILE);
     for name in names {
         fs::copy(dir.join(&name), to.join(name)).unwrap();
@@ -118,7 +118,8 @@ fn a_crash_keeps_a_prefix_and_lost_synced_writes_are_detected() {
     );
     assert!(rows.len() >= 50 && rows.iter().copied().eq(0..rows.len() as u32));
 
-    // Truncate the WAL after the last write known to be synced: all earlier writes are recovered.
+    // Cut off the end of the WAL, which holds no write that is known to be synced. All earlier
+    // writes are recovered.
     let log = newest_file(&torn, "log");
     let length = fs::metadata(&log).unwrap().len();
     assert!(length > marked + 100);
@@ -127,7 +128,8 @@ fn a_crash_keeps_a_prefix_and_lost_synced_writes_are_detected() {
         numbers(&*RocksEngine::open(&torn, test_options()).unwrap(), Family::State, Order::Forward);
     assert!(rows.iter().copied().eq(0..79));
 
-    // The same truncation counts as corruption if the lost write was recorded as synced.
+    // Truncate the WAL again, but in a copy where the lost write is known to have been synced. This
+    // is reported as corruption.
     let log = newest_file(&short, "log");
     fs::OpenOptions::new().write(true).open(&log).unwrap().set_len(length - 100).unwrap();
     assert!(

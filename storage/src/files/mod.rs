@@ -42,7 +42,8 @@ pub struct Files {
     table: SegmentTable,
     pins: Arc<Pins>,
     writer: Mutex<Writer>,
-    /// Serializes syncs, so that a sync can't return while another is still flushing its data.
+    /// Allows only one sync at a time. Otherwise a second sync could find nothing left to do, and
+    /// return while the first is still flushing.
     syncing: Mutex<()>,
     poison: OnceLock<String>,
     appended_bytes: AtomicU64,
@@ -50,8 +51,9 @@ pub struct Files {
 }
 
 impl Files {
-    /// Opens the segments in a directory, creating it if it is missing. Existing segments are
-    /// sealed and a new one is started; on a full disk, that is deferred to the next append.
+    /// Opens the segment files in a directory, creating it if it is missing. Appends go to a new
+    /// segment, never to an existing one. If the disk is full, that segment is created at the next
+    /// append.
     ///
     /// # Errors
     /// I/O fails, the directory is already open, or the options are invalid. A corrupt segment does
@@ -148,8 +150,8 @@ impl Files {
     fn remove_blocking(&self, id: SegmentId) -> Result<bool, Error> {
         self.check_not_poisoned()?;
         let Some(segment) = self.table.take(id) else { return Ok(false) };
-        // Sync the directory first, so that the newest segment file survives a crash. Otherwise the
-        // id of the removed segment could be reused.
+        // Make the newest segment file durable before removing this one. If a crash lost both, the
+        // removed segment's id could be reused.
         let removed = if self.writer().take_directory_dirty() {
             self.directory.sync().map_err(|error| self.poison_with(error))
         } else {
@@ -165,8 +167,8 @@ impl Files {
 
 impl Payloads for Files {
     fn append(&self, shard: ShardId, payloads: &[Bytes]) -> Result<Vec<PayloadLocation>, Error> {
-        // A payload starts within the first 1 GiB of its segment file, and its end offset must fit
-        // in 32 bits.
+        // A payload's end offset in its segment file must fit in 32 bits, and it may start up to 1
+        // GiB into the file.
         let limit = u64::from(u32::MAX) - (1 << 30);
         if let Some(large) = payloads.iter().find(|payload| payload.len() as u64 > limit) {
             return Err(Error::TooLarge { what: "payload", size: large.len() as u64, limit });
@@ -188,8 +190,7 @@ impl Payloads for Files {
 
     fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
         self.read_frame(at).inspect_err(|error| {
-            // Start a new segment file, so that the data of a rebuilt replica is not written to a
-            // file that may be damaged.
+            // The segment file may be damaged, so write new data to a new file.
             if error.is_unreadable() && self.table.mark_unreadable(at.segment) {
                 self.writer().end_segment();
             }
@@ -212,7 +213,8 @@ impl Payloads for Files {
 
     fn stats(&self) -> PayloadStats {
         let (segments, disk_bytes) = self.table.size();
-        // Report unknown as unlimited, so that a failed query does not look like a full disk.
+        // If querying the disk space fails, report unlimited space, so that the disk does not look
+        // full.
         let (free_bytes, total_bytes) = self.directory.space().unwrap_or((u64::MAX, u64::MAX));
         PayloadStats {
             segments,

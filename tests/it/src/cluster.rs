@@ -11,12 +11,12 @@ use crate::process::{Node, NodeSpec};
 use crate::scratch::ScratchDir;
 use crate::wait;
 
-/// Limits the clusters that run at once under `cargo test`, as `.config/nextest.toml` does for
-/// nextest.
+/// Limits how many test clusters run at once under `cargo test`. For nextest,
+/// `.config/nextest.toml` sets the limit.
 static CLUSTERS: Semaphore = Semaphore::const_new(3);
 
-/// Settings with long election timeouts. Only a stall longer than the minimum plus the maximum
-/// timeout triggers an election. The first election also takes that long.
+/// Settings with long election timeouts. A node must stall for over 4 s (the two timeouts added) to
+/// trigger an election. The first election also takes that long.
 const STABLE_LEADERS: &str =
     "[raft]\nelection_timeout_ms_min = 2000\nelection_timeout_ms_max = 2200\n";
 
@@ -38,7 +38,7 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     launch: LaunchConfig,
     members: String,
-    // Declared before `_permit`, so that this directory is removed before the next test cluster may
+    // Fields drop in order: remove this directory before `_permit` lets the next test cluster
     // start.
     scratch: ScratchDir,
     _permit: SemaphorePermit<'static>,

@@ -14,7 +14,8 @@ const NOT_FOUND_MAX: u32 = 4;
 /// batch.
 const NODE_FAULTS_FROM: u32 = 1_050;
 
-/// Converts a produce result to the outcome of the batch's first record.
+/// Converts the produce result for a batch into the outcome of its first record: where it was
+/// stored, or the error.
 pub(crate) fn outcome(
     partition: u32,
     result: Result<v1::ProduceResult, Error>,
@@ -33,8 +34,8 @@ pub(crate) fn outcome(
     }
 }
 
-/// Classifies an outcome for the pipeline. `not_found` is the number of earlier NOT_FOUND errors
-/// for the batch.
+/// Classifies the outcome of a produce attempt, so that the producer can decide whether to retry.
+/// `not_found` counts the batch's earlier NOT_FOUND errors.
 pub(crate) fn classify(
     outcome: &Result<Delivered, Error>,
     not_found: u32,

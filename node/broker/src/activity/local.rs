@@ -1,4 +1,5 @@
-//! This node's activity report: its traffic, and the contents of the shards that it leads.
+//! The statistics that this node reports for the console: its client traffic, and the partitions of
+//! the shards that it leads.
 
 use std::sync::Arc;
 

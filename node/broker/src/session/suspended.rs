@@ -1,5 +1,5 @@
-//! SNS subscriptions that are suspended because their queue was deleted. When the queue is
-//! recreated, the SQS gateway checks the new queue's policy and resumes them.
+//! SNS subscriptions whose queue was deleted. They are kept but deliver nothing. If the queue is
+//! recreated and its policy allows it, the SQS gateway reactivates them.
 
 use kontiki_queues::exchanges::BindingInfo;
 use kontiki_shards::Error;
@@ -18,8 +18,8 @@ impl Session {
         self.services.queues.active_keys(exchange, limit)
     }
 
-    /// Returns the SNS subscriptions of an exchange that were suspended when their queue was
-    /// deleted, and whose queue exists again.
+    /// Returns the SNS subscriptions of an exchange that can be reactivated: their queue was
+    /// deleted, and has been recreated.
     ///
     /// # Errors
     /// The client has no permission on the exchange.
@@ -28,8 +28,8 @@ impl Session {
         Ok(self.services.queues.resumable_bindings(exchange))
     }
 
-    /// Reactivates a binding that was suspended when its queue was deleted, for the recreated queue
-    /// with id `queue`. Does nothing if the binding or that queue has since been deleted.
+    /// Reactivates a binding whose queue was deleted and has been recreated with the id `queue`.
+    /// Does nothing if the binding or the new queue no longer exists.
     ///
     /// # Errors
     /// The client lacks permission to create the binding, or the catalog is unavailable.

@@ -143,7 +143,7 @@ async fn a_standby_consumer_takes_over_when_the_active_one_leaves() {
     node.settle_as("q", &leased[0], Action::Acknowledge).await;
     assert_eq!(bodies(node.consume("q", ("b", 0), 5_000).await), ["2"]);
     assert_eq!(active().await.as_deref(), Some("b"));
-    // A consumer that detaches is replaced immediately.
+    // When the active consumer disconnects, a standby consumer takes over immediately.
     let waits = node.consume("q", ("a", 0), 5_000);
     let detach = async {
         tokio::time::sleep(Duration::from_millis(50)).await;

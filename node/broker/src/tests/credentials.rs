@@ -24,7 +24,8 @@ const ROOT: Credentials<'_> = Credentials::Password { name: "root", password: PA
 const TOKEN: Credentials<'_> = Credentials::Token(tokens::FIRST);
 /// The default connection limit per user.
 const CONNECTIONS: u32 = 2;
-/// Longer than the reload interval of the credential files, and shorter than the token's lifetime.
+/// A wait that is long enough for the credential files to be reloaded, but too short for the token
+/// to expire.
 const PAUSE: Duration = Duration::from_secs(8);
 
 /// A node with the file administrator `root`, the user `ann` and the queue `q`.

@@ -79,7 +79,8 @@ async fn redrives_support_filters_dry_runs_and_header_changes() {
     let plain = NewMessage { headers: vec![Header::new("size", "large")], ..message("no JSON") };
     node.send("dead", vec![red, plain]).await;
 
-    // These messages have no original queue to return to.
+    // These messages were never dead-lettered, so a redrive cannot move them back to a source
+    // queue.
     let back = Redrive { target: String::new(), dry_run: true, ..redrive() };
     let task = node.run_redrive(back).await;
     let progress = Progress { examined: 2, stranded: 2, ..Progress::default() };
@@ -177,7 +178,8 @@ async fn following_a_redrive_reports_progress_and_cancellation() {
     assert!(error.detail.starts_with("redrive 2 of queue dead was cancelled"), "{error}");
 }
 
-/// Messages that exceed one batch of the target are moved in several batches.
+/// A redrive splits its messages into several batches if they exceed the target queue's batch size
+/// limit.
 #[tokio::test(start_paused = true)]
 async fn large_messages_are_moved_too() {
     let node = two_queues().await;
@@ -188,7 +190,7 @@ async fn large_messages_are_moved_too() {
     }
     assert_eq!(node.run_redrive(redrive()).await.progress.moved, 140);
     assert_eq!(node.bodies("jobs", 140).await.len(), 140);
-    // A message over the target's size limit is not moved.
+    // A redrive leaves a message in place if it exceeds the target queue's size limit.
     node.create_queue("small", &[("message_bytes_max", "1024")]).await;
     node.send("dead", vec![message(&"y".repeat(1_100)), message(&"z".repeat(1_000))]).await;
     let task = node.run_redrive(Redrive { target: "small".to_owned(), ..redrive() }).await;

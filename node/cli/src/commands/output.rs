@@ -64,7 +64,8 @@ async fn closed(out: BorrowedFd<'_>) {
     let watched = out.try_clone_to_owned();
     match watched.and_then(Sender::from_owned_fd_unchecked) {
         Ok(out) => drop(out.ready(Interest::ERROR).await),
-        // The output cannot be polled, so it is a file and has no reader that could close it.
+        // Standard output cannot be polled, so it is a file, not a pipe. It is never closed by a
+        // reader: wait forever.
         Err(_) => std::future::pending().await,
     }
 }

@@ -52,10 +52,11 @@ impl Brokers {
         }
         down.retain(|node| !is_reachable(*node));
         let is_isolated = listed.intersection(&down).count() * 2 >= listed.len();
-        // A leader may be unreachable from this node only. If it is down, it is soon replaced.
+        // Never report a leader as down: other nodes may still reach it, and if it really is down,
+        // it is soon replaced.
         down.retain(|node| !leaders.contains(node));
-        // Clients drop brokers that are not listed, so an isolated node must list them all, or its
-        // clients could never leave it.
+        // Omit unreachable brokers, unless this node is the one that is cut off. Its clients need
+        // the full broker list to switch to another node.
         if !is_isolated {
             listed.retain(|node| !down.contains(node));
         }
@@ -74,8 +75,8 @@ impl Brokers {
         let is_lagging = |node: u32| {
             partition.leader != Some(node) && self.lagging.contains(&(partition.shard, node))
         };
-        // If the leader is not in the broker list sent to this client, report this node as the
-        // leader; it forwards the requests.
+        // If the leader is missing from the client's broker list, name this node as the leader. It
+        // forwards requests to the real one.
         let leader =
             partition.leader.map(|node| if self.is_listed(node) { node } else { self.local_node });
         PartitionReplicas {

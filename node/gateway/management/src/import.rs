@@ -14,7 +14,8 @@ use crate::fields::{self, text};
 use crate::response::{ApiError, ApiResponse, Result};
 use crate::{exchanges, parameters, queues, users};
 
-/// Definition lists in dependency order, each with the number of items imported concurrently.
+/// The cluster-wide sections of a definitions file, in import order. Each number is how many of the
+/// section's items are imported concurrently.
 const CLUSTER_LISTS: [(&str, usize); 5] = [
     ("users", 4),
     ("vhosts", 32),
@@ -103,8 +104,8 @@ async fn add(call: &RequestContext, only: Option<&str>, list: &str, item: &Value
 
 async fn add_user(call: &RequestContext, name: &str, mut user: Value) -> Result {
     let hash = fields::text_or(&user, "password_hash", "")?;
-    // RabbitMQ restricts its default administrator to localhost, but the gRPC and Kafka listeners
-    // would not.
+    // Do not import `guest` with its default password. RabbitMQ allows that user only from
+    // localhost, but Kontiki's gRPC and Kafka listeners have no such rule.
     if name == "guest" && (is_rabbitmq_hash_of(hash, "guest") || user["password"] == "guest") {
         tracing::warn!("skipped import of user guest: it has the default password");
         return Ok(ApiResponse::NoContent);

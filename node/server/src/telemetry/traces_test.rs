@@ -83,7 +83,7 @@ async fn a_request_is_part_of_its_callers_trace() {
             }
             request
         };
-        // No sampling decision by the caller, and the ratio is 0: not traced.
+        // This request is not traced: it has no `traceparent`, and the sampling ratio is 0.
         drop(request_span(&request(None, "/kontiki.v1.Log/Fetch")));
         // The caller sampled this trace.
         let caller = "00-0123456789abcdef0123456789abcdef-0123456789abcdef-01";

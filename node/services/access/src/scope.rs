@@ -15,7 +15,8 @@ pub enum Scope {
 impl Scope {
     pub(crate) const ALL: [Self; 2] = [Self::Cluster, Self::Access];
 
-    /// Returns the scope for a rule's kind, or `None` for kinds of named resources.
+    /// Returns the cluster-wide permission that a rule's resource kind stands for, or `None` for
+    /// kinds such as topics and queues.
     #[must_use]
     pub fn of(kind: Kind) -> Option<Self> {
         match kind {
@@ -25,7 +26,7 @@ impl Scope {
         }
     }
 
-    /// Returns the kind that represents this scope in stored rules.
+    /// Returns the resource kind that access rules use for this cluster-wide permission.
     #[must_use]
     pub fn kind(self) -> Kind {
         match self {
@@ -36,7 +37,8 @@ impl Scope {
 
     /// Whether a rule applies to this scope.
     pub(crate) fn is_subject_of(self, rule: &Rule) -> bool {
-        // Stored rules may also give the scope's own name as the resource name.
+        // A cluster-wide permission has no resource name, so match a rule's name against the name
+        // of its kind.
         let name = self.kind().name();
         match (rule.kind, &rule.names) {
             (Some(kind), ResourceNames::Prefix(prefix)) => {
@@ -44,8 +46,8 @@ impl Scope {
             }
             (Some(kind), ResourceNames::Exact(exact)) => kind == self.kind() && exact == name,
             (None, ResourceNames::Prefix(prefix)) => prefix.is_empty(),
-            // A deny rule that gives this scope's name but no resource kind still applies: ignoring
-            // it would grant more rights after an upgrade.
+            // A deny rule with this name but no resource kind still applies. Ignoring such an older
+            // rule would grant extra rights after an upgrade.
             (None, ResourceNames::Exact(exact)) => !rule.allow && exact == name,
         }
     }

@@ -53,8 +53,8 @@ impl<'b, C> Decode<'b, C> for Partitions {
     }
 }
 
-/// A member's partitions, each with the group epoch in which it was assigned. A commit with an
-/// earlier epoch is not valid for that partition.
+/// The partitions assigned to a consumer group member, each with the group epoch of its assignment.
+/// Offset commits from an earlier epoch are invalid for that partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct OwnedPartitions(pub(crate) BTreeMap<TopicPartition, u32>);
 

@@ -1,9 +1,9 @@
 //! Tracks, for each shard that this node leads, the most recently used groups without members and
 //! the total number of groups.
 //!
-//! Maintenance scans fill this index and coordinators keep it current, so that lag can be computed
-//! without reading every abandoned group. It only selects groups for metrics: a race causes at most
-//! a wrong selection until the next scan.
+//! Lag metrics use this index to avoid reading every abandoned group. Group coordinators update it,
+//! and a periodic scan rebuilds it. A race can at worst export metrics for the wrong groups until
+//! the next scan.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

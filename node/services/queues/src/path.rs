@@ -1,8 +1,7 @@
 //! The header `kontiki.dlq.path`: the queues that have dead-lettered a message.
 //!
-//! Format: `retry expired 2, jobs rejected 2`, a count per queue and reason, most recent first, as
-//! in AMQP's `x-death`. It distinguishes endless dead-letter cycles from retry loops that involve a
-//! consumer.
+//! As in AMQP's `x-death`, each entry has a queue, a reason and a count, most recent first: `retry
+//! expired 2, jobs rejected 2`. The header is used to detect endless dead-letter cycles.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -14,8 +13,8 @@ pub(super) const PATH: &str = "kontiki.dlq.path";
 /// Maximum number of (queue, reason) entries in a message's dead-letter path. Longer cycles are not
 /// detected.
 const STEPS_MAX: usize = 32;
-/// Dead-letter reasons that involve a consumer. A loop that includes one is a retry loop, not an
-/// endless cycle.
+/// The dead-letter reasons that a consumer causes. A dead-letter loop with one of these is a
+/// deliberate retry loop, and is allowed.
 const CONSUMER_REASONS: [&str; 2] = ["rejected", "delivery_limit"];
 
 /// The queues that have dead-lettered a message, most recent first.
@@ -62,8 +61,8 @@ impl Path {
         self.0.truncate(STEPS_MAX);
     }
 
-    /// Whether the message came from `queue` without any consumer involved, so that sending it
-    /// there again would create an endless cycle.
+    /// Whether dead-lettering the message to `queue` would loop forever: it has been there before,
+    /// and no consumer has rejected or failed it since.
     pub(crate) fn is_cycle(&self, queue: &str) -> bool {
         let Some(last) = self.0.iter().position(|step| step.queue == queue) else { return false };
         self.0[..=last].iter().all(|step| !CONSUMER_REASONS.contains(&step.reason.as_str()))
@@ -88,7 +87,7 @@ mod tests {
     fn path(steps: &[(&str, &str)]) -> Path {
         let mut path = Path::of(&[]);
         for (queue, reason) in steps {
-            // Round-trip through the header, as a real transfer does.
+            // Encode the path as a header and parse it again, as real dead-lettering does.
             path = Path::of(&[path.header()]);
             path.record(queue, reason);
         }
@@ -104,8 +103,8 @@ mod tests {
             assert!(!path(&[("a", reason), ("b", "expired")]).is_cycle("a"), "{reason}");
             assert!(!path(&[("a", "expired"), ("b", reason)]).is_cycle("a"), "{reason}");
         }
-        // The rejection in `x` precedes `a` in the path, so it affects only the cycle check for
-        // `x`.
+        // A consumer rejected the message in `x` before it reached `a`. So returning to `a` is an
+        // endless cycle, but returning to `x` is not.
         let later = path(&[("x", "rejected"), ("a", "expired"), ("b", "expired")]);
         assert!(later.is_cycle("a"));
         assert!(!later.is_cycle("x"));

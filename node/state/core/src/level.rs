@@ -4,8 +4,8 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-/// Determines which commands and fields may be used. An operator raises it once every node runs a
-/// release that supports the new level. It never decreases.
+/// A cluster-wide version number that determines which commands and fields may be used. An operator
+/// raises it once every node supports the new level. It never decreases.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct FeatureLevel(#[n(0)] pub u32);
@@ -13,53 +13,59 @@ pub struct FeatureLevel(#[n(0)] pub u32);
 impl FeatureLevel {
     /// The oldest level that this release supports.
     pub const OLDEST: Self = Self(1);
-    /// Allows filters on bindings between exchanges. Older nodes would ignore such filters.
+    /// The feature level that introduces filters on bindings between exchanges. Older nodes would
+    /// ignore such filters.
     pub const EXCHANGE_FILTERS: Self = Self(2);
-    /// Parks (sets aside) dead-lettered or redriven messages that their target queue does not
-    /// accept, so that they do not block later ones.
+    /// The feature level from which dead-lettered or redriven messages are kept for a later retry
+    /// if their target queue does not accept them, instead of blocking later messages.
     pub const PARKING: Self = Self(3);
-    /// Applies a queue's current settings to all its messages, instead of per-message copies of
-    /// some settings, and gives new queues a default backoff.
+    /// The feature level from which a change of queue settings also applies to messages that are
+    /// already stored, and new queues get a default backoff.
     pub const QUEUE_SETTINGS: Self = Self(3);
-    /// Enables users, roles and rules.
+    /// The feature level that introduces users, roles and access rules.
     pub const ACCESS: Self = Self(4);
-    /// Enables restoring backups.
+    /// The feature level that introduces restoring backups.
     pub const RESTORE: Self = Self(4);
-    /// Makes each restore start a new [era](crate::era): a range of ids that cannot collide with
-    /// those issued before the restore.
+    /// The feature level from which each backup restore starts a new range of ids (an
+    /// [era](crate::era)), so that new ids cannot collide with those issued before.
     pub const RESTORE_ERAS: Self = Self(8);
-    /// Enables consumer groups.
+    /// The feature level that introduces consumer groups.
     pub const GROUPS: Self = Self(5);
-    /// Enables the queue and exchange features that SQS and AMQP clients need.
+    /// The feature level that introduces the queue and exchange features needed by SQS and AMQP
+    /// clients.
     pub const SQS_AMQP: Self = Self(6);
-    /// Enables the queue setting `priority_min`.
+    /// The feature level that introduces the queue setting `priority_min`.
     pub const PRIORITY_MIN: Self = Self(7);
-    /// Enables the queue setting `deduplication_header`.
+    /// The feature level that introduces the queue setting `deduplication_header`.
     pub const DEDUPLICATION_HEADER: Self = Self(7);
-    /// Allows changing individual limits of a user's quota.
+    /// The feature level that allows changing one limit of a user's quota without replacing the
+    /// others.
     pub const QUOTA_CHANGES: Self = Self(8);
-    /// Allows an append to carry the wall-clock time of the majority of nodes.
+    /// The feature level from which an append command can carry the wall-clock time.
     pub const WALL_TIME: Self = Self(8);
-    /// Applies queue limits to each message by its own size, regardless of batching, and enables
-    /// the queue setting `limit_scope`.
+    /// The feature level from which queue limits count each message by its own size, not by its
+    /// batch. It also introduces the queue setting `limit_scope`.
     pub const MESSAGE_LIMITS: Self = Self(8);
-    /// Lets nodes make small writes durable in a journal file instead of the WAL. Older releases
-    /// would ignore that file.
+    /// The feature level from which nodes may sync small writes to a journal file instead of
+    /// RocksDB's WAL. Older releases would ignore that file.
     pub const JOURNAL: Self = Self(7);
-    /// Makes all nodes hold leases on their copies of the catalog.
+    /// The feature level from which a node needs a lease from the catalog's leader to treat its own
+    /// copy of the catalog as up to date.
     pub const CATALOG_LEASES: Self = Self(8);
-    /// Makes shards immediately remove the tombstones of deleted partitions, and the rows that
-    /// queues keep about deleted source queues.
+    /// The feature level from which shards promptly remove leftover rows: those that mark
+    /// partitions as deleted, and those that deduplicate messages from deleted queues.
     pub const DELETED_CLEANUP: Self = Self(8);
-    /// Lets a deleted queue finish moving its dead-lettered and redriven messages to other queues.
+    /// The feature level from which a deleted queue finishes moving its dead-lettered and redriven
+    /// messages to other queues.
     pub const DRAINING: Self = Self(8);
-    /// Lets SNS subscriptions outlive their queues, and gives each FIFO topic its own deduplication
-    /// ids.
+    /// The feature level from which an SNS subscription survives the deletion of its queue, and
+    /// each SNS FIFO topic deduplicates separately.
     pub const SNS_TOPICS: Self = Self(8);
-    /// Records the feature level in the data directory, so that older releases reject the
-    /// directory.
+    /// The feature level from which the level is also recorded in the data directory, so that older
+    /// releases refuse to open it.
     pub const DIRECTORY_FORMAT: Self = Self(8);
-    /// Restricts a group member's topic pattern to the topics that its user may read.
+    /// The feature level from which a consumer group member's topic pattern matches only topics
+    /// that its user may read.
     pub const PATTERN_READER: Self = Self(8);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(8);

@@ -43,8 +43,8 @@ impl<'a> MergedView<'a> {
         self.removed.iter().any(|range| range.contains(key))
     }
 
-    /// Applies the batch's changes within `range` to `stored`, which must hold all rows of the
-    /// underlying view in that range.
+    /// Returns the rows in `range` with the write batch's changes applied. `stored` must hold all
+    /// stored rows in that range.
     fn merge(&self, stored: Vec<Row>, range: &KeyRange) -> BTreeMap<Bytes, Bytes> {
         let kept = stored.into_iter().filter(|(key, _)| !self.is_removed(key));
         let mut merged: BTreeMap<Bytes, Bytes> = kept.collect();

@@ -37,8 +37,8 @@ pub enum Command {
         /// The queue settings, if the partition is a queue.
         #[n(4)]
         queue: Option<QueueSettings>,
-        /// The cluster's feature level, if it affects data shards, so that a shard uses it from its
-        /// first partition on. See [`Command::RaiseLevel`].
+        /// The cluster's feature level, so that a new shard adopts it with its first partition.
+        /// `None` if the level does not affect data shards. See [`Command::RaiseLevel`].
         #[n(5)]
         level: Option<FeatureLevel>,
     },
@@ -62,8 +62,8 @@ pub enum Command {
         /// The topic's settings.
         #[n(1)]
         settings: Settings,
-        /// The settings' version in the catalog. The command has no effect unless the version is
-        /// newer than the partition's.
+        /// The version of these settings in the catalog. The command has no effect if the partition
+        /// already has this version or a newer one.
         #[n(2)]
         settings_version: u64,
         /// The queue settings, if the partition is a queue.
@@ -90,16 +90,16 @@ pub enum Command {
         /// log start has no effect.
         #[cbor(n(1), with = "crate::codec::id")]
         before: Option<Offset>,
-        /// Maximum number of batches to remove in this command, at least 1. `Retain` removes the
-        /// rest.
+        /// Maximum number of batches to remove in this command, at least 1. Later `Retain` commands
+        /// remove the rest.
         #[n(2)]
         limit: u32,
     },
     /// Removes idle producers, and old rows that mark partitions as deleted.
     #[n(6)]
     Expire {
-        /// Maximum number of idle producers and of rows marking deleted partitions to remove in
-        /// this command, at least 1.
+        /// Maximum number of entries (idle producers and deleted partitions) to remove in this
+        /// command, at least 1.
         #[n(0)]
         limit: u32,
     },
@@ -109,8 +109,8 @@ pub enum Command {
     /// Deletes at most [`POSITIONS_MAX`] positions of deleted subscriptions.
     #[n(8)]
     DeletePositions(#[n(0)] Vec<PositionKey>),
-    /// Raises the feature level at which the shard applies commands; it is never lowered. All
-    /// replicas thus change behavior at the same log index, and earlier entries replay unchanged.
+    /// Raises the shard's feature level. Because this is a log entry, all replicas change their
+    /// behavior at the same log index. The level is never lowered.
     #[n(9)]
     RaiseLevel {
         /// The cluster's feature level.
@@ -118,8 +118,8 @@ pub enum Command {
         level: FeatureLevel,
     },
     /// Like [`Command::DeletePartition`], but a queue that is still moving messages to other queues
-    /// [keeps its rows](super::Phase::Draining); the caller retries later. Requires the feature
-    /// level [`DRAINING`](FeatureLevel::DRAINING).
+    /// [is kept](super::Phase::Draining) until it has finished. The caller then repeats the
+    /// command. Requires the feature level [`DRAINING`](FeatureLevel::DRAINING).
     #[n(10)]
     DrainPartition {
         /// The partition to delete.
@@ -129,35 +129,35 @@ pub enum Command {
         #[n(1)]
         limit: u32,
     },
-    /// Like [`Command::Append`], for when the wall clocks differ from the cluster's time: a
-    /// record's timestamp is accepted if it is valid by either. Requires the feature level
-    /// [`WALL_TIME`](FeatureLevel::WALL_TIME).
+    /// Like [`Command::Append`], but also carries the wall-clock time, for when it differs from the
+    /// cluster's monotonic clock. A record's timestamp is accepted if it is valid by either clock.
+    /// Requires the feature level [`WALL_TIME`](FeatureLevel::WALL_TIME).
     #[n(13)]
     AppendAt {
         /// The batch to append.
         #[n(0)]
         append: Append,
-        /// The wall time of a majority of nodes, in milliseconds since 1970. Not used for expiry.
+        /// The wall-clock time according to a majority of the nodes, in milliseconds since 1970. It
+        /// is not used to expire anything.
         #[n(1)]
         wall_ms: i64,
     },
-    /// Forbids creating partitions below an id, so that late create commands are rejected, and
-    /// removes the rows that mark those partitions as deleted. The reply is the same as for
-    /// [`Command::Expire`]. Requires the feature level
-    /// [`DELETED_CLEANUP`](FeatureLevel::DELETED_CLEANUP).
+    /// Removes the rows that mark partitions as deleted, for ids less than `below`. From then on,
+    /// the shard rejects creating any partition with such an id. Replies like [`Command::Expire`].
+    /// Requires the feature level [`DELETED_CLEANUP`](FeatureLevel::DELETED_CLEANUP).
     #[n(11)]
     RemoveMarkers {
-        /// Partitions with a lower id can no longer be created on this shard. Each of them must
-        /// already have been created here, or deleted in the catalog.
+        /// Partitions with a lower id can no longer be created on this shard. The proposer must
+        /// ensure that none of them is still waiting to be created here.
         #[cbor(n(0), with = "crate::codec::id")]
         below: PartitionId,
-        /// Maximum number of rows marking deleted partitions to remove, at least 1. The lowest id
-        /// that can still be created is not raised past a remaining row.
+        /// Maximum number of deleted partitions to forget in this command, at least 1. If more
+        /// remain, creation is forbidden only below the first remaining one.
         #[n(1)]
         limit: u32,
     },
-    /// Removes the rows that deduplicate messages moved from other queues, once those queues can
-    /// move no more. The reply is the same as for [`Command::Expire`]. Requires the feature level
+    /// Removes the rows that a queue keeps to detect duplicate messages from other queues, after
+    /// those queues are gone. Replies like [`Command::Expire`]. Requires the feature level
     /// [`DELETED_CLEANUP`](FeatureLevel::DELETED_CLEANUP).
     #[n(12)]
     RemoveOrigins(#[n(0)] Vec<OriginRow>),
@@ -167,14 +167,14 @@ pub enum Command {
 /// queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct OriginRow {
-    /// The queue that receives the moved messages and stores the deduplication row.
+    /// The queue to which messages are moved. It owns the row.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
     /// The queue from which messages are moved, for example by dead-lettering.
     #[cbor(n(1), with = "crate::codec::id")]
     pub source: PartitionId,
-    /// Whether the row tracks messages that got new sequence numbers, because they first waited for
-    /// a different destination queue.
+    /// Selects which of two such rows is meant: if true, the one for messages that got new sequence
+    /// numbers while they waited for a different target queue.
     #[n(2)]
     pub renumbered: bool,
 }
@@ -201,12 +201,12 @@ pub struct CommitPosition {
     /// The next offset to read. An offset past the log end is clamped to the log end.
     #[cbor(n(2), with = "crate::codec::id")]
     pub offset: Offset,
-    /// Whether the position may move backward. This applies only once for each value of
-    /// `generation`, unless that is 0.
+    /// Whether the position may move backward. Each nonzero `generation` (the consumer's fencing
+    /// token) can move it backward only once.
     #[n(3)]
     pub reset: bool,
-    /// Fencing token of the committing consumer; newer consumers have higher ones, and 0 (unknown)
-    /// is the oldest. After a position is reset, commits with older tokens are ignored.
+    /// The committing consumer's fencing token: higher for newer consumers, and 0 if unknown. Once
+    /// a consumer has reset the position, commits with a lower token are ignored.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub generation: u64,
 }

@@ -18,8 +18,8 @@ use crate::level::FeatureLevel;
 use crate::rejection::Rejection;
 use crate::settings::Settings;
 
-/// How long a partition's deletion marker is kept, in milliseconds: longer than any create command
-/// can be delayed. [`super::Command::RemoveMarkers`] removes markers earlier.
+/// How long a shard remembers a deleted partition, in milliseconds, so that a delayed create
+/// command cannot bring it back. [`super::Command::RemoveMarkers`] can make it forget earlier.
 pub const DELETION_MARKER_TTL_MS: i64 = 24 * 3_600_000;
 
 /// Rows per scan while loading a shard.
@@ -80,8 +80,8 @@ impl Partitions {
         Ok(loaded)
     }
 
-    /// Checks that a row can be decoded, if it holds a producer's state or the shard's feature
-    /// level. Other rows are not checked.
+    /// Checks that a stored producer state or feature level can be decoded. Accepts all other kinds
+    /// of rows without checking.
     pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
         if key::is_producer_key(row_key) {
             let short = || Error::corrupt_row(space.shard, "producer", "its key is too short");
@@ -94,12 +94,12 @@ impl Partitions {
         }
     }
 
-    /// Returns the key space that holds this shard's state rows.
+    /// Returns the key prefix under which this shard's state is stored.
     pub fn space(&self) -> Space {
         self.space
     }
 
-    /// Returns a partition in any phase.
+    /// Returns a partition's state, even if the partition is deleted or being deleted.
     pub fn get(&self, partition: PartitionId) -> Option<&PartitionState> {
         self.rows.get(&partition).map(AsRef::as_ref)
     }
@@ -109,13 +109,12 @@ impl Partitions {
         self.rows.iter().map(|(id, state)| (*id, state.as_ref()))
     }
 
-    /// Returns the feature level (the replicated version that enables new behavior) at which
-    /// commands are applied.
+    /// Returns the feature level that this shard uses when it applies commands.
     pub fn level(&self) -> FeatureLevel {
         self.level
     }
 
-    /// The id below which no partition can be created.
+    /// Returns the lowest partition id that can still be created on this shard.
     pub fn floor(&self) -> PartitionId {
         self.floor
     }
@@ -125,8 +124,8 @@ impl Partitions {
         self.iter().any(|(id, state)| self.has_expired_state(id, state, now_ms))
     }
 
-    /// Whether a partition has state to expire: the marker left by its deletion, or the state of an
-    /// idle producer.
+    /// Whether a partition has something to clean up at `now_ms`: an expired idle producer, or an
+    /// old row that marks the partition as deleted.
     pub(super) fn has_expired_state(
         &self,
         id: PartitionId,
@@ -168,7 +167,7 @@ impl Partitions {
         Self::put_row(self.space, partition, state, batch);
     }
 
-    /// Writes a partition's row to the batch.
+    /// Adds a write of the partition's state to the storage write batch.
     pub fn put_row(
         space: Space,
         partition: PartitionId,
@@ -178,7 +177,8 @@ impl Partitions {
         batch.put(Family::State, key::partition(space, partition), state.encode());
     }
 
-    /// Returns the deletion marker for a partition that was deleted before it was created.
+    /// Returns a state that marks a partition as deleted, for a delete command that arrives before
+    /// the partition's create command.
     pub(super) fn never_created(now_ms: i64) -> PartitionState {
         let state = PartitionState::new(TopicId(0), Settings::default(), 0, now_ms);
         PartitionState { phase: Phase::Deleted { since_ms: now_ms }, ..state }

@@ -1,7 +1,7 @@
 //! The committed position of a durable subscription in a partition.
 //!
-//! There is one row per subscription and partition, and nothing in memory. The row is removed when
-//! the partition or the subscription is deleted.
+//! Each subscription has one row per partition; positions are not cached in memory. The row is
+//! removed when the partition or the subscription is deleted.
 
 use bytes::Bytes;
 use kontiki_storage::Error;
@@ -22,8 +22,8 @@ pub struct Position {
     /// Commit time, in milliseconds since 1970.
     #[n(1)]
     pub committed_ms: i64,
-    /// Generation (a number that is higher for newer consumers) of the consumer that last reset the
-    /// position; 0 if it was never reset.
+    /// The fencing token of the consumer that last reset the position; newer consumers have higher
+    /// tokens. 0 if it was never reset.
     #[cbor(n(2), with = "crate::codec::unset", has_nil)]
     pub generation: u64,
 }

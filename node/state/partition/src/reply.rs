@@ -33,23 +33,22 @@ pub enum Reply {
         #[n(0)]
         settings_version: u64,
     },
-    /// The partition's retention limits were enforced by removing its oldest batches.
+    /// The partition's oldest batches were removed to enforce its retention limits.
     #[n(4)]
     Retained(#[n(0)] TrimReply),
     /// The log start was moved.
     #[n(5)]
     RecordsDeleted(#[n(0)] TrimReply),
-    /// The sequence state of expired producers, and expired records of deleted partitions, were
-    /// removed.
+    /// Idle producers, and old rows that mark partitions as deleted, were removed.
     #[n(6)]
     Expired {
         /// Number of producers whose sequence state was removed.
         #[n(0)]
         producers: u32,
-        /// Number of deleted partitions that the shard no longer remembers.
+        /// Number of rows removed that marked partitions as deleted.
         #[n(1)]
         partitions: u32,
-        /// Whether more expired producers or deleted partitions are waiting to be removed.
+        /// Whether more idle producers or deleted partitions are ready to be cleaned up.
         #[n(2)]
         more: bool,
     },

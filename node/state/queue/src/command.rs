@@ -1,6 +1,6 @@
 //! Queue commands as stored in the Raft log.
 //!
-//! Field and variant numbers are append-only, as for [`crate::partition::Command`].
+//! These commands are persisted, so field and variant numbers must never be changed or reused.
 
 use kontiki_storage::id::{Offset, PartitionId};
 use minicbor::{Decode, Encode};
@@ -33,8 +33,8 @@ pub enum Command {
         /// The leases and the action for each.
         #[n(1)]
         settlements: Vec<Settlement>,
-        /// Failure details from consumers, ordered by index into `settlements`. Allowed only for
-        /// [`Action::Reject`] and a failed [`Action::Release`].
+        /// Consumers' error reports for some of the `settlements`, in the same order. Allowed only
+        /// for [`Action::Reject`], and for [`Action::Release`] with `failed` set.
         #[cbor(n(2), skip_if = "are_none")]
         reasons: Vec<FailureReport>,
     },
@@ -45,7 +45,7 @@ pub enum Command {
         /// The queue whose timers are due.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// Maximum number of items to process, at least 1.
+        /// Maximum number of due items, such as expired leases or messages, to process; at least 1.
         #[n(1)]
         limit: u32,
     },
@@ -69,14 +69,15 @@ pub enum Command {
         /// The source queue.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// Sequence number of the last message that was moved to its target queue.
+        /// Sequence number of the last message to remove. A queue numbers its messages as they
+        /// start moving to another queue.
         #[n(1)]
         through: u64,
-        /// Set if the messages had no target and are dropped.
+        /// Set if the messages are dropped because there is no queue to move them to.
         #[n(2)]
         dropped: Option<DropReason>,
-        /// Set if the messages had been set aside because their target did not accept them.
-        /// `through` then refers to the numbering of those messages.
+        /// Set if the messages had been waiting for a retry, because their target did not accept
+        /// them at first. `through` is then a sequence number in that waiting list.
         #[n(3)]
         parked: Option<ParkedRange>,
     },
@@ -104,8 +105,8 @@ pub enum Command {
         #[n(1)]
         spec: RedriveSpec,
     },
-    /// Advances a redrive (a background move of messages to other queues) by one step. Idempotent:
-    /// a step that does not start at the redrive's current position has no effect.
+    /// Applies one step of a redrive (a bulk move of messages to other queues). A repeated step has
+    /// no effect, because it no longer starts at the redrive's current position.
     #[n(8)]
     StepRedrive {
         /// The source queue.
@@ -126,12 +127,14 @@ pub enum Command {
         #[n(1)]
         redrive: u64,
     },
-    /// Sets aside messages whose target queues do not accept them, so that the messages behind them
-    /// can be moved. Requires the feature level [`PARKING`](crate::level::FeatureLevel::PARKING).
+    /// Keeps messages for a later retry when their target queues do not accept them, so that they
+    /// do not block other messages that are being moved. Requires the feature level
+    /// [`PARKING`](crate::level::FeatureLevel::PARKING).
     #[n(10)]
     Park(#[n(0)] Park),
-    /// Returns the leases of an earlier [`Acquire`] whose response was lost. This and the following
-    /// commands require the feature level [`SQS_AMQP`](crate::level::FeatureLevel::SQS_AMQP).
+    /// Returns the leases that an earlier [`Acquire`] granted, for a consumer that lost the
+    /// response. This variant and all later ones require the feature level
+    /// [`SQS_AMQP`](crate::level::FeatureLevel::SQS_AMQP).
     #[n(11)]
     Reacquire {
         /// The queue to receive from.
@@ -141,18 +144,20 @@ pub enum Command {
         #[n(1)]
         request: Acquire,
     },
-    /// Records the start of a purge, unless the last one started less than `purge_interval_ms` ago.
+    /// Records the start time of a purge, to enforce a minimum of `purge_interval_ms` between
+    /// purges.
     #[n(12)]
     BeginPurge {
         /// The queue to purge.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
     },
-    /// Dead-letters messages that the queue rejected because it was full.
+    /// Dead-letters newly sent messages instead of enqueuing them, because the queue is full.
     #[n(13)]
     Spill(#[n(0)] Enqueue),
-    /// Records how many messages the waiting consumers can accept; see [`super::Demand`]. Requires
-    /// the feature level [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
+    /// Records how many messages the queue's waiting consumers can accept right now; see
+    /// [`super::Demand`]. Requires the feature level
+    /// [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
     #[n(14)]
     SetDemand {
         /// The queue that the consumers wait on.
@@ -164,53 +169,58 @@ pub enum Command {
     },
 }
 
-/// The arguments of [`Command::Park`].
+/// The arguments of [`Command::Park`], which keeps messages for a later retry when their target
+/// queue does not accept them.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Park {
     /// The source queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// The target queue for which the messages were already set aside; `None` if they are the
-    /// source queue's oldest outgoing messages.
+    /// If the messages are already waiting for a retry, the target queue that they have been
+    /// waiting for. `None` if this is their first failed move.
     #[cbor(n(1), with = "crate::codec::id")]
     pub from: Option<PartitionId>,
-    /// Sequence number of the first message: among the source queue's outgoing messages or, if
-    /// `from` is set, among those set aside for that target.
+    /// Sequence number of the first message. It refers to the list of messages waiting for `from`,
+    /// if that is set, and otherwise to the source queue's list of messages to move.
     #[n(2)]
     pub first: u64,
     /// Sequence number of the last message that is moved.
     #[n(3)]
     pub through: u64,
-    /// The target queues, at least one; [`PartitionId`] 0 if the target does not exist yet.
+    /// The queues that the messages must wait for, at least one. [`PartitionId`] 0 stands for a
+    /// target that does not exist yet.
     #[cbor(n(4), with = "crate::codec::id")]
     pub targets: Vec<PartitionId>,
-    /// Set if some of the messages' target queues have already received them.
+    /// Set if the messages go to several queues, and some of those have already received them.
     #[n(5)]
     pub shared: Option<Shared>,
 }
 
-/// Identifies messages that were set aside because their target queue did not accept them.
+/// Identifies a range of messages that are waiting for a retry, because the queue to which they
+/// were being moved did not accept them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct ParkedRange {
     /// The target queue of the messages.
     #[cbor(n(0), with = "crate::codec::id")]
     pub target: PartitionId,
-    /// Sequence number of the first message, among those set aside for the target queue.
+    /// Sequence number of the first message, in the list of messages that wait to be accepted by
+    /// `target`.
     #[n(1)]
     pub first: u64,
 }
 
-/// The way in which a command may make messages deliverable in a queue.
+/// The reason why a command may make messages available to a queue's waiting consumers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConsumerWakeup {
-    /// The command adds new messages.
+    /// The command adds messages to this queue.
     Messages(PartitionId),
-    /// The command settles messages, which may make other messages deliverable.
+    /// The command acknowledges or releases messages of this queue, which may make others
+    /// deliverable.
     Unblocked(PartitionId),
 }
 
 impl Command {
-    /// Returns the queue whose waiting consumers this command may serve immediately, and the
+    /// If this command may make messages available to waiting consumers, returns the queue and the
     /// reason.
     #[must_use]
     pub fn consumer_wakeup(&self) -> Option<ConsumerWakeup> {
@@ -259,8 +269,8 @@ pub struct Enqueue {
     /// Set if the messages are being moved here from a queue, for example as dead letters.
     #[n(4)]
     pub origin: Option<Origin>,
-    /// The size of each message as counted toward `bytes_max`. If empty, the batch's size is
-    /// divided equally. Ignored below the feature level
+    /// The size of each message, as counted toward the queue's `bytes_max`. If empty, each message
+    /// counts as an equal part of the batch. Ignored before the feature level
     /// [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub sizes: Vec<u32>,
@@ -299,16 +309,16 @@ pub struct Attributes {
 /// Identifies where messages come from when they are moved from one queue to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Origin {
-    /// The source queue. It equals the target if no other queue can take the messages, which then
-    /// return to the end of their own queue.
+    /// The source queue. It is also the target if the messages go back to the end of their own
+    /// queue, because no other queue can take them.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// Sequence number of the first message among the source queue's outgoing messages. The others
-    /// follow consecutively unless `gapped` is set.
+    /// Sequence number that the source queue gave the first message when it started moving it. The
+    /// other messages have consecutive numbers, unless `gapped` is set.
     #[n(1)]
     pub first_sequence: u64,
-    /// Set if other queues receive the same messages. The source queue then keeps them until
-    /// [`Command::Transferred`] confirms that all targets have them.
+    /// Set if the same messages are also being moved to other queues. The source queue then keeps
+    /// them until [`Command::Transferred`] confirms that every target has them.
     #[n(2)]
     pub shared: Option<Shared>,
     /// Set if the moved messages do not have consecutive sequence numbers.
@@ -316,15 +326,16 @@ pub struct Origin {
     pub gapped: Option<SparseRange>,
 }
 
-/// Describes moved messages whose sequence numbers are not consecutive; see [`Origin::gapped`].
+/// Describes a batch of messages moved between queues whose sequence numbers have gaps; see
+/// [`Origin::gapped`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct SparseRange {
-    /// Sequence number of the last message that is moved.
+    /// Sequence number of the last of the messages that are moved to the target queue.
     #[n(0)]
     pub through: u64,
-    /// Whether the sequence numbers count messages set aside for a blocked target
-    /// ([`ParkedRow::sequence`](super::read::ParkedRow)), instead of the source queue's outgoing
-    /// messages.
+    /// Whether the messages were given new sequence numbers
+    /// ([`ParkedRow::sequence`](super::read::ParkedRow)) while they waited for a target queue to
+    /// accept them.
     #[n(1)]
     pub renumbered: bool,
 }
@@ -365,15 +376,15 @@ pub struct Acquire {
     /// Lease duration; 0 uses the queue's setting.
     #[n(1)]
     pub lease_ms: i64,
-    /// Whether the consumer polls without waiting. It then gets no messages with a time to live of
-    /// 0.
+    /// Whether this is a receive request without a wait time. Such a request never gets messages
+    /// with a time to live of 0.
     #[cbor(n(2), with = "crate::codec::unset", has_nil)]
     pub polls: bool,
-    /// Hash of the receive attempt id, with which the consumer can request the same leases again.
+    /// Hash of the client's receive attempt id. A retry with the same id gets the same leases.
     #[n(3)]
     pub attempt: Option<u64>,
-    /// Number of consumers served after this one, with which it divides the available messages
-    /// equally.
+    /// Number of other consumers that are served after this one. The available messages are divided
+    /// equally among all of them.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub peers: u32,
 }
@@ -392,13 +403,15 @@ pub struct Settlement {
     pub action: Action,
 }
 
-/// A consumer's error report, covering consecutive failed deliveries in one [`Command::Settle`].
+/// A consumer's description of an error. It applies to one or more consecutive failed deliveries in
+/// a [`Command::Settle`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct FailureReport {
-    /// Zero-based index of the first settlement that the report covers.
+    /// Index in the command's `settlements` of the first entry that this report applies to.
     #[n(0)]
     pub first: u32,
-    /// Number of settlements covered, at least 1.
+    /// Number of consecutive entries in the command's `settlements` that this report applies to, at
+    /// least 1.
     #[n(1)]
     pub count: u32,
     /// The error class (see [`super::is_class`]); empty if there is none.
@@ -418,9 +431,8 @@ pub enum Action {
     /// Releases the message for redelivery.
     #[n(1)]
     Release {
-        /// Redelivery delay in milliseconds. If `None`, a failed delivery waits for the configured
-        /// backoff (for its error class, or else the queue's), and other messages are available at
-        /// once.
+        /// Delay before redelivery, in milliseconds. If `None`, the queue's backoff for the
+        /// reported error applies when `failed` is set; otherwise there is no delay.
         #[n(0)]
         delay_ms: Option<i64>,
         /// Whether this attempt failed.
@@ -441,12 +453,12 @@ pub enum Action {
     /// the lease does not count as an attempt.
     #[n(4)]
     Return,
-    /// Acknowledges the message even if this lease has expired and the message was requeued or
-    /// leased again. In a FIFO queue, the same as [`Action::Acknowledge`].
+    /// Acknowledges the message even if this lease has expired, like SQS's `DeleteMessage`. In a
+    /// FIFO queue, it behaves exactly like [`Action::Acknowledge`].
     #[n(5)]
     Delete,
-    /// Drops a message that is no longer needed, if it is available or scheduled. The lease number
-    /// is ignored. Requires the feature level [`PARKING`](crate::level::FeatureLevel::PARKING).
+    /// Drops a message that is not leased, because it is no longer needed. The lease number is
+    /// ignored. Requires the feature level [`PARKING`](crate::level::FeatureLevel::PARKING).
     #[n(6)]
     Withdraw,
 }
@@ -466,20 +478,20 @@ pub enum Transfer {
     /// The message used all its delivery attempts.
     #[n(3)]
     AttemptsExhausted,
-    /// An operator moved the message.
+    /// The message is being moved to a queue that an operator chose.
     #[n(4)]
     Diverted {
         /// The target queue's name.
         #[n(0)]
         target: String,
     },
-    /// The message was moved by a redrive (a background move between queues) that edits headers.
+    /// A redrive (a bulk move between queues) is moving the message and changes its headers.
     #[n(5)]
     Redriven {
         /// The target queue's name.
         #[n(0)]
         target: String,
-        /// Number of the redrive, used to look up its header edits.
+        /// The redrive's number, used to look up which headers it changes.
         #[n(1)]
         redrive: u64,
     },

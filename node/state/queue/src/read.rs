@@ -109,8 +109,8 @@ pub fn outbox(
         .collect()
 }
 
-/// Returns at most `limit` messages that are set aside because `target` does not accept them. Each
-/// comes with its sequence number, starting at `from`.
+/// Returns messages of `queue` that are waiting for the queue `target` to accept them, each with
+/// its sequence number. Starts at number `from` and returns at most `limit`.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -132,8 +132,8 @@ pub fn parked(
         .collect()
 }
 
-/// Returns at most `limit` target queues, with ids after `after`, for which this queue has set
-/// aside messages that they did not accept.
+/// Lists the target queues for which `queue` holds messages that they have not accepted yet.
+/// Returns at most `limit`, with ids greater than `after`.
 ///
 /// # Errors
 /// Fails on a storage error.

@@ -145,7 +145,8 @@ fn a_position_moves_backward_only_on_a_reset() {
     let mut shard = shard_with_records();
     let both = vec![commit_at(ONE, 5, false), commit_at(OTHER, 0, false)];
     assert_eq!(changed(&mut shard, Command::CommitPositions(both)), 2);
-    // Each commit sees the earlier commits of the same command and write batch.
+    // Within one command, each commit is compared with the result of the previous one, so only 7
+    // takes effect.
     let some = vec![commit_at(ONE, 4, false), commit_at(ONE, 7, false), commit_at(ONE, 6, false)];
     assert_eq!(changed(&mut shard, Command::CommitPositions(some)), 1);
     assert_eq!(position(&mut shard, ONE), Some(7));
@@ -214,7 +215,8 @@ fn too_many_positions_in_one_command_are_rejected() {
     assert_eq!(changed(&mut shard, Command::CommitPositions(some)), 1);
 }
 
-/// Frozen encodings of version 1: changing a line breaks every existing log.
+/// The encodings of format version 1 must never change, or existing Raft logs would become
+/// unreadable.
 #[test]
 fn encoding_is_frozen() {
     let all = CreateSubscription {
@@ -254,8 +256,8 @@ fn encoding_is_frozen() {
     let subscription = key::subscription(catalog.space, SubscriptionId(2));
     let position = key::position(partitions.space, PARTITION, ONE);
     assert_eq!(key::position_of(&position), Some((PARTITION, ONE)));
-    // A position row has an extra field, `generation`, only after a consumer has reset the
-    // position.
+    // Also cover the row of a position that a consumer has reset: only such a row has the
+    // `generation` field.
     let mut reset = shard_with_records();
     changed(&mut reset, Command::CommitPositions(vec![later]));
     reset.write();

@@ -64,7 +64,7 @@ fn decompress_streaming(
     loop {
         let length = out.len();
         check_decompressed_size(length, max)?;
-        // Reserve one byte past the limit to distinguish an oversized batch from an exact fit.
+        // Allow one byte more than the limit, so that output over the limit can be detected.
         let spare_max = max.saturating_add(1).saturating_sub(length);
         out.reserve(length.max(STEP_BYTES).min(spare_max));
         let before = input.pos();

@@ -96,8 +96,8 @@ fn check_delivery(
     Ok(())
 }
 
-/// Checks that a consumer starts no earlier than the offsets committed by consumers that closed
-/// before it opened.
+/// Checks that a new consumer does not start before an offset that an earlier consumer committed
+/// when it closed.
 fn check_uncommitted(
     resets: &Resets<'_>,
     follow: &SubscriptionDelivery<'_>,
@@ -208,7 +208,8 @@ mod tests {
             op.client = ClientId(2);
         }
         assert_eq!(run(&sample.0), Ok(()));
-        // The first consumer receives offset 0 only after the second has received later offsets.
+        // Create a violation: delay the delivery of offset 0 until after the second consumer has
+        // received later offsets.
         sample.0.history.ops[1].returned =
             sample.0.history.ops[1].returned.take().map(|(_, outcome)| (99, outcome));
         assert!(violation_text(&sample).contains("was delivered, but offset 0 was not"));

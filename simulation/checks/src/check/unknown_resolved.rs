@@ -1,4 +1,4 @@
-//! A produce with an unknown outcome takes effect once or not at all.
+//! Checks that a produce with an unknown outcome takes effect at most once.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,8 @@ use super::views::{logs, name, record, sent, violation};
 use super::{Check, Evidence, Violation};
 use crate::history::{Outcome, RecordName};
 
-/// Checks how often rejected records and records with an unknown outcome are stored.
+/// Checks that a rejected record is never stored, and that a record with an unknown outcome is
+/// stored at most once.
 pub const UNKNOWN_RESOLVED: Check = Check {
     name: "unknown_resolved",
     guarantee: "a record with an unknown outcome is stored once or not at all; a rejected record \

@@ -16,7 +16,7 @@ use crate::workload::{Context, record};
 /// Timeout for the next consumer event.
 const WAIT: Duration = Duration::from_millis(500);
 
-/// For each partition, the time of its assignment and the next offset to read.
+/// For each partition that the consumer owns: when it was assigned, and the next offset to read.
 type Streams = BTreeMap<PartitionName, (Ms, Option<u64>)>;
 
 pub(in crate::workload) async fn run(mut context: Context) {
@@ -72,7 +72,8 @@ async fn read(context: &mut Context, mut consumer: GroupConsumer) -> GroupConsum
                 });
                 streams.extend(parts.map(|part| (part, (since, None))));
             }
-            // Other events need no action: uncommitted records are read again by the next owner.
+            // Ignore other events. If a partition is revoked, its next owner rereads the
+            // uncommitted records.
             Ok(Ok(_)) => {}
         }
         match context.rng.random_range(0..100) {

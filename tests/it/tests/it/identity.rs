@@ -41,7 +41,8 @@ async fn follower_with_outdated_disk_is_rebuilt() {
     cluster.node(3).kill();
     copy(&data, &snapshot);
     cluster.node(3).start();
-    // In the second round, the disk copy holds replicas that the cluster has already replaced.
+    // Restore the old disk copy twice. The second time, the cluster has already replaced the
+    // replicas on it.
     for topic in ["first", "second"] {
         cluster.transfer_leadership(0, 1).await;
         cluster.transfer_leadership(1, 1).await;
@@ -77,14 +78,15 @@ async fn wiped_bootstrap_node_does_not_keep_running_as_second_cluster() {
     cluster.wait_until_stable(3).await;
     let id = cluster.describe().await.cluster_id;
 
-    // Node 1 loses its disk and bootstraps a new cluster before the other nodes return. It must
-    // exit once they contact it.
+    // Node 1 loses its disk and, while the other nodes are down, bootstraps a second cluster. It
+    // must exit once a quorum of the original cluster contacts it.
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.node(1).wipe();
     cluster.node(1).start();
     cluster.node(1).wait_ready().await;
     cluster.create_topic("kept", 1).await;
-    // One node of the old cluster is not a quorum, so node 1 logs the contact and keeps running.
+    // Start one node of the original cluster. That is not a quorum, so node 1 only logs that
+    // another cluster contacted it.
     cluster.node(2).start();
     let log = cluster.node(1).spec.log.clone();
     wait::until("a report of the other cluster", || async {
@@ -99,7 +101,8 @@ async fn wiped_bootstrap_node_does_not_keep_running_as_second_cluster() {
     cluster.node(1).kill();
     cluster.node(1).wipe();
 
-    // With a long wait before bootstrapping, the other nodes contact node 1 in time and it rejoins.
+    // If the wiped node 1 waits long enough before it bootstraps, the other nodes reach it first
+    // and it rejoins their cluster.
     let spec = cluster.node(1).spec.clone();
     let config = "[cluster]\nfounding_wait_ms = 600000\n";
     *cluster.node(1) = Node::new(spec.clone(), &format!("1={}", spec.peer), Some(config));

@@ -48,9 +48,8 @@ async fn write(client: &Client, topics: &[&str], numbers: std::ops::Range<u64>) 
     producer.close().await.unwrap();
 }
 
-/// Like [`write`], but in the background while the caller kills a node. The last records of each
-/// partition are written only when the returned sender fires, so they must be delivered through a
-/// surviving node.
+/// Like [`write`], but runs in the background while the caller kills a node. The last records are
+/// held back until the caller signals the kill on the returned channel.
 fn write_across_kill(
     client: &Client,
     topics: &'static [&str],
@@ -109,7 +108,7 @@ async fn ephemeral_subscription_misses_nothing_during_node_failures() {
     for round in 0..3_u32 {
         let from = u64::from(round) * 200;
         let (_, leader) = cluster.leader("events.a", 0).await;
-        // Kill the leader in the first round, then nodes 1 and 2.
+        // Kill the partition's leader in round 0, node 1 in round 1, and node 2 in round 2.
         let victim = if round == 0 { leader } else { round };
         let (killed, writer) = write_across_kill(&clients[0], names, from..from + 200);
         let is_wanted =
@@ -156,7 +155,8 @@ async fn durable_subscription_resumes_at_acknowledged_position() {
     let all: Vec<u64> = (0..20).collect();
     receive_all(&mut subscription, &mut counts, &all).await;
 
-    // Only one consumer may be attached, and the other nodes know which node it uses.
+    // A durable subscription allows only one consumer. Every node can report which node that
+    // consumer is connected to.
     let node = list(&clients[1]).await.durable[0].attached.clone().unwrap().node_id;
     let refused = clients[1].subscribe(named()).await.unwrap_err();
     assert_eq!((refused.kind, refused.code), (v1::ErrorKind::Conflict, 1026));

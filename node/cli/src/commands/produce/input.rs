@@ -114,7 +114,7 @@ fn from_json(topic: Arc<str>, line: &[u8]) -> Result<NewRecord, CommandError> {
         let invalid = || wrong("timestamp_ms must be an integer".to_owned());
         record.timestamp_ms = parse(raw).ok_or_else(invalid)?;
     }
-    // Ignore the source location that `consume --output json` includes.
+    // Ignore `topic` and `offset`, so that the output of `consume --output json` is valid input.
     object.remove("topic");
     object.remove("offset");
     match object.keys().next() {

@@ -25,8 +25,8 @@ pub(super) struct PublishPipeline {
     pending: VecDeque<PendingPublish>,
     /// The in-flight batch: its message count and the future that stores it.
     in_flight: Option<(usize, BoxFuture<'static, Vec<PendingPublish>>)>,
-    /// The last publish in the next batch that passed the permission check. Further publishes to
-    /// its exchange skip the check.
+    /// Caches the permission check within one batch: the last publish that passed it. Later
+    /// publishes to the same exchange skip the check.
     checked: Option<Arc<basic::Publish>>,
     /// Sequence number of the last confirmed or nacked message; `None` outside confirm mode.
     pub(super) confirmed: Option<u64>,
@@ -94,7 +94,8 @@ impl PublishPipeline {
         self.checked = None;
     }
 
-    /// Waits for the in-flight batch, then sends its confirms and returns. Cancel safe.
+    /// Waits until the batch in flight is stored, then sends its publisher confirms and
+    /// `basic.return` frames. Cancel safe.
     pub(super) async fn complete_batch(&mut self) -> Result<(), AmqpError> {
         let Some((_, in_flight)) = &mut self.in_flight else { return std::future::pending().await };
         let entries = in_flight.await;
@@ -105,7 +106,7 @@ impl PublishPipeline {
         result.inspect_err(|_| self.pending.clear())
     }
 
-    /// Stores all pending messages.
+    /// Waits until all of the channel's pending publishes are stored and confirmed.
     pub(super) async fn finish(&mut self) -> Result<(), AmqpError> {
         while self.len() > 0 {
             self.start();

@@ -92,8 +92,8 @@ impl From<Error> for AmqpError {
             Kind::Invalid | Kind::Exists | Kind::Conflict | Kind::Fenced => {
                 Self::PRECONDITION_FAILED
             }
-            // A cluster limit, such as the number of queues. Reconnecting would not help, so only
-            // the channel is closed.
+            // A cluster-wide limit was reached, such as the number of queues. Reconnecting would
+            // not help, so close only the channel.
             Kind::Throttled if error.code.is_state_machine_code() => Self::PRECONDITION_FAILED,
             Kind::Throttled => Self::RESOURCE_ERROR,
             // Clients respond to `CONNECTION_FORCED` by reconnecting and redeclaring.

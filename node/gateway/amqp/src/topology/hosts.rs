@@ -17,13 +17,13 @@ pub struct Hosts(pub(super) Arc<HostsState>);
 pub(super) struct HostsState {
     /// Connection ids by virtual host. A virtual host without connections has no entry.
     pub(super) connections: Mutex<BTreeMap<Arc<str>, BTreeSet<String>>>,
-    /// Connections that may have closed. Background maintenance deletes the exclusive queues of
-    /// those that have.
+    /// Ids of connections that may have closed. A background task checks each one, and deletes its
+    /// exclusive queues if it is closed.
     pub(super) unchecked: Mutex<BTreeSet<String>>,
     /// Signals that a virtual host with connections has been deleted.
     pub(super) deletions: watch::Sender<()>,
-    /// Held by the one listener that runs background maintenance, such as deleting orphaned
-    /// exclusive queues.
+    /// Ensures that only one of the node's listeners runs background maintenance, such as deleting
+    /// the exclusive queues of closed connections.
     pub(super) maintenance: tokio::sync::Mutex<()>,
 }
 

@@ -40,7 +40,8 @@ impl Api for ListOffsets {
                         requested,
                         outcomes.next().unwrap_or_else(missing_outcome),
                     ),
-                    // There is no tiered storage, so there is no such offset.
+                    // The request asks for an unsupported special offset, such as one in tiered
+                    // storage. Report that there is none.
                     None => ListOffsetsPartitionResponse::default()
                         .with_partition_index(requested.partition_index),
                 };
@@ -78,7 +79,8 @@ pub(super) fn missing_outcome() -> Result<FoundOffset, Error> {
 /// Converts a timestamp or negative sentinel into a query; `None` if it is not supported.
 fn parse_timestamp(timestamp: i64) -> Option<OffsetSpec> {
     match timestamp {
-        // Without tiered storage, the earliest local offset (-4) is the earliest offset (-2).
+        // Kafka's special timestamps. There is no tiered storage, so -4 (earliest local offset)
+        // means the same as -2 (earliest offset).
         -1 => Some(OffsetSpec::Latest),
         -2 | -4 => Some(OffsetSpec::Earliest),
         -3 => Some(OffsetSpec::Newest),
@@ -108,8 +110,8 @@ fn response(
         Ok(found) => found,
         Err(error) => return response.with_error_code(error.code()),
     };
-    // Return the current leader epoch only with the latest offset. Other offsets may belong to
-    // earlier epochs, and a wrong epoch would make clients misorder their positions.
+    // Only the latest offset is known to belong to the current leader epoch. For other offsets,
+    // report no epoch (-1), because a wrong one would mislead clients.
     let is_end = parse_timestamp(requested.timestamp) == Some(OffsetSpec::Latest);
     let epoch = if version >= 4 && is_end { epoch_of_leader(found.leader_epoch) } else { -1 };
     let Some((offset, timestamp_ms)) = found.offset else { return response };

@@ -22,11 +22,11 @@ use crate::api::{Api, RequestContext, Scheduling, WriteResponse};
 use crate::error::code;
 use crate::frame::Frame;
 
-/// Versions 0 to 2 use the record formats from before Kafka 0.11. As in Kafka 4, they are
-/// advertised, because some clients otherwise disable compression, but rejected when used.
+/// The advertised Produce versions. As in Kafka 4, versions 0 to 2 are rejected but still
+/// advertised, because some clients would otherwise disable compression.
 const VERSIONS: (i16, i16) = (0, 13);
-/// The first Produce version whose response can name the new leader. Older requests are forwarded
-/// to the leader instead, because some old clients give up rather than refresh their metadata.
+/// The first Produce version whose response can redirect the client to the new leader. Older
+/// requests are forwarded to the leader, because some old clients give up on a leader error.
 const LEADERS_SINCE: i16 = 10;
 /// The first version with an error message.
 const ERROR_MESSAGE_SINCE: i16 = 8;
@@ -135,7 +135,8 @@ struct Topic {
     id: Uuid,
     /// The topic name, resolved from the ID if necessary.
     resolved_name: String,
-    /// Partition numbers, each with its error if it was rejected before reaching the broker.
+    /// The requested partition numbers. Each has an error if the gateway rejected its records
+    /// without trying to write them.
     partitions: Vec<(i32, Option<PartitionError>)>,
 }
 
@@ -232,7 +233,8 @@ impl ProducePlan {
     }
 }
 
-/// Looks up leader hints for redirected partitions, if the request version supports them.
+/// Looks up the current leaders of the partitions that failed with `NotLeaderOrFollower`, if the
+/// response version can report them.
 fn leaders(
     session: &Session,
     version: i16,

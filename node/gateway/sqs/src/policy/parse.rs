@@ -59,7 +59,7 @@ fn statement(fields: &Document, account: &str) -> Result<Statement, String> {
     })
 }
 
-/// Whether a statement's `Resource` matches `queue`. As in all ARNs, the region is ignored.
+/// Whether a policy statement's `Resource` matches `queue`. The region in an ARN is ignored.
 fn matches_resource(resources: Option<&Value>, queue: &str, account: &str) -> Result<bool, String> {
     let Some(resources) = resources else { return Ok(true) };
     let own = format!("{account}:{queue}");
@@ -105,7 +105,7 @@ fn principal(kind: &str, name: &str, own: &str) -> Option<Principal> {
         (Some(("user", name)), true) => Some(Principal::User(name.to_owned())),
         (Some(("role", name)), true) => Some(Principal::Role(name.to_owned())),
         (None, true) if identity == "root" => Some(Principal::OwnAccount),
-        // A cluster has only one AWS account, so a foreign account id is treated as a role name.
+        // A cluster has only one AWS account. Treat any other account id as the name of a role.
         (None, false) if identity == "root" && is_account(account) => {
             Some(Principal::Role(account.to_owned()))
         }

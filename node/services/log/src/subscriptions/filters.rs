@@ -17,8 +17,8 @@ pub(crate) fn compile(filter: &FilterText) -> Result<Filter, Error> {
     kontiki_shards::filters::compile(filter).map_err(to_error)
 }
 
-/// Cache of compiled filters, kept in a newer and an older map. When the newer map reaches half the
-/// limit, it replaces the older one, whose filters are evicted.
+/// A cache of compiled filters that approximates LRU with two maps. When the newer map reaches half
+/// the limit, the older map is dropped and the newer takes its place.
 #[derive(Debug)]
 pub(crate) struct FilterCache {
     generations: Mutex<[HashMap<FilterText, Filter>; 2]>,

@@ -27,7 +27,8 @@ impl Queues {
     /// identical exchange already exists.
     ///
     /// # Errors
-    /// A different exchange has the name, invalid name, a limit is reached, or catalog unavailable.
+    /// Fails if a different exchange has this name, the name is invalid, a limit is reached, or the
+    /// catalog is unavailable.
     pub async fn create_exchange(self: &Arc<Self>, create: CreateExchange) -> Result<bool, Error> {
         let name = create.name.clone();
         let is_new_kind = matches!(create.kind, ExchangeKind::Random | ExchangeKind::ModulusHash);
@@ -41,7 +42,7 @@ impl Queues {
     /// Replaces the alternate exchange and the labels (client-defined metadata) of an exchange.
     ///
     /// # Errors
-    /// Unknown exchange, invalid value, or catalog unavailable.
+    /// Fails if the exchange is unknown, a value is invalid, or the catalog is unavailable.
     pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
         self.check_amqp_level("changing an exchange")?;
         let name = alter.name.clone();
@@ -51,7 +52,7 @@ impl Queues {
     /// Returns an exchange from this node's copy of the catalog.
     ///
     /// # Errors
-    /// Unknown exchange, or the catalog is not loaded yet.
+    /// Fails if the exchange is unknown, or the catalog is not loaded yet.
     pub fn exchange_info(&self, name: &str) -> Result<Arc<Exchange>, Error> {
         self.node.catalog.look_up(|catalog| {
             catalog.cluster().ok_or_else(Error::not_ready)?;
@@ -82,7 +83,8 @@ impl Queues {
     /// Deletes an exchange and all bindings from and to it. Returns the number of bindings deleted.
     ///
     /// # Errors
-    /// Unknown exchange, `if_unused` is set and it has outgoing bindings, or catalog unavailable.
+    /// Fails if the exchange is unknown or the catalog is unavailable. With `if_unused`, also fails
+    /// if the exchange has outgoing bindings.
     pub async fn delete_exchange(
         self: &Arc<Self>,
         name: &str,
@@ -111,7 +113,7 @@ impl Queues {
     /// after `after`, and whether more follow. The default exchange is not listed.
     ///
     /// # Errors
-    /// `limit` is out of range, or the catalog is not loaded yet.
+    /// Fails if `limit` is out of range, or the catalog is not loaded yet.
     pub fn list_exchanges(
         self: &Arc<Self>,
         prefix: &str,
@@ -122,7 +124,8 @@ impl Queues {
         let limit = bounds::LIST.size(limit)? as usize;
         self.node.catalog.require_current()?;
         self.node.catalog.read(|catalog| {
-            // The prefix itself may be a name, and then it is the first match.
+            // Start at the prefix itself, inclusively, because an exchange may have exactly that
+            // name.
             let (from, inclusive) = if after < prefix { (prefix, true) } else { (after, false) };
             let rest = catalog.routes().exchanges_from(from, inclusive);
             let mut matching = rest
@@ -134,9 +137,10 @@ impl Queues {
     }
 }
 
-/// The result of a routing command in the catalog.
+/// The result of a catalog command that changes exchanges or bindings.
 pub(super) struct RoutingOutcome {
-    /// Whether this call made the change; also true if an earlier attempt may have made it.
+    /// Whether this call changed the catalog. Also true if the command was retried and an earlier
+    /// attempt may have changed it.
     pub(super) is_new: bool,
     pub(super) unbound: u64,
 }
@@ -159,7 +163,8 @@ impl Queues {
                 RoutingOutcome { is_new: changed || proposal.maybe_applied, unbound }
             }
             Ok(_) => return Err(unexpected_reply(name)),
-            // An earlier attempt deleted the exchange.
+            // The delete was retried and the exchange is gone, so assume that the earlier attempt
+            // succeeded.
             Err(error)
                 if is_delete
                     && proposal.maybe_applied

@@ -1,4 +1,5 @@
-//! Sets and clears parameters. Deleting a virtual host also deletes its contents.
+//! Sets and clears RabbitMQ-style parameters, such as virtual hosts and policies. Deleting a
+//! virtual host also deletes its contents.
 
 use std::sync::Arc;
 
@@ -82,8 +83,8 @@ fn delete_contents(catalog: &mut Catalog, stamp: Stamp, name: &str, batch: &mut 
     clear_where(catalog, |key| key.host == name, batch);
 }
 
-/// Clears the dead-letter targets of a deleted virtual host's queues. Otherwise their remaining
-/// dead letters could reach a new virtual host with the same name.
+/// Clears the dead-letter targets of the queues in a deleted virtual host. Otherwise they could
+/// send dead letters into a new virtual host with the same name.
 fn clear_dead_letter_targets(catalog: &mut Catalog, prefix: &str, batch: &mut WriteBatch) {
     let cleared = |topic: &Topic| {
         let mut queue = topic.queue.as_deref()?.clone();

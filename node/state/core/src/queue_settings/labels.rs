@@ -18,8 +18,8 @@ impl QueueSettings {
         self.labels.iter().map(|(key, value)| key.len() + value.len()).sum()
     }
 
-    /// Returns the settings without labels (client metadata). Data shards store this smaller form,
-    /// because they rewrite the settings with every batch.
+    /// Returns the settings without the client-defined metadata in `labels`. Data shards store this
+    /// smaller form, because they rewrite the settings with every record batch.
     #[must_use]
     pub fn without_labels(self) -> Self {
         Self { labels: BTreeMap::new(), ..self }

@@ -1,7 +1,8 @@
 //! Finds batches by timestamp.
 //!
-//! Each batch stores the highest timestamp up to and including itself. This never decreases, which
-//! allows a binary search. The value may come from a deleted batch, so a linear scan follows.
+//! Each batch stores the highest timestamp of all batches up to itself. This running maximum allows
+//! a binary search. It may stem from a batch that has been deleted, so the search ends with a
+//! linear scan.
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
@@ -18,7 +19,8 @@ const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 256, bytes: 1 << 20 };
 /// The result of a search by timestamp.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TimestampSearch {
-    /// This batch has a record at or after the timestamp. Finding the record requires the payload.
+    /// This batch contains a record at or after the timestamp. The caller must read the batch to
+    /// find that record.
     Found(Batch),
     /// No record is at or after the timestamp.
     None,
@@ -71,9 +73,9 @@ pub fn batch_at_timestamp(
     Ok(TimestampSearch::None)
 }
 
-/// Returns the first batch with the highest timestamp, or `None` for a log without timestamps. If
-/// the batch with the all-time highest timestamp was deleted, only the last `rows_max` batches (at
-/// least one) are searched.
+/// Returns the first batch that has the log's highest timestamp, or `None` if no batch has a
+/// timestamp. If the highest timestamp ever written has been deleted, searches only the last
+/// `rows_max` batches (at least one).
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -115,8 +117,8 @@ pub fn batch_of_max_timestamp(
     Ok(best)
 }
 
-/// Returns an offset in the first readable batch at which the highest timestamp so far reaches
-/// `timestamp`.
+/// Binary-searches for the first batch at which the log's running maximum timestamp reaches
+/// `timestamp`. Returns an offset in that batch.
 fn bisect(
     view: &dyn View,
     space: Space,
@@ -124,8 +126,8 @@ fn bisect(
     state: &PartitionState,
     timestamp: i64,
 ) -> Result<Offset, Error> {
-    // Invariant: the highest timestamp so far is below the wanted one in batches that end below
-    // `low`, and reaches it in the batch that contains `high`.
+    // Invariant: the running maximum timestamp is less than `timestamp` before offset `low`, and at
+    // least `timestamp` in the batch that contains `high`.
     let (mut low, mut high) = (state.log_start_offset.0, state.log_end_offset.0 - 1);
     while low < high {
         let middle = low + (high - low) / 2;

@@ -108,22 +108,23 @@ fn check_list_len(field: &str, count: u64) -> Result<(), Rejection> {
     }
 }
 
-/// One command's update of a queue: the queue's state, its partition and access to its rows.
+/// The working context while one command changes a queue: the queue's state, its partition, and
+/// access to storage.
 struct QueueUpdate<'a> {
     queue: &'a mut Queue,
     partition: &'a mut PartitionState,
     settings: Arc<QueueSettings>,
     ctx: QueueContext<'a>,
-    /// Number of settled messages per record batch (by base offset) that are not yet written;
-    /// `None` if buffering is off.
+    /// For each record batch, by base offset, the number of settled (for example acknowledged)
+    /// messages not yet recorded in storage. `None` if they are recorded immediately.
     settle_counts: Option<BTreeMap<Offset, u32>>,
-    /// Record batches that this command has read, by base offset. All are kept while settlements
-    /// are buffered; otherwise only the last one.
+    /// A cache of the record batches that this command has read, by base offset. It keeps all of
+    /// them while `settle_counts` is set, and otherwise only the last one.
     loaded: BTreeMap<Offset, Batch>,
     /// Whether this command has appended a batch.
     appended: bool,
-    /// The partition's number of record batches when the update started. The update can only remove
-    /// batches, so an equal count means no change.
+    /// The partition's number of record batches when the update started, to detect whether it
+    /// removed any.
     batches: u64,
 }
 
@@ -137,8 +138,8 @@ impl<'a> QueueUpdate<'a> {
         Self::of_source(machine, context, id)
     }
 
-    /// Starts an update for a command that moves messages to another queue. This is also allowed on
-    /// a deleted queue, whose clock stops at the deletion so that nothing expires.
+    /// Starts an update of a queue from which messages are being moved. The queue may be deleted;
+    /// the update then uses the deletion time as its clock, so that nothing expires.
     fn of_source(
         machine: &'a mut Machine<'_>,
         mut context: Context<'a>,
@@ -163,9 +164,9 @@ impl<'a> QueueUpdate<'a> {
         Ok(Self { queue, partition, settings, ctx, settle_counts, loaded, appended, batches })
     }
 
-    /// Collects the number of settled messages per record batch in memory until
-    /// [`flush_settlements`](Self::flush_settlements) is called. Fully settled batches are not
-    /// removed before then.
+    /// Defers storage updates for settled (for example acknowledged) messages until
+    /// [`flush_settlements`](Self::flush_settlements). Until then they are only counted in memory,
+    /// and no record batch is removed.
     fn buffer_settlements(mut self) -> Self {
         self.settle_counts = Some(BTreeMap::new());
         self
@@ -205,7 +206,8 @@ impl<'a> QueueUpdate<'a> {
         Ok(self.loaded.entry(batch.base_offset).or_insert(batch))
     }
 
-    /// Counts messages as settled in the batch that contains `offset`.
+    /// Records that `messages` more messages are settled (for example acknowledged) in the record
+    /// batch that contains `offset`.
     fn settle_in_batch(&mut self, offset: Offset, messages: u32) -> Result<(), Error> {
         let base = self.batch(offset)?.base_offset;
         match &mut self.settle_counts {
@@ -215,11 +217,11 @@ impl<'a> QueueUpdate<'a> {
         Ok(())
     }
 
-    /// Writes the rows of the queue and, where it has changed, of its partition.
+    /// Writes the queue's state to storage, and also its partition's state if that has changed.
     fn finish(self) {
         let Self { queue, partition, mut ctx, appended, batches, .. } = self;
         if queue.state.is_idle() {
-            // The queue is empty, so its timer is no longer needed.
+            // The queue is empty, so cancel its next scheduled timer.
             queue.state.due_ms = None;
         }
         if let Some(since_ms) = partition.draining_since_ms() {

@@ -53,7 +53,8 @@ fn step(redrive: u64, from: u64, to: u64) -> RedriveStep {
 
 fn new_fixture() -> Fixture {
     let mut fixture = Fixture::new(QueueSettings::default());
-    // Reloading after each command checks that all state is in the rows.
+    // Reload the state machine from storage after each command, to check that all state is
+    // persisted.
     fixture.reload = true;
     fixture
 }
@@ -183,8 +184,8 @@ fn the_last_ten_tasks_and_those_with_pending_header_edits_are_kept() {
     assert_eq!(number, 36);
     assert!(message.starts_with("redrive 16 of queue 7 is still running"), "{message}");
     assert_eq!(fixture.tasks().len(), 2 * redrive_limits::FINISHED_MAX);
-    // Once its messages have reached their target, a redrive's header edits are no longer needed,
-    // so it can be removed from the history.
+    // A finished redrive is kept while its header changes are needed for messages in transit. Once
+    // those have arrived, it can be dropped from the history.
     fixture
         .apply(Command::Transferred { queue: QUEUE, through: 0, dropped: None, parked: None }, &[])
         .unwrap();
