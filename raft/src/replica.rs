@@ -29,11 +29,12 @@ use crate::types::{
 /// The maximum number of entries applied with one engine write.
 const BATCH_ENTRIES: usize = 512;
 
-/// A batch is written once its entries have this many inline bytes; the last entry may exceed it.
+/// Applied entries are written to storage once they total this many bytes, not counting payloads in
+/// segment files.
 const BATCH_BYTES: usize = 8 << 20;
 
-/// Held while a shard's rows are written, so that segment compaction cannot move a payload that the
-/// write is deleting.
+/// A lock that is held while a shard's rows are written. It keeps compaction from moving a payload
+/// that is being deleted.
 pub type ApplyLock = Arc<Mutex<()>>;
 
 /// The node resources that a state machine uses.
@@ -168,8 +169,8 @@ impl Drop for StateMachine {
     }
 }
 
-/// Records corruption. Any error stops openraft, but corruption must fail only this replica, not
-/// the process.
+/// Marks this replica as failed if `error` is caused by corruption, so that it does not stop the
+/// whole process.
 fn record_corruption(progress: &Progress, error: &io::Error) {
     let cause = error.get_ref().and_then(|it| it.downcast_ref::<kontiki_storage::Error>());
     if let Some(corruption) = cause.filter(|cause| cause.is_corrupt()) {
@@ -265,8 +266,8 @@ impl RaftStateMachine<Types> for StateMachine {
 }
 
 impl StateMachine {
-    /// Applies entries once they are durable on this node. The other replicas may commit an entry
-    /// earlier, but its state rows may refer to payloads that are not synced here yet.
+    /// Applies entries once they are durable on this node. Being committed is not enough: an entry
+    /// may refer to payloads that only other nodes have synced so far.
     async fn apply_durable(&mut self, items: &mut Vec<ApplyItem>) -> io::Result<()> {
         let Some((last, _)) = items.last() else { return Ok(()) };
         self.context.log.wait_flushed(last.log_id.index).await?;
@@ -275,7 +276,7 @@ impl StateMachine {
     }
 }
 
-/// Builds snapshots: a view of the engine and its applied state.
+/// Builds Raft snapshots. A snapshot is a point-in-time view of the storage engine, not a copy.
 pub(crate) struct SnapshotBuilder {
     context: Staging,
     shard: ShardId,

@@ -36,7 +36,7 @@ pub struct Spec {
     pub profile: Profile,
     /// Number of nodes; `None`: chosen by the seed.
     pub nodes: Option<u32>,
-    /// Duration of the work phase; `None`: the profile's default.
+    /// How long clients run and faults are injected; `None`: the default of the run's profile.
     pub duration_ms: Option<u64>,
     /// Numbers of the planned faults to skip.
     pub drop: Vec<usize>,
@@ -223,8 +223,8 @@ impl Run {
         Ok(())
     }
 
-    /// Runs a scripted fault scenario and checks its outcome immediately, because after a failure
-    /// the run may never reach its final checks.
+    /// Runs a scripted fault scenario and checks its outcome at once. If the scenario fails, the
+    /// run may never reach its final checks.
     fn run_scenario(&mut self, scenario: Scenario) -> Result<(), Violation> {
         while !self.nemesis.is_finished() {
             self.step()?;
@@ -334,7 +334,7 @@ impl Run {
         DirectClient::new(connector, self.cluster.params.nodes)
     }
 
-    /// Creates the context for a client. `pace` chooses the range of its pauses.
+    /// Creates the context for a simulated client. `pace` chooses its shortest and longest pause.
     fn context(
         &self,
         id: ClientId,
@@ -502,7 +502,8 @@ impl Run {
         }
     }
 
-    /// Reads all topics once more, and drains the queues, the subscription and the consumer groups.
+    /// Reads all data that is left at the end of a run, from topics, queues, the subscription and
+    /// consumer groups.
     fn read_all(&mut self) -> Result<(), Violation> {
         if self.evidence.end.whole_at.is_none() {
             // The cluster never recovered, which the liveness check reports. Reading from it would

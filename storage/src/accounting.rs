@@ -1,7 +1,8 @@
-//! Tracks live payloads: converts the payload references in a batch to rows in the same write.
+//! Tracks which payloads in segment files are still in use. This bookkeeping is written atomically
+//! with the rows that refer to them.
 //!
-//! For each payload in use, one row names the row that refers to it. Other rows count the bytes in
-//! use per segment file and per copy of a shard's state. Compaction reads both kinds.
+//! Each payload in use has a row that holds the key of the row that refers to it. Other rows count
+//! the bytes in use in each segment file, for each copy of a shard's state. Compaction reads both.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -33,22 +34,22 @@ pub fn current_space(view: &dyn View, shard: ShardId) -> Result<Space, Error> {
     Ok(Space { shard, generation })
 }
 
-/// Live bytes of every segment, kept in memory and as rows. Uses about 50 bytes of memory for each
-/// pair of segment and shard with live payloads.
+/// Counts the bytes still in use in each segment file, in memory and in stored rows. Takes about 50
+/// bytes of memory for each shard that uses a segment.
 #[derive(Debug)]
 pub struct Accounting {
     live: Mutex<LiveBytes>,
-    /// Serializes payload relocation and space deletion, so that neither reads rows that the other
-    /// is about to change.
+    /// Keeps the moving of payloads and the deletion of a shard's state from running at the same
+    /// time, because both change the same rows.
     relocation_lock: Mutex<()>,
 }
 
-/// A payload that has been copied to a new location.
+/// A payload that compaction has copied to another segment file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Relocation {
     /// Key of the row that refers to the payload.
     pub owner: Bytes,
-    /// The original location.
+    /// The payload's location before it was copied.
     pub from: PayloadLocation,
     /// Location of the copy, which must be durable.
     pub to: PayloadLocation,
@@ -96,9 +97,9 @@ impl Accounting {
         totals.range(from..).take_while(|((of, _), _)| *of == segment).map(|(_, bytes)| bytes).sum()
     }
 
-    /// Writes a batch, and updates the record of which payloads are in use. All its payload
-    /// references must belong to `space` (one copy of a shard's state). Calls for the same `space`
-    /// must not run concurrently.
+    /// Writes a batch, and records which payloads it starts or stops using. They must all belong to
+    /// `space`, the key range of one shard's state. Calls for the same `space` must not run
+    /// concurrently.
     ///
     /// # Errors
     /// Same as [`Engine::write`].
@@ -155,10 +156,10 @@ impl Accounting {
         Ok(sequence)
     }
 
-    /// Updates the rows of `space` (one copy of a shard's state) to refer to the new locations of
-    /// their payloads. Returns the bytes moved. Skips rows that changed since their payload was
-    /// copied, and does nothing if the shard no longer uses `space`. The only concurrent write
-    /// allowed to `space` is its deletion.
+    /// Points rows to the new locations of payloads that compaction has copied, and returns the
+    /// bytes moved. Rows that changed since the copy are skipped. Does nothing if `space` is no
+    /// longer the shard's current key range. Must not run concurrently with writes to `space`,
+    /// except its deletion.
     ///
     /// # Errors
     /// Same as [`Engine::write`].
@@ -198,9 +199,9 @@ impl Accounting {
         Ok(moved)
     }
 
-    /// Removes the records that still mark a segment's payloads at the offsets `dangling` as in
-    /// use, although their rows are gone. This happens when a corrupt row is deleted. If no payload
-    /// remains in use, also removes the segment's live byte totals.
+    /// Marks a segment's payloads at the offsets `dangling` as unused. They were still marked as in
+    /// use because their rows were corrupt when deleted. If that leaves the segment unused, also
+    /// removes its byte counters.
     ///
     /// # Errors
     /// Same as [`Engine::write`].
@@ -233,9 +234,8 @@ impl Accounting {
         engine.write(batch).map(|_| ())
     }
 
-    /// Deletes one copy of a shard's state rows and releases its payloads, in bounded steps. Also
-    /// resumes an interrupted deletion. The payloads of corrupt rows are left for compaction to
-    /// reclaim.
+    /// Deletes one copy of a shard's state, a few rows at a time, and marks its payloads as unused.
+    /// Can resume an interrupted deletion. Compaction frees the payloads of corrupt rows later.
     ///
     /// # Errors
     /// Same as [`Engine::write`].
@@ -253,8 +253,8 @@ impl Accounting {
             }
             let mut batch = WriteBatch::new();
             for (owner, value) in rows {
-                // A corrupt row does not reveal its payload, so the payload cannot be released
-                // here. Compaction reclaims it once the row is gone.
+                // If the row is corrupt, its payload's location is unknown. Compaction frees that
+                // payload later.
                 if let Ok(BatchRow { payload: PayloadRef::Stored(at), .. }) =
                     BatchRow::decode(&value)
                     && self.is_owned_by(engine, at, &owner)?
@@ -288,7 +288,8 @@ impl Accounting {
         owner: &Bytes,
     ) -> Result<bool, Error> {
         match engine.get(Family::State, &key::payload_ref(at.segment, at.offset)) {
-            // Corruption must not block the deletion that precedes a replica rebuild.
+            // Ignore corruption here: a corrupt replica must be deletable, so that it can be
+            // rebuilt.
             Err(error) if error.is_corrupt() => Ok(false),
             found => Ok(found?.as_ref() == Some(owner)),
         }

@@ -32,7 +32,7 @@ const CREDENTIALS: [Key; 6] = [
 pub struct Target {
     store: Arc<dyn ObjectStore>,
     location: String,
-    /// Path of a local target, which needs explicit syncs. `None` for a bucket.
+    /// The backup directory, whose writes must be synced explicitly. `None` for a bucket.
     directory: Option<PathBuf>,
 }
 

@@ -177,7 +177,7 @@ impl GroupConsumer {
             tokio::select! {
                 biased;
                 error = self.errors.recv() => return Err(self.record_error(error)),
-                // A closed channel is ignored here: the background task reports its final error on
+                // Ignore the closing of this channel: the background task sends the reason on
                 // `errors` first.
                 Ok(()) = self.assignments.changed() => {}
                 found = join_lookup(&mut self.lookup) => self.apply_start_offsets(found)?,

@@ -48,7 +48,7 @@ impl Node {
                     }
                 }
                 request = requests.message(), if open && in_flight.len() < limit => match request {
-                    // Submitting before the next read from the stream preserves the order.
+                    // Submit each proposal before reading the next one, to preserve their order.
                     Ok(Some(request)) => in_flight.push(submit(&self, request)),
                     Ok(None) => open = false,
                     Err(_) => return,
@@ -174,9 +174,9 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
     })
 }
 
-/// Rejects messages moved from a queue that has since been deleted and purged, because the target
-/// may no longer detect duplicates. Nothing is lost: a queue is purged only after its messages have
-/// arrived or were discarded.
+/// Rejects moved messages whose source queue has been deleted and fully removed, because duplicates
+/// could no longer be detected. Nothing is lost: a queue is removed only after all its moves have
+/// finished or were discarded.
 fn check_source(command: &[u8], is_purged: impl Fn(PartitionId) -> bool) -> Result<(), Error> {
     let Ok(shard::Command::Queue(queue::Command::Enqueue(enqueue))) =
         shard::Command::decode(command)
@@ -187,8 +187,7 @@ fn check_source(command: &[u8], is_purged: impl Fn(PartitionId) -> bool) -> Resu
         return Ok(());
     };
     let detail = format!("source queue {} was deleted: do not retry the transfer", origin.queue);
-    // Use `Conflict`: on `Invalid` or `NotFound`, the sender may discard the messages that it is
-    // moving.
+    // Use `Conflict`, because `Invalid` or `NotFound` could make the sender discard its messages.
     Err(Error::new(Kind::Conflict, Code::UNKNOWN_PARTITION, detail))
 }
 

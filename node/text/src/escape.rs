@@ -40,8 +40,8 @@ fn escape_except(bytes: &[u8], allowed: &[char]) -> String {
     escaped
 }
 
-/// Returns serialized JSON with `\uXXXX` for the characters that [`escape`] replaces but JSON
-/// permits in strings. A JSON parser reads the same values.
+/// Makes serialized JSON safe for a terminal, by writing the characters that [`escape`] would
+/// replace as `\uXXXX`. The parsed values stay the same.
 #[must_use]
 pub fn escape_json(json: &str) -> Cow<'_, str> {
     let is_escaped = |c: char| c >= '\x7f' && needs_escape(c);

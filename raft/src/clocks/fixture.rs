@@ -64,7 +64,7 @@ impl TestClocks {
         self.nodes[number] = self.new_clocks(number);
     }
 
-    /// Returns each node's cluster time minus the true time.
+    /// Returns how far each node's estimate of the time is ahead of the true time, in milliseconds.
     pub(crate) fn time_errors(&self) -> BTreeMap<u32, Option<i64>> {
         let now = self.now_ms();
         let offsets = |(number, node): (usize, &Arc<Clocks>)| {
@@ -89,8 +89,8 @@ impl TestClocks {
         }
     }
 
-    /// Advances the time. After a call of [`Self::exchange_readings`], the nodes also poll each
-    /// other's clocks and correct the cluster time every second.
+    /// Advances the time by `ms`. Once [`Self::exchange_readings`] has been called, the nodes also
+    /// compare their clocks every second.
     pub(crate) async fn advance(&self, ms: u64) {
         let end = Instant::now() + Duration::from_millis(ms);
         while self.connected.load(Ordering::Relaxed) && Instant::now() + POLL_INTERVAL <= end {

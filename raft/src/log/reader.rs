@@ -29,8 +29,8 @@ struct Limit {
 }
 
 impl LogReader {
-    /// Reads the leading entries of `[from, to)` up to `limit`, but at least one. With `payloads`,
-    /// also loads the payloads that are stored in segments.
+    /// Reads log entries from the start of `[from, to)`: as many as `limit` allows, but at least
+    /// one. If `payloads` is set, also loads their payloads from segment files.
     fn read(&self, from: u64, to: u64, limit: Limit, payloads: bool) -> io::Result<Entries> {
         let (older_to, mut newer) = {
             let inner = self.0.lock();
@@ -51,7 +51,7 @@ impl LogReader {
         }
         let older = self.read_rows(from, older_to, limit, payloads)?;
         if older.is_empty() && older_to < to {
-            // All remaining entries are in the in-memory tail.
+            // No older entries were found on disk, so continue with those cached in memory.
             return self.read(older_to, to, limit, payloads);
         }
         Ok(older)

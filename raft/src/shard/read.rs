@@ -29,8 +29,8 @@ impl Shard {
             let metrics = receiver.borrow_watched();
             (metrics.current_term, metrics.last_quorum_acked)
         };
-        // Compare terms, because `role` may be stale: leadership in an earlier term does not prove
-        // that all committed entries are applied.
+        // `role` may be from an earlier term, so compare terms. A leader of a new term may not have
+        // applied all committed entries yet.
         term == role.term && acked.is_some_and(|acked| acked.elapsed() < self.0.links.lease())
     }
 
@@ -49,8 +49,8 @@ impl Shard {
         }
         if self.lease_holds() && self.confirm(ReadPolicy::LeaseRead).await.is_ok() {
             let applied = self.applied();
-            // Check this crate's leader lease again. Unlike openraft's, it is shortened to allow
-            // for clock drift.
+            // The leader lease may have expired meanwhile. openraft's own lease check is not
+            // enough, because it does not allow for clock drift.
             if self.lease_holds() {
                 return Ok(applied);
             }
@@ -63,8 +63,8 @@ impl Shard {
         let mut role = self.watch();
         let confirmed = tokio::select! {
             biased;
-            // Fail as soon as this replica gives up leadership because of a stalled disk: openraft
-            // may not respond until the stall ends.
+            // If a stalled disk makes this replica give up leadership, fail at once: openraft may
+            // not respond until the disk recovers.
             () = role.wait_for(|_| self.is_withdrawn()).map(drop) => {
                 let leader = self.role().leader.filter(|leader| *leader != self.replica());
                 return Err(ReadError::NotLeader { leader });

@@ -19,20 +19,20 @@ use kontiki_checks::history::{Call, ClientId, Ms, OpId, Outcome};
 pub enum Event {
     /// Bytes were delivered on a connection.
     Message {
-        /// Sender.
+        /// The sending host.
         from: Arc<str>,
-        /// Receiver.
+        /// The receiving host.
         to: Arc<str>,
         /// The number of bytes.
         bytes: usize,
         /// CRC-32C of the bytes.
         crc: u32,
     },
-    /// An event inside a replica.
+    /// An event that a Raft replica reported, such as applying an entry.
     Probe(Probe),
     /// A fault started, ended or was skipped, or a node started or stopped by itself.
     Fault {
-        /// The fault's number in the plan; `None` for a consequence of another fault.
+        /// The fault's number in the run's fault plan; `None` if another fault caused this event.
         number: Option<usize>,
         /// The event's name, such as `crash` or `partition`.
         name: String,
@@ -67,8 +67,8 @@ pub enum Event {
 /// An event with its time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct TimedEvent {
-    /// Time of the event. Serialized as `ms`, because replica events have their own `at` field in
-    /// the same JSON object.
+    /// Time of the event. Serialized as `ms`, because some events have their own `at` field in the
+    /// same JSON object.
     #[serde(rename = "ms")]
     pub at: Ms,
     /// The event.
@@ -149,7 +149,8 @@ impl Trace {
         self.lock().last.iter().cloned().collect()
     }
 
-    /// Returns the events that a timeline shows.
+    /// Returns the events for the run's timeline, which omits network messages, applied entries and
+    /// log lines.
     #[must_use]
     pub fn shown(&self) -> Vec<TimedEvent> {
         self.lock().shown.clone()

@@ -1,5 +1,5 @@
-//! The workload of the `liveness` profile: continuous writes through every node, and large records
-//! that make a snapshot slow.
+//! The workload that tests whether the cluster stays available: continuous writes through every
+//! node, plus large records that make snapshots slow.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -13,8 +13,8 @@ pub const BALLAST_RECORDS: usize = 50;
 /// Size of the records that make snapshots slow. It fits into the smallest segment file that a
 /// simulation configures.
 const BALLAST_RECORD_BYTES: usize = 100_000;
-/// Timeout for one write. It allows many slow round trips, but is well below the time within which
-/// the scenario requires a write to succeed.
+/// Timeout for one write. It is long enough for a slow network, and short enough to leave time for
+/// another write before the test's deadline.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Appends small records through each node, one at a time, without retries.

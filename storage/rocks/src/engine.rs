@@ -31,8 +31,8 @@ use crate::view::{self, Snapshot};
 use crate::wal::{self, Wal};
 use crate::wal_links;
 
-/// Disk space needed to open a store, in addition to the replayed data: a MANIFEST, an options file
-/// and a log.
+/// Disk space for the files that RocksDB creates on opening (MANIFEST, options and log), not
+/// counting data replayed from the WAL.
 const OPENING_BYTES: u64 = 1 << 20;
 
 /// The storage engine on RocksDB. The store closes when the engine and all its snapshots are
@@ -49,12 +49,13 @@ pub struct Store {
     pub db: DB,
     dir: PathBuf,
     options: Options,
-    /// Retained because RocksDB's statistics are read through the options.
+    /// Kept because RocksDB exposes its statistics through this object.
     pub db_options: rocksdb::Options,
     cache: Cache,
     reserve: Reserve,
     poison: Arc<OnceLock<String>>,
-    /// The error that made the store reject all writes, if it was a corrupt or unreadable file.
+    /// If a corrupt or unreadable file has made the store reject all writes, the error for that
+    /// file.
     pub corruption: OnceLock<Error>,
     wal: Mutex<Wal>,
     journal_allowed: AtomicBool,
@@ -158,8 +159,8 @@ impl RocksEngine {
 
 impl Drop for RocksEngine {
     fn drop(&mut self) {
-        // Stop the thread that frees the space of deleted rows. Snapshots may keep the store open,
-        // but they delete nothing.
+        // Stop the thread that frees the disk space of deleted rows. It is no longer needed even if
+        // snapshots keep the store open, because they are read-only.
         drop(self.reclaimer.take());
     }
 }
@@ -174,7 +175,7 @@ fn check_space_for_open(dir: &Path, reserve: &Reserve, reserved: u64) -> Result<
     Ok(())
 }
 
-/// Estimated bytes that one batch deletes.
+/// The estimated number of bytes that one write batch deletes, per column family.
 #[derive(Default)]
 struct BatchDeletions {
     log: u64,
@@ -227,8 +228,8 @@ impl Store {
         }
         // Only the first cause is recorded.
         let _ = self.poison.set(error.to_string());
-        // Don't report corruption: the caller would try to rebuild its replica, which is futile
-        // because this store now rejects all writes.
+        // Do not report this as corruption. The caller would try to rebuild its replica, but this
+        // store now rejects all writes.
         if error.is_corrupt() { Error::Poisoned(error.to_string()) } else { error }
     }
 
@@ -257,8 +258,7 @@ impl Store {
         }
     }
 
-    /// Blocks until the disk has space for `size` bytes, for example after the preallocated reserve
-    /// file is shrunk.
+    /// Blocks until the disk has space for `size` more bytes.
     fn wait_for_space(&self, size: u64) -> Result<SpaceWait, Error> {
         let mut wait = SpaceWait::default();
         while !self.reserve.has_space(size)? {
@@ -280,8 +280,8 @@ impl Store {
                 Op::DeleteRange { range, .. } if range.is_empty() => {}
                 Op::DeleteRange { family, range } => {
                     let handle = self.handle(*family);
-                    // Do not look up the keys of a deleted Raft log range: such ranges are long,
-                    // and reading them would delay the commit thread.
+                    // Delete a Raft log range without listing its keys: such ranges are long, and
+                    // reading them would delay other writes.
                     let keys = match family {
                         Family::Log => None,
                         Family::State => {
@@ -307,7 +307,7 @@ impl Store {
     fn sync(&self) -> Result<Sequence, Error> {
         self.check_not_poisoned()?;
         let sequence = self.db.latest_sequence_number();
-        // Writes since the last sync may still be buffered in memory and need disk space.
+        // Syncing writes buffered data to the disk, so wait until there is space for it.
         self.wait_for_space(0)?;
         let mut wal = self.wal.lock().expect("lock is not poisoned");
         // Check again under the lock: a sync that failed in the meantime must not be retried.
@@ -340,7 +340,8 @@ impl Store {
             wal_bytes: self.wal_bytes.load(Ordering::Relaxed),
             compaction_bytes: ticker(Ticker::FlushWriteBytes) + ticker(Ticker::CompactWriteBytes),
             syncs: self.syncs.load(Ordering::Relaxed),
-            // Report unknown as unlimited, so that a failed query does not look like a full disk.
+            // If the free space is unknown, report it as unlimited, so that the disk does not
+            // appear full.
             free_bytes: self.reserve.free().unwrap_or(u64::MAX),
         }
     }
@@ -355,8 +356,8 @@ impl Drop for Store {
         match self.wal.get_mut().unwrap_or_else(PoisonError::into_inner).close(&self.db) {
             Ok(()) => {
                 self.record_synced(sequence);
-                // Best effort: if this fails, the file keeps an older synced sequence number, which
-                // is still valid.
+                // Ignore errors: the file then keeps an older synced sequence number, which is
+                // safe.
                 let _ = self.mark.lock().unwrap_or_else(PoisonError::into_inner).sync();
             }
             Err(error) => {

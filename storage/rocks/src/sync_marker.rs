@@ -32,9 +32,8 @@ const MARKER_BYTES: usize = TAG_BYTES + 12;
 /// checksum (4 bytes), a length (2) and a type (1).
 pub const LOG_BLOCK_BYTES: usize = 32 << 10;
 const LOG_HEADER_BYTES: usize = 7;
-/// Record types for a full record and for a first, middle and last fragment. All other types belong
-/// to disabled options: WAL recycling, WAL compression, `track_and_verify_wals` and user
-/// timestamps.
+/// The RocksDB WAL record types that this store writes: a full record, and a first, middle or last
+/// fragment. The other types need options that are disabled, such as WAL recycling and compression.
 const RECORD_TYPES: RangeInclusive<u8> = 1..=4;
 
 /// Encodes and finds the sync markers of one store.
@@ -62,8 +61,8 @@ impl SyncMarkers {
         marker
     }
 
-    /// Returns the highest sequence number of all markers in `bytes`, or 0. Ignores the record
-    /// framing, which may be corrupt.
+    /// Returns the highest synced sequence number recorded in the WAL data `bytes`, or 0. Searches
+    /// the raw bytes, because the WAL's record headers may be corrupt.
     pub fn highest_in(self, bytes: &[u8]) -> u64 {
         let sequence_at = |at: usize| {
             let marker = bytes.get(at..at + MARKER_BYTES)?;
@@ -73,8 +72,8 @@ impl SyncMarkers {
         memmem::find_iter(bytes, &self.tag).filter_map(sequence_at).max().unwrap_or(0)
     }
 
-    /// Returns the highest marked sequence number in all WAL files. Also patches invalid record
-    /// headers so that recovery stops at them.
+    /// Returns the highest synced sequence number recorded in any WAL file. Also patches invalid
+    /// record headers, so that RocksDB's recovery stops at them.
     pub fn scan_logs(self, dir: &Path) -> Result<u64, Error> {
         wal::files(dir).try_fold(0, |highest, (_, entry)| {
             let path = entry.path();
@@ -94,9 +93,9 @@ impl SyncMarkers {
             }
             highest = highest.max(self.highest_in(&block));
             if let Some(at) = invalid_type(&block) {
-                // Replace the invalid record type with a regular one, so that RocksDB verifies the
-                // checksum and stops here. Otherwise it would skip the rest of the block (all-zero
-                // header) or loop forever (types of recycled files).
+                // Overwrite the invalid record type with a valid one, so that RocksDB finds a bad
+                // checksum and stops here. With an invalid type, it could skip the rest of the
+                // block or loop forever.
                 log.write_all_at(&[*RECORD_TYPES.start()], offset + at as u64)?;
             }
         }
@@ -104,7 +103,7 @@ impl SyncMarkers {
     }
 }
 
-/// Returns the offset of the first type byte in `block` with a value that this store never writes.
+/// Returns the position of the first invalid record type in a WAL block, if any.
 fn invalid_type(block: &[u8]) -> Option<usize> {
     let mut at = 0;
     loop {

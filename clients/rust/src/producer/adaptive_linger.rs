@@ -14,16 +14,15 @@ use tokio::time::Instant;
 
 /// Maximum time to wait for the expected records.
 const WAIT_MAX: Duration = Duration::from_millis(1);
-/// After a wait for more records times out, waiting is skipped for some responses. Their number
-/// starts at one and doubles with each timeout, up to this maximum.
+/// Maximum number of responses after which batches are sent without lingering. Each linger that
+/// times out doubles the current number, up to this limit.
 const SKIP_MAX: u32 = 64;
 
-/// Predicts how many records will follow a response.
+/// Decides how long a producer lingers, by predicting how many new records each response triggers.
 #[derive(Debug)]
 pub(crate) struct AdaptiveLinger {
     expected: Option<Expectation>,
-    /// The number of responses after which the next batch is still sent without waiting for more
-    /// records.
+    /// The number of upcoming responses after which batches are sent without lingering.
     skip: u32,
     next_skip: u32,
 }
@@ -41,8 +40,8 @@ impl AdaptiveLinger {
         Self { expected: None, skip: 0, next_skip: 1 }
     }
 
-    /// Reports that `records` records were acknowledged while `buffered` others are buffered. Call
-    /// this before the application is notified.
+    /// Starts lingering for the `records` new records that an acknowledgment is likely to trigger,
+    /// on top of the `buffered` ones. Call this before the application is notified.
     pub(crate) fn on_response(&mut self, now: Instant, records: usize, buffered: usize) {
         if self.skip > 0 {
             self.skip -= 1;
@@ -62,8 +61,8 @@ impl AdaptiveLinger {
         self.expected.is_some_and(|expected| records == expected.records)
     }
 
-    /// Reports that a batch of `records` records is sent. If it is smaller than expected, the next
-    /// batches do not wait for more records.
+    /// Records that a batch of `records` records was sent. If lingering did not collect the
+    /// expected number, the next batches do not linger.
     pub(crate) fn on_sent(&mut self, records: usize) {
         let Some(expected) = self.expected.take() else { return };
         if records >= expected.records {
@@ -74,7 +73,7 @@ impl AdaptiveLinger {
         }
     }
 
-    /// Stops waiting for more records, without counting the wait as a success or a timeout.
+    /// Cancels the current linger, without affecting whether later batches linger.
     pub(crate) fn clear(&mut self) {
         self.expected = None;
     }

@@ -17,7 +17,8 @@ impl StickyPartitioner {
         Self { current: AtomicU32::new(seed) }
     }
 
-    /// Returns the current partition. `count` must not be 0.
+    /// Returns the partition that keyless records currently go to. The partition `count` must not
+    /// be 0.
     pub(crate) fn current(&self, count: u32) -> u32 {
         self.current.load(Ordering::Relaxed) % count
     }
@@ -27,7 +28,8 @@ impl StickyPartitioner {
         let now = self.current.load(Ordering::Relaxed);
         if count > 0 && now % count == partition {
             let next = (partition + 1) % count;
-            // If the exchange fails, another thread has already advanced the partition.
+            // If the compare-and-swap fails, another thread has already moved on to the next
+            // partition.
             let _ = self.current.compare_exchange(now, next, Ordering::Relaxed, Ordering::Relaxed);
         }
     }

@@ -1,5 +1,5 @@
-//! Chooses the node for a partition's batches. This is the leader, with forwarding disabled, or any
-//! other node, with forwarding enabled, while the leader is unknown or unreachable.
+//! Chooses the node to which a partition's batches are sent. That is normally the leader. While the
+//! leader is unknown or unreachable, it is any other node, which forwards the batches.
 //!
 //! The node changes only while no batch is in flight, so batches cannot be reordered.
 
@@ -14,7 +14,7 @@ use crate::{Client, Error};
 
 /// Time for which a failed node is avoided if another node is available.
 const AVOID_DURATION: Duration = Duration::from_secs(5);
-/// Maximum age of the metadata while batches are forwarded through a node other than the leader.
+/// While batches go through a node other than the leader, metadata older than this is refreshed.
 const AGE_WITHOUT_LEADER: Duration = Duration::from_secs(1);
 /// After a failure, metadata is refreshed only if it is older than this.
 const AGE_FRESH: Duration = Duration::from_millis(100);
@@ -35,7 +35,8 @@ impl Router {
         Self { topic, partition, current: None, switching: false, avoided: None }
     }
 
-    /// Whether a node switch is waiting for in-flight batches to complete.
+    /// Whether the producer is waiting for in-flight batches to complete before it switches to
+    /// another node.
     pub(crate) fn is_switching(&self) -> bool {
         self.switching
     }
@@ -50,7 +51,8 @@ impl Router {
         self.current.clone().expect("a node is selected before sending")
     }
 
-    /// Selects a node. Returns false if batches are still in flight to a different node.
+    /// Selects the node for the next batch. Returns false if batches are still in flight to another
+    /// node.
     pub(crate) fn choose(&mut self, client: &Client, in_flight: usize) -> bool {
         let cache = client.cache();
         let forwarded = matches!(self.current, Some((_, Routing::Forward)));
@@ -73,8 +75,8 @@ impl Router {
         let cache = client.cache();
         match error.kind {
             ErrorKind::NotLeader => {
-                // Unless the leader hint names another address, this connection may be reaching the
-                // wrong node.
+                // If the error names no other address as the leader, this connection may lead to
+                // the wrong node, so reconnect.
                 let hint = error.leader.as_ref().map_or("", |leader| leader.address.as_str());
                 if hint.is_empty() || hint == &*address {
                     client.pool().redial(&address);
@@ -110,7 +112,8 @@ impl Router {
         leader.is_some_and(|leader| current.is_some_and(|current| *current != leader))
     }
 
-    /// Whether the leader must be looked up before sending resumes.
+    /// Whether the partition's leader is unknown, so that metadata must be refreshed before
+    /// sending.
     pub(crate) fn needs_metadata(&self, client: &Client) -> bool {
         let cache = client.cache();
         let unknown = cache.leader(&self.topic, self.partition).is_none();
@@ -125,7 +128,7 @@ impl Router {
         if let Some(leader) = leader.filter(|leader| !is_avoided(leader)) {
             return (leader, Routing::LeaderOnly);
         }
-        // Keep the current forwarding node until it fails.
+        // Without a usable leader, keep sending through the same node until it fails.
         if let Some((address, Routing::Forward)) = &self.current
             && !is_avoided(address)
         {

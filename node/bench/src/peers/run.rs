@@ -180,8 +180,8 @@ async fn run_tasks<S: System>(
     Ok(())
 }
 
-/// Reads the version from the script's canonical path. Querying RabbitMQ would leave an Erlang
-/// daemon running.
+/// Reads the RabbitMQ version from its installation path. Asking RabbitMQ itself would leave an
+/// Erlang daemon running.
 fn rabbitmq_version(server: &Path) -> String {
     let real = server.canonicalize().unwrap_or_default();
     let mut components = real.components().filter_map(|component| component.as_os_str().to_str());

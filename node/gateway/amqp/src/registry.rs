@@ -75,7 +75,7 @@ pub struct ConsumerInfo {
 /// The number of consumers by virtual host, queue and connection name.
 type ConsumerIndex = Arc<Mutex<BTreeMap<(String, String, String), usize>>>;
 
-/// Guard that keeps a consumer in the index until it is dropped.
+/// Keeps a consumer registered for its queue until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct IndexGuard {
     index: ConsumerIndex,
@@ -152,7 +152,8 @@ impl Registry {
 
     pub(crate) fn add(&self, mut info: ConnectionInfo) -> Registration {
         let mut entries = lock(&self.entries);
-        // An earlier connection from the same address and port may still be closing.
+        // Make the name unique: an earlier connection from the same address and port may still be
+        // closing.
         while entries.contains_key(&info.name) {
             info.name.push('+');
         }
@@ -165,7 +166,7 @@ impl Registry {
 }
 
 impl Registration {
-    /// Adds this connection to the index of a queue's consumers.
+    /// Registers this connection as a consumer of `queue`, until the returned guard is dropped.
     pub(crate) fn index(&self, queue: &str) -> Arc<IndexGuard> {
         let info = self.info();
         let key = (info.vhost.clone(), queue.to_owned(), info.name.clone());

@@ -48,7 +48,8 @@ impl Cluster {
                         waits_for.expect("nothing panics under this lock").clone_from(&reason);
                         logged = reason;
                     }
-                    // Stop retrying if the disk has failed: only a restart clears that error.
+                    // This sync fails if the disk has failed, which ends the retries: only a
+                    // restart clears that error.
                     self.0.engine.sync().await?;
                 }
             }
@@ -151,7 +152,7 @@ impl Cluster {
         self.bootstrap(&responses).await
     }
 
-    /// Joins through the nodes that have contacted this one. `callers` is not empty.
+    /// Joins the cluster of the nodes that have contacted this one. `callers` must not be empty.
     async fn join_existing(&self, callers: &[ForeignCaller]) -> Result<(), String> {
         let mut failure = "no member has sent its address".to_owned();
         for address in callers.iter().filter_map(|caller| caller.peer_address.as_deref()) {
@@ -177,7 +178,7 @@ impl Cluster {
         let expected = self.0.initial_members.get(&NodeId(response.node_id));
         let is_initial = expected.is_some_and(|at| at == address);
         if !response.founded && (!is_initial || response.founding != self.bootstrap_config()) {
-            // The host name may have resolved to the wrong node.
+            // Drop the connection, because the host name may have resolved to the wrong node.
             self.0.dialer.evict(address);
         }
         Ok(response)
@@ -265,8 +266,8 @@ impl Cluster {
         created.map(|_| ()).map_err(|error| internal(&error))
     }
 
-    /// Whether this node's copy of the catalog is recent enough to use: it lists the node's current
-    /// disk, and is no older than the last version that the node used.
+    /// Whether this node's copy of the catalog is recent enough to use. It must list the node's
+    /// current data directory, and be no older than any version that the node has acted on.
     pub(super) fn catalog_is_current(&self) -> bool {
         let acted_at = self.identity().membership.map_or(0, |membership| membership.acted_at);
         let disk = self.disk();
@@ -288,8 +289,8 @@ impl Cluster {
         }
     }
 
-    /// Durably records the current members. A rebuilt catalog replica starts empty and needs their
-    /// addresses; the nodes known at join time may since have been removed or lost their data.
+    /// Stores the current members' addresses outside the catalog. The node needs them to reach the
+    /// cluster if its catalog replica has to be rebuilt.
     pub(super) async fn store_members(&self) {
         if !self.catalog_is_current() {
             return;
@@ -332,11 +333,13 @@ impl Cluster {
         let result = self.with_timeout(self.peer(address).join(self.request(request))).await;
         let response = result.map_err(|reason| format!("{address}: {}", reason.message()))?;
         if let Some(failure) = response.failure {
-            // The host name may have resolved to a node of another cluster.
+            // Drop the connection, because the host name may have resolved to a node of another
+            // cluster.
             self.0.dialer.evict(address);
             if invited && failure.code == Code::CHANGE_REFUSED.0 {
-                // The join was refused because a member with this node's id is running. Forget the
-                // invitation, so that this node does not replace that member when it restarts.
+                // A running member already has this node's id. Forget the operator's invitation to
+                // join, so that this node does not take that member's place when the member
+                // restarts.
                 *self.0.invited_to.lock().expect("nothing panics under this lock") = None;
             }
             return Err(format!("join request to {address} failed: {}", failure.message));
@@ -382,7 +385,7 @@ impl Cluster {
                 }
             }
         }
-        // An initial member may run an older release.
+        // Start at the highest feature level that all initial members support.
         let newest = nodes.iter().map(|node| node.features.newest);
         let feature_level = newest.fold(FeatureLevel::NEWEST, FeatureLevel::min);
         let init = InitCluster {
@@ -414,8 +417,8 @@ impl Cluster {
         }
     }
 
-    /// Whether this node is creating a new cluster. An empty catalog alone does not prove that: it
-    /// may also be unopened, corrupt or being rebuilt.
+    /// Whether this node is creating a new cluster. An empty catalog does not prove that, because
+    /// the replica may also be unopened, corrupt or being rebuilt.
     fn is_bootstrapping(&self) -> bool {
         let first = ReplicaId::new(self.0.node, 1);
         let replica = self.0.raft.shard(ShardId::CATALOG);
@@ -539,7 +542,8 @@ fn check_initial_member(
     started_id: Option<&str>,
 ) -> Result<(), String> {
     let (node, id, remote) = (response.node_id, &response.cluster_id, &response.founding);
-    // The other node may belong to a cluster already, but not accept joins while it is starting.
+    // Do not bootstrap if the other node already belongs to a cluster, even one that is still
+    // starting.
     if !id.is_empty() && started_id != Some(id.as_str()) {
         return Err(format!(
             "node {node} at {address} belongs to cluster {id}, which does not accept joins yet; if \

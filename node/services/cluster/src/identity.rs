@@ -1,5 +1,5 @@
-//! The node's identity, which it needs before it has a catalog. Stored in one row that is synced
-//! before anything depends on it.
+//! The node and cluster ids of a data directory. They are stored in their own synced row, because a
+//! node needs them before it has a catalog.
 
 use std::collections::BTreeMap;
 
@@ -22,12 +22,12 @@ pub struct Identity {
     /// The cluster, once the node belongs to one.
     #[n(2)]
     pub membership: Option<Membership>,
-    /// The key layout version or, from [`FeatureLevel::DIRECTORY_FORMAT`] on, the feature level.
-    /// Storing the level here makes older releases reject the directory as an unknown layout.
+    /// The version of the data directory's format. From [`FeatureLevel::DIRECTORY_FORMAT`] on, it
+    /// is the cluster's feature level, so that releases that are too old reject the directory.
     #[n(3)]
     format: u32,
-    /// The id of the cluster that this node has started to bootstrap with others. Only this
-    /// bootstrap may be resumed.
+    /// The id of the cluster that this node has started to bootstrap. The node may resume that
+    /// bootstrap, but no other.
     #[n(4)]
     pub(crate) bootstrapping: Option<String>,
 }
@@ -42,19 +42,20 @@ pub struct Membership {
     /// catalog.
     #[n(1)]
     pub members: BTreeMap<u32, String>,
-    /// The nodes that bootstrap the catalog's Raft group, if this node is one of them.
+    /// The ids of the nodes that bootstrap the catalog's Raft group. Empty if this node joined
+    /// later.
     #[n(2)]
     pub bootstrap_nodes: Vec<u32>,
-    /// The id of the catalog replica that this node has or is about to create. Written before the
-    /// previous replica is dropped, so that no id is ever reused.
+    /// The id of the catalog replica that this node has or is about to create. It is stored before
+    /// the previous replica is dropped, so that a crash cannot cause an id to be reused.
     #[n(3)]
     pub catalog_replica: u64,
-    /// The newest catalog version on which this node has acted by creating or dropping a replica.
-    /// The node must not act on an older version, which may list replicas that no longer exist.
+    /// The newest catalog version that made this node create or drop a replica. Older versions must
+    /// be ignored, because they may list replicas that no longer exist.
     #[n(4)]
     pub acted_at: u64,
-    /// The id of the last catalog replica that the catalog assigned to this node and that the node
-    /// has dropped. It must not be recreated, even if the catalog still lists it.
+    /// The id of the catalog replica that this node dropped last, among those assigned to it. It
+    /// must not be recreated, even if the catalog still lists it.
     #[n(5)]
     pub dropped_replica: Option<u64>,
 }
@@ -146,7 +147,8 @@ impl Identity {
         }
     }
 
-    /// Records the cluster's feature level. Returns whether the identity changed.
+    /// Raises the data directory's format version to the cluster's feature level. Returns whether
+    /// it changed.
     pub(super) fn raise_format(&mut self, level: FeatureLevel) -> bool {
         let is_higher = level >= FeatureLevel::DIRECTORY_FORMAT && level.0 > self.format;
         if is_higher {

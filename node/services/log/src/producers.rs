@@ -31,7 +31,8 @@ impl Log {
             return Err(Error::invalid("producer_epoch", epoch, &expected));
         }
         if !self.is_allocated_producer_id(id) {
-            // Another node may have allocated a range that this catalog copy does not have yet.
+            // The id may come from a range that was allocated so recently that this node's catalog
+            // lacks it.
             self.node.sync_catalog_local().await;
             if !self.is_allocated_producer_id(id) {
                 return Err(Error::invalid("producer_id", id, "an id that InitProducer returned"));
@@ -58,7 +59,8 @@ impl Log {
         if let Some(id) = left.next() {
             return Ok(id);
         }
-        // If the reply is lost, its range is never used. Ids are plentiful, so that is harmless.
+        // If the catalog's reply is lost, the allocated ids are never used. That is harmless: ids
+        // are plentiful.
         let count = self.node.options.topics.producer_ids;
         let command = Command::AllocateProducerIds { count };
         let proposal = self

@@ -1,8 +1,9 @@
 //! The header `kontiki.dlq.routes`: for each queue that dead-lettered a message, when it did so and
 //! how the message had been routed there. AMQP's `x-death` is built partly from it.
 //!
-//! Format: `1700000000000 routed orders eu.paid, ...`. Each step has the time, whether the message
-//! was forwarded `direct` or `routed` by an exchange, and its incoming exchange and keys.
+//! Format: `1700000000000 routed orders eu.paid, ...`, with one entry per dead-lettering. An entry
+//! has the time, `direct` or `routed` (dead-lettered through an exchange), and the exchange and
+//! routing keys by which the message had arrived.
 
 use kontiki_records::Header;
 
@@ -16,7 +17,7 @@ const ROUTES: &str = "kontiki.dlq.routes";
 pub struct Death {
     /// The queue's name.
     pub queue: String,
-    /// `rejected`, `expired`, `maxlen` or `delivery_limit`.
+    /// Why the message was dead-lettered: `rejected`, `expired`, `maxlen` or `delivery_limit`.
     pub reason: String,
     /// How often the message was dead-lettered from this queue for this reason.
     pub count: u64,
@@ -26,7 +27,7 @@ pub struct Death {
     pub direct: bool,
     /// The exchange through which the message had reached the queue.
     pub exchange: String,
-    /// The message's routing key at that time, followed by its CC keys.
+    /// The routing key with which the message had reached the queue, followed by its CC keys.
     pub routing_keys: Vec<String>,
 }
 

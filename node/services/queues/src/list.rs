@@ -23,9 +23,9 @@ const COUNTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request to list queues.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct List {
-    /// Only names with this prefix.
+    /// List only queues whose names have this prefix.
     pub prefix: String,
-    /// Only names after this one.
+    /// List only queues whose names sort after this one.
     pub after: String,
     /// Maximum number of queues; 0: the default.
     pub limit: u32,

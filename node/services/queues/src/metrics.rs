@@ -44,7 +44,7 @@ pub(crate) struct QueueMetrics {
     pub(crate) dead_letters: DeadLetters,
 }
 
-/// Dead-letter counts by source queue; a few bytes for each queue that had any.
+/// The number of messages that each queue has dead-lettered, and when it last did so.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeadLetters(Arc<Mutex<BTreeMap<PartitionId, (Instant, u64)>>>);
 
@@ -91,7 +91,8 @@ impl QueueMetrics {
                 (_, Action::Release { failed: true, .. }) => &mut failed,
                 (_, Action::Reject) => &mut rejected,
                 (_, Action::Extend { .. }) => &mut extended,
-                // Not counted: no consumer processed the message.
+                // Messages that the node itself takes back are not counted, because no consumer
+                // processed them.
                 (_, Action::Return | Action::Withdraw) => continue,
             };
             *counter += 1;

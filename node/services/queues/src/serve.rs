@@ -97,20 +97,21 @@ async fn receive(
     reading: &ReadContext<'_>,
     receive: Receive,
 ) -> Result<ReadOutput, Error> {
-    // Only receives that may wait count toward the limit on waiting reads, so that idle long polls
-    // cannot block receives that return at once.
+    // Only long polls count toward the limit on waiting reads. A receive that does not wait is
+    // never rejected by that limit.
     let _ticket = (receive.wait_ms > 0).then(|| reading.node.reads.wait_permit()).transpose()?;
     let queue = PartitionId(receive.queue);
     let waits = Duration::from_millis(receive.wait_ms.into());
     let until = (reading.started + waits).min(reading.deadline);
     let fail_at_limit = receive.refuse_at_limit == Some(true);
-    // `leased` releases its leases when dropped, so an early return does not leak them.
+    // Dropping `leased` returns its messages to the queue, so an early return loses none.
     let leased = lease(queues, reading, receive, until).await?;
     if leased.grants().is_empty() {
         if fail_at_limit {
             check_in_flight(queues, reading, queue)?;
         }
-        // Confirm leadership before returning an empty result: a deposed leader may be stale.
+        // Confirm leadership before reporting no messages: a former leader may not know of new
+        // ones.
         return empty_response(reading, until).await;
     }
     let delivered = leased.grants().iter().map(to_delivered).collect();
@@ -217,7 +218,7 @@ pub(crate) async fn load_local(
     Ok((messages, payloads))
 }
 
-/// Messages with their records.
+/// Messages to return to a client, and the record batches that hold their content.
 struct MessageRecords {
     messages: Vec<DeliveredMessage>,
     payloads: Vec<Bytes>,
@@ -229,8 +230,8 @@ struct MessageRecords {
 /// request).
 type BatchSelection = (Batch, Vec<(u32, usize)>);
 
-/// Reads the records of `messages`; none are returned if the queue was deleted. With a `limit` in
-/// bytes, omits messages that exceed it (except the first) or do not fit in the node's memory.
+/// Reads the records of `messages`, or none if the queue was deleted. If `limit` is set, stops at
+/// that many bytes or when memory runs out; the first message may exceed the limit.
 async fn load(
     reading: &ReadContext<'_>,
     queue: PartitionId,
@@ -263,7 +264,7 @@ async fn load(
         let count = batch.next_offset().0 - batch.base_offset.0;
         let stored = reading.batch(batch).await?;
         let bytes = stored.bytes().len() as u64 + wanted.len() as u64 * MESSAGE_BYTES;
-        // The decoded size of a compressed batch is not known in advance.
+        // Only an uncompressed batch can be checked against the size limit without decoding it.
         let plain = stored.header().compression == kontiki_records::Compression::None;
         let fits = limit.is_none() || plain && bytes <= budget;
         let whole = fits && wanted.len() as u64 * 2 >= count;
@@ -327,8 +328,8 @@ async fn find(
         (batch, wanted)
     };
     let mut parts: Vec<BatchSelection> = batches.into_iter().map(wanted).collect();
-    // A FIFO queue's batches stay in offset order, so that a response cut at its size limit never
-    // skips an earlier message of a group.
+    // For a FIFO queue, keep offset order. A response that is cut at its size limit then never has
+    // a group's later message without the earlier ones.
     let settings = settings_of(&reading.node.catalog, queue);
     if settings.is_some_and(|settings| !settings.fifo) {
         parts.sort_by_key(|(_, wanted)| wanted.iter().map(|(_, at)| *at).min());

@@ -183,7 +183,7 @@ pub struct Rule {
 /// A stored rule.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RuleRow {
-    /// The rule number: the catalog version that added the rule, so it is never reused.
+    /// The rule's unique number. It is the catalog version at which the rule was added.
     #[n(0)]
     pub number: u64,
     /// The rule.

@@ -8,7 +8,7 @@ use crate::era::Lineage;
 use crate::level::FeatureLevel;
 use crate::rejection::Rejection;
 
-/// Counts catalog changes. A watcher at version `v` has seen all changes up to `v`.
+/// The catalog's version, which increases with every change.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct CatalogVersion(#[n(0)] pub u64);
@@ -45,8 +45,8 @@ pub struct Cluster {
     /// The current limits.
     #[n(5)]
     pub limits: Limits,
-    /// The cluster's restore history. Set by a restore from a backup, from
-    /// [`FeatureLevel::RESTORE_ERAS`] on.
+    /// The history of the backup restores that led to this cluster. Recorded only at feature level
+    /// [`FeatureLevel::RESTORE_ERAS`] or higher.
     #[n(6)]
     pub lineage: Option<Lineage>,
 }

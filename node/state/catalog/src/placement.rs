@@ -1,8 +1,7 @@
 //! The current and target replicas of each shard.
 //!
-//! The catalog records placement decisions; the broker moves the replicas and reports the Raft
-//! group's voters. Replica ids are never reused: a replica that lost its data is rebuilt under the
-//! next incarnation, so it cannot vote twice.
+//! The catalog records where replicas belong; the broker moves them and reports the Raft group's
+//! voters. A replica that lost its data is rebuilt under a new id, so it cannot vote twice.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +16,7 @@ pub struct Placement {
     /// The shard; [`ShardId::CATALOG`] has a placement as well.
     #[cbor(n(0), with = "crate::codec::id")]
     pub shard: ShardId,
-    /// Increases with every change.
+    /// The version of this replica list; increases with every change.
     #[n(1)]
     pub version: PlacementVersion,
     /// Whether the Raft group has been initialized. Until then, `voters` is its initial membership.
@@ -27,13 +26,14 @@ pub struct Placement {
     /// The voters of the Raft group as last reported, sorted.
     #[cbor(n(3), with = "crate::codec::id")]
     pub voters: Vec<ReplicaId>,
-    /// The target voters, sorted; `None` if no move is in progress.
+    /// The voters that the shard will have after its current replica move, sorted; `None` if there
+    /// is no move.
     #[cbor(n(4), with = "crate::codec::id")]
     pub target: Option<Vec<ReplicaId>>,
-    /// The replicas in `voters` or `target` that lost their data and must be replaced, sorted.
+    /// The shard's replicas that lost their data and must be replaced, sorted.
     #[cbor(n(5), with = "crate::codec::id")]
     pub lost: Vec<ReplicaId>,
-    /// The highest incarnation issued for each node; never decreases.
+    /// For each node, the counter from which its replica ids are made; never decreases.
     #[cbor(n(6), with = "crate::codec::id")]
     pub incarnations: BTreeMap<NodeId, u32>,
 }
@@ -55,14 +55,14 @@ impl Placement {
         placement
     }
 
-    /// Issues the next replica id for `node`.
+    /// Allocates a new id for a replica of this shard on `node`.
     pub(crate) fn issue(&mut self, node: NodeId) -> ReplicaId {
         let incarnation = self.incarnations.entry(node).or_insert(0);
         *incarnation += 1;
         ReplicaId::new(node, *incarnation)
     }
 
-    /// Whether this replica id was ever issued.
+    /// Whether this replica id was ever allocated for this shard.
     pub fn was_issued(&self, replica: ReplicaId) -> bool {
         let highest = self.incarnations.get(&replica.node()).copied().unwrap_or(0);
         (1..=highest).contains(&replica.incarnation())
@@ -83,13 +83,14 @@ impl Placement {
         self.replicas().into_iter().rev().find(usable)
     }
 
-    /// Returns the target voters, or the current voters if no move is in progress.
+    /// Returns the voters that the shard will have after its current replica move, or its present
+    /// voters if there is no move.
     pub fn desired_voters(&self) -> &[ReplicaId] {
         self.target.as_deref().unwrap_or(&self.voters)
     }
 
-    /// Completes a change: drops lost replicas that have left the placement, and increments the
-    /// version.
+    /// Finishes an update of the shard's replica list: forgets lost replicas that are no longer
+    /// listed, and increments the version.
     pub(crate) fn finish_change(&mut self) {
         let replicas = self.replicas();
         self.lost.retain(|replica| replicas.contains(replica));

@@ -50,14 +50,14 @@ pub struct Subscription {
     /// The start position in partitions that existed before the subscription.
     #[n(5)]
     pub start: Start,
-    /// Partitions from this id on were created after the subscription, and are read from their
-    /// first record.
+    /// The id of the first partition created after this subscription. It and all later partitions
+    /// are read from their first record.
     #[cbor(n(6), with = "crate::codec::id")]
     pub next_partition: PartitionId,
     /// Creation time, in milliseconds since the Unix epoch.
     #[n(7)]
     pub created_ms: i64,
-    /// The request that created the subscription, to detect retries.
+    /// The id of the request that created the subscription, to recognize a retry of that request.
     #[n(8)]
     pub request: Option<RequestId>,
 }

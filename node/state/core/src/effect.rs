@@ -1,9 +1,10 @@
-//! Hints that commands emit for the broker. Losing them affects latency but never correctness,
-//! because all pending work can be derived from the rows.
+//! Notifications from applied commands to the broker, for example to wake a waiting fetch. Losing
+//! one only adds latency, because all pending work can also be found in the stored state.
 
 use kontiki_storage::id::{Offset, PartitionId};
 
-/// An event that the broker may act on once the command's rows are written to the storage engine.
+/// An event caused by a command. The broker may act on it once the command's changes are written to
+/// storage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Records were appended, so fetches waiting for an offset below `next_offset` can complete.

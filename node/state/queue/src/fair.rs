@@ -1,12 +1,11 @@
-//! Fair delivery among message groups in a non-FIFO queue. Of the groups known to have available
-//! messages, the one with the fewest in flight is served next, so a busy group delays only itself.
+//! Fair delivery among message groups in a non-FIFO queue. The group with the fewest messages in
+//! flight is served next, so a busy group does not delay the others.
 //!
-//! The cursor is the offset up to which the queue has been scanned. If the message there belongs to
-//! a group with messages in flight, the cursor skips it to look for an idle group. A skipped
-//! message stays before the cursor, indexed by its group, and the group is tracked by its next
-//! message. The cursor passes each message once. One command skips at most [`LOOKAHEAD_MAX`]
-//! messages, and at most [`SKIPPED_GROUPS_MAX`] groups are tracked at a time (about 150 bytes
-//! each). A message without a group is never skipped.
+//! The queue is scanned once, in offset order. If a message's group already has messages in flight,
+//! the scan skips it to look for an idle group. Skipped messages are indexed by group and delivered
+//! later. One command skips at most [`LOOKAHEAD_MAX`] messages, and at most [`SKIPPED_GROUPS_MAX`]
+//! groups (about 150 bytes each) can have skipped messages at a time. A message without a group is
+//! never skipped.
 //!
 //! Order within a group is not guaranteed. Groups are ignored for messages that have a priority or
 //! are redelivered without delay.
@@ -18,13 +17,14 @@ use super::fifo;
 use super::machine::{Queue, QueueContext};
 use super::search::{self, Detached, MessageSearch};
 
-/// Maximum number of messages that one lease command skips to find a message of another message
-/// group.
+/// Maximum number of messages that one command skips in search of a less busy message group.
 pub(super) const LOOKAHEAD_MAX: u32 = 1_024;
-/// Maximum number of message groups that fair delivery tracks as skipped at a time.
+/// Maximum number of message groups that can have skipped messages at a time, in a queue that
+/// serves groups fairly.
 pub(super) const SKIPPED_GROUPS_MAX: usize = 1_024;
 
-/// Whether fair delivery among message groups delivers or skips the next message in offset order.
+/// What to do with a queue's next message, so that all message groups get a fair share of
+/// deliveries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FairDecision {
     /// Deliver the message now.
@@ -41,8 +41,8 @@ impl Queue {
         self.groups.get(&group).map_or(0, std::collections::BTreeSet::len)
     }
 
-    /// Re-sorts a skipped message group after its number of in-flight messages changed by one.
-    /// `before` computes the previous number from the current one.
+    /// Updates a message group's position in `skipped_groups` after its in-flight count changed.
+    /// `before` computes the old count from the new one.
     pub(super) fn update_in_flight(&mut self, group: u64, before: impl Fn(usize) -> usize) {
         if self.skipped_groups.is_empty() {
             return;
@@ -54,14 +54,15 @@ impl Queue {
         }
     }
 
-    /// Records that fair delivery skipped a message group, whose next message is at `offset`.
+    /// Records that a message group was skipped in favor of less busy groups, and resumes at
+    /// `offset`.
     pub(super) fn skip_group(&mut self, ctx: &mut QueueContext<'_>, group: u64, offset: Offset) {
         self.set_resume_point(ctx, group, offset);
         self.skipped_groups.insert((self.in_flight(group), offset));
         self.state.skipped_groups += 1;
     }
 
-    /// Stops tracking the skipped message group whose next message is at `offset`.
+    /// Forgets that a message group has skipped messages, starting at `offset`.
     pub(super) fn unskip_group(&mut self, ctx: &mut QueueContext<'_>, offset: Offset) {
         let group =
             self.resume_points.get(&offset).expect("the caller checked that a group resumes here");
@@ -70,8 +71,8 @@ impl Queue {
         self.state.skipped_groups -= 1;
     }
 
-    /// Whether fair delivery can skip the message at `offset` without tracking more message groups
-    /// than [`SKIPPED_GROUPS_MAX`].
+    /// Whether the message at `offset` can be skipped in favor of other message groups. At most
+    /// [`SKIPPED_GROUPS_MAX`] groups can have skipped messages at a time.
     pub(super) fn can_skip(&self, group: u64, offset: Offset) -> bool {
         offset >= self.state.cursor
             || self.resume_by_group.contains_key(&group)
@@ -80,8 +81,8 @@ impl Queue {
 }
 
 impl MessageSearch {
-    /// Takes the next message without a priority, preferring the message group with the fewest
-    /// messages in flight.
+    /// Takes the next message to deliver, preferring the message group with the fewest messages in
+    /// flight. Messages with a priority are handled elsewhere.
     pub(super) fn next_fair(
         &mut self,
         queue: &mut Queue,
@@ -95,8 +96,8 @@ impl MessageSearch {
         take_skipped(queue, ctx, offset).map(Some)
     }
 
-    /// Decides whether to deliver or skip the next message in offset order, which belongs to
-    /// `group`.
+    /// Decides whether to deliver the queue's next message, which belongs to `group`, or to skip it
+    /// in favor of other message groups.
     pub(super) fn fair_decision(&mut self, queue: &Queue, group: u64) -> FairDecision {
         let is_tracked = queue.resume_by_group.contains_key(&group);
         if !is_tracked && queue.in_flight(group) == 0 {
@@ -111,7 +112,7 @@ impl MessageSearch {
     }
 }
 
-/// Takes a message that fair delivery skipped earlier. Its group continues with its next message.
+/// Takes a message for delivery that was skipped earlier in favor of other message groups.
 pub(super) fn take_skipped(
     queue: &mut Queue,
     ctx: &mut QueueContext<'_>,
@@ -125,8 +126,8 @@ pub(super) fn take_skipped(
     Ok(Detached { offset, message: row.message, base: None })
 }
 
-/// Advances a message group that fair delivery skipped to its next message, after its previous one
-/// was removed.
+/// Looks up the next skipped message of a message group, after the previous one was removed, so
+/// that delivery resumes there.
 pub(super) fn advance_group(
     queue: &mut Queue,
     ctx: &mut QueueContext<'_>,

@@ -1,14 +1,13 @@
 //! Delivery order within FIFO groups: which message is next, and where a group resumes.
 //!
-//! While a group has a message that is leased or awaiting redelivery, its later messages are
-//! delivered only to the consumer that holds all such messages. The cursor (the queue's scan
-//! position) skips blocked messages. Once the group is unblocked, they are found through the
-//! group's index rows.
+//! While a group has messages in flight (leased or awaiting redelivery), its later messages go only
+//! to the consumer that holds all of those. The scan for deliverable messages skips blocked ones.
+//! Once their group is unblocked, they are found through a per-group index.
 //!
-//! The cursor stops at a message that is not due yet, because later messages are due later. If the
-//! queue's delay was shortened, that no longer holds, and the cursor skips such messages. A skipped
-//! message that is first in its group becomes a [`Location::GroupHead`] when it is due. Their
-//! number is unbounded, so they are not held in memory.
+//! The scan stops at a message that is still delayed, because later messages normally become due
+//! later. If the queue's delay was shortened, they may not, so the scan skips delayed messages
+//! instead. A skipped message that is first in its group becomes a [`Location::GroupHead`] when it
+//! is due. There can be any number of these, so they are not held in memory.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -20,8 +19,8 @@ use super::message::{Location, MessageRow};
 use super::search::{self, Detached, MessageSearch};
 use crate::mutant::{self, Mutant};
 
-/// Number of messages awaiting redelivery that older Kontiki versions examined to find a
-/// deliverable one.
+/// How many messages awaiting redelivery are searched for a deliverable one, when behaving like
+/// older releases.
 const LEGACY_SCAN_MAX: usize = 1_024;
 
 impl Queue {
@@ -38,8 +37,8 @@ impl Queue {
         })
     }
 
-    /// Applies a change to a group's in-flight messages and keeps [`Queue::redeliverable_heads`] up
-    /// to date.
+    /// Runs `change`, which alters a FIFO group's in-flight messages, and updates
+    /// [`Queue::redeliverable_heads`] to match.
     pub(super) fn update_group<T>(
         &mut self,
         group: Option<u64>,
@@ -78,7 +77,8 @@ impl MessageSearch {
         Some((held.message.class, *first))
     }
 
-    /// Records that `next` is leased to the consumer that is being served.
+    /// Records that the message `next` is leased to the consumer whose receive request is being
+    /// processed.
     pub(super) fn record_lease(&mut self, queue: &Queue, next: &Detached) {
         self.granted.insert(next.offset);
         self.following.remove(&next.offset);
@@ -89,23 +89,24 @@ impl MessageSearch {
         self.following.extend(later.filter(|offset| queue.is_returned(**offset)));
     }
 
-    /// Whether the current consumer holds all earlier in-flight messages of this message's group.
+    /// Whether all earlier in-flight messages of this message's FIFO group are leased to the
+    /// consumer that is now receiving.
     fn is_next_in_group(&self, queue: &Queue, offset: Offset) -> bool {
         let group = queue.deliveries.get(&offset).and_then(|held| held.message.group);
         let Some(offsets) = group.and_then(|group| queue.groups.get(&group)) else { return true };
         offsets.range(..offset).all(|earlier| self.granted.contains(earlier))
     }
 
-    /// Whether a FIFO group has in-flight messages that are not leased to the consumer being
-    /// served.
+    /// Whether a FIFO group has an in-flight message other than those leased to the consumer that
+    /// is now receiving.
     fn is_blocked(&self, queue: &Queue, ctx: &QueueContext<'_>, group: u64) -> bool {
         let Some(held) = queue.groups.get(&group) else { return false };
         let is_granted = |offset: &Offset| self.granted.contains(offset);
         if ctx.is_legacy() {
             return !held.iter().all(is_granted);
         }
-        // It suffices to check the first and last message: in offset order, other consumers'
-        // messages come first, then this consumer's, then those awaiting redelivery.
+        // Checking the first and last in-flight message is enough, because the messages leased to
+        // this consumer are contiguous among them.
         !held.first().is_some_and(is_granted) || !held.last().is_some_and(is_granted)
     }
 
@@ -128,8 +129,8 @@ impl MessageSearch {
         Ok(skipped && first_of_group(queue, ctx, group)?.is_some())
     }
 
-    /// Takes the next message for delivery from a FIFO group that the current consumer holds, or
-    /// that was unblocked.
+    /// Takes a FIFO message for delivery that was skipped earlier. Its group must be unblocked, or
+    /// already be leased to the consumer that is now receiving.
     pub(super) fn next_unblocked(
         &mut self,
         queue: &mut Queue,
@@ -154,7 +155,8 @@ impl MessageSearch {
     }
 }
 
-/// Takes a previously skipped message of a FIFO group out of the queue for delivery, if it is due.
+/// Takes a FIFO message for delivery that was skipped earlier. Returns `None` if it is still
+/// delayed.
 fn take_in_group(
     queue: &mut Queue,
     ctx: &mut QueueContext<'_>,
@@ -174,15 +176,13 @@ fn take_in_group(
     Ok(Some(Detached { offset, message: row.message, base: None }))
 }
 
-/// Returns a FIFO group's oldest waiting message among those that the queue's delivery scan has
-/// skipped.
+/// Returns the offset of a FIFO group's oldest message that was skipped and still awaits delivery.
 pub(super) fn first_of_group(
     queue: &mut Queue,
     ctx: &mut QueueContext<'_>,
     group: u64,
 ) -> Result<Option<Offset>, Error> {
-    // Every message in a group's index also has a message row, so without message rows the index is
-    // empty.
+    // Shortcut: a skipped message always has its own row, so a queue without such rows has none.
     if queue.state.message_rows == 0 {
         return Ok(None);
     }
@@ -197,7 +197,7 @@ pub(super) fn first_of_group(
     Ok(first)
 }
 
-/// Resumes a FIFO group after a message was removed, unless others of the group are in flight.
+/// Makes a FIFO group's next message deliverable, unless the group still has messages in flight.
 pub(super) fn unblock(
     queue: &mut Queue,
     ctx: &mut QueueContext<'_>,
@@ -220,7 +220,8 @@ pub(super) fn unblock(
     Ok(())
 }
 
-/// Makes a previously skipped message deliverable as the first of its FIFO group, if it is due.
+/// Marks a skipped message as the next one to deliver from its FIFO group, unless it is still
+/// delayed.
 fn promote_to_head(queue: &mut Queue, ctx: &mut QueueContext<'_>, offset: Offset, row: MessageRow) {
     match row.location {
         Location::InOrder { due_ms } if due_ms.is_none_or(|due| due <= ctx.stamp.time_ms) => {

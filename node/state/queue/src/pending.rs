@@ -1,7 +1,7 @@
 //! Reads rows as they will be after a pending write batch is written. For commands that read many
 //! rows.
 //!
-//! Unlike `overlay`, this module sorts the batch's changes once instead of on every lookup.
+//! Unlike the `overlay` module, this one sorts the batch's changes once instead of on every lookup.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const SCAN_BYTES_MAX: usize = 1 << 20;
 /// A sorted index of a write batch's changes. Its memory use is proportional to the batch.
 #[derive(Debug, Clone, Default)]
 pub(super) struct BatchIndex {
-    /// Number of the batch's operations that are already indexed.
+    /// Number of the write batch's operations that this index already covers.
     ops: usize,
     changed: BTreeMap<Bytes, Option<Bytes>>,
     removed: Vec<KeyRange>,
@@ -93,7 +93,7 @@ impl BatchIndex {
         self.catch_up(batch);
         let mut found = Vec::new();
         let mut rest = range.clone();
-        // The write batch's changes from this key on are not merged into the result yet.
+        // The first key whose pending change has not been merged into `found` yet.
         let mut from = range.start.clone();
         loop {
             let limit = ScanLimit { rows, bytes: SCAN_BYTES_MAX };
@@ -135,10 +135,10 @@ impl BatchIndex {
         self.catch_up(batch);
         let newest = self.changed.range(range.start.clone()..range.end.clone()).rev();
         let newest = newest.filter_map(|(key, value)| Some((key.clone(), value.clone()?))).next();
-        // Only stored rows after the batch's last written key can be the result. Skipping the
-        // others avoids scanning tombstones.
+        // A stored row can be last only if it sorts after the last key that the batch writes.
+        // Scanning just that range avoids tombstones.
         let mut rest = newest.as_ref().map_or_else(|| range.clone(), |(key, _)| range.after(key));
-        // Ask for a single row first: reaching each further row may mean skipping many tombstones.
+        // Read only one row at first, because each further row may lie behind many tombstones.
         let mut rows = 1;
         loop {
             let limit = ScanLimit { rows, bytes: SCAN_BYTES_MAX };

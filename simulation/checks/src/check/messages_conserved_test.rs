@@ -164,7 +164,7 @@ fn an_unknown_send_explains_only_the_capacity_that_it_needs() {
         sent().list(QUEUE, 1..4).passes();
         sent().list(QUEUE, 2..4).passes();
         sent().list(QUEUE, 3..4).fails("was removed");
-        // The message with the unknown outcome may be stored after later sends.
+        // A send that got no response may be stored after later sends.
         sent().send(4..7).list(QUEUE, 5..7).passes();
         sent().send(4..7).list(QUEUE, 6..7).fails("was removed");
     }

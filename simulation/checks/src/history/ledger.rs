@@ -70,7 +70,7 @@ pub enum LedgerCall {
         node: u32,
     },
     /// Writes a record as an idempotent producer. The response is
-    /// [`Produced`](super::OpResponse::Produced), without an offset if only the leader has the
+    /// [`Produced`](super::OpResponse::Produced); its offset is `None` if only the leader has the
     /// record.
     Append {
         /// The topic.

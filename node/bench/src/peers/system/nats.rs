@@ -224,7 +224,7 @@ pub struct Publisher {
 
 impl Producer for Publisher {
     type Confirm = PublishAckFuture;
-    // Short, because messages published while there is no leader are lost.
+    // Retry quickly, because NATS loses messages that are published while there is no leader.
     const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(250);
 
     async fn send(&self, body: Bytes) -> anyhow::Result<PublishAckFuture> {

@@ -16,7 +16,7 @@ use crate::peers::args::{RunSettings, find_in_path};
 use crate::peers::children::Children;
 use crate::peers::config::{self, Ports};
 
-/// Index of the node at which queues are declared, which makes it their leader.
+/// Index of the node on which queues are declared. RabbitMQ makes that node their leader.
 const LEADER: usize = 0;
 
 /// A RabbitMQ cluster.

@@ -98,7 +98,8 @@ impl Channel {
                 DeclareQueue { name, passive, durable, exclusive, auto_delete, arguments };
             return host.declare_queue(declare).await;
         }
-        // RPC servers declare a reply queue to check whether the requester is still connected.
+        // With direct reply-to, an RPC server declares the reply queue to check that the requester
+        // is still connected.
         let exists = match reply_address(&name) {
             Some(address) => host.session().is_awaited(address).await,
             None => name == REPLY_QUEUE,

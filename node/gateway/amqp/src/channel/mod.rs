@@ -62,8 +62,8 @@ pub(crate) struct Channel {
     /// The last declared queue, used when a method has an empty queue name.
     last_queue: Option<String>,
     next_tick: Instant,
-    /// Whether the channel is closing because of a consumer timeout or a revoked permission. Its
-    /// deliveries then do not count as failed.
+    /// Whether the channel is closing because of a consumer timeout or a revoked permission. If so,
+    /// requeuing its messages does not count as a failed delivery.
     is_evicted: bool,
     _memory: Share,
 }
@@ -123,8 +123,8 @@ impl Channel {
             }
             let congested = self.advance();
             let output = &self.conn.output;
-            // Read the deadline of pending requeues before checking the next command, so that this
-            // task still wakes up if the deadline passes in between.
+            // The next command may be waiting for a requeue. Read that wait's deadline first, so
+            // that this task still wakes up if it passes before the check below.
             let requeue = self.unacked.settler.requeue_deadline();
             let can_execute_next = self.pending.front().is_some_and(|next| self.is_runnable(next));
             let has_messages = self.unacked.len() > 0 || self.consumers.has_undelivered();
@@ -160,7 +160,8 @@ impl Channel {
             ChannelRequest::Flush { .. } | ChannelRequest::AwaitFlushes(_) => true,
             ChannelRequest::Publish(_) | ChannelRequest::Discarded(_) => false,
         };
-        // A publish waits for pending requeues, so that they count toward queue limits first.
+        // A publish waits for pending requeues, so that a queue's length limit counts the requeued
+        // messages first.
         let awaits_requeue = matches!(command.request, ChannelRequest::Publish(_))
             && self.unacked.settler.requeue_deadline().is_some();
         !self.is_committing() && !awaits_requeue && (!is_barrier || self.is_idle())
@@ -185,8 +186,8 @@ impl Channel {
                 ChannelRequest::Discarded(fault) => return Err(fault),
                 ChannelRequest::Flush { .. } => {}
                 ChannelRequest::AwaitFlushes(flushes) => {
-                    // Limit the wait for other channels to store their rejects and nacks, so that
-                    // one stuck channel cannot block this one forever.
+                    // Wait for other channels to store their rejects and nacks, but with a timeout
+                    // in case one is stuck.
                     let _ = timeout(FLUSH_TIMEOUT, flushes.closed()).await;
                 }
                 ChannelRequest::Method(AMQPClass::Channel(Method::Close(_))) => {
@@ -208,14 +209,15 @@ impl Channel {
         }
     }
 
-    /// Starts pending publishes, deliveries, settlements and fetches. Returns true if the output
-    /// buffer is full.
+    /// Starts all of the channel's pending work: publishing, delivering, settling and fetching
+    /// messages. Returns true if the connection's output buffer is full.
     fn advance(&mut self) -> bool {
         self.publishing.start();
         let congested = self.consumers.deliver(&mut self.unacked);
         self.unacked.settler.start();
-        // Stop fetching messages while an AMQP method waits for pending acknowledgements to be
-        // stored. Continuous `no-ack` deliveries could otherwise delay it forever.
+        // Stop fetching messages while a command waits for the channel's acknowledgements to be
+        // stored. Otherwise `no-ack` deliveries would keep adding acknowledgements, and it could
+        // wait forever.
         let has_waiter = !self.pending.is_empty() || self.is_committing();
         let is_draining = has_waiter && self.publishing.len() == 0 && !self.is_idle();
         // To preserve order, a requeue must complete before the next message is fetched.

@@ -1,8 +1,8 @@
 //! Stores a batch of messages from one channel, in order and in as few requests as possible.
 //!
-//! AMQP cannot ask a client to retry, so the gateway retries. A message that is known not to be
-//! stored is retried until it is, with the connection blocked. A message with an unknown outcome
-//! gets a `basic.nack`; without publisher confirms it is retried a few times instead.
+//! AMQP cannot ask a client to retry, so the gateway retries. If a message was definitely not
+//! stored, the gateway blocks the connection and retries until it is. If the outcome is unknown,
+//! the client gets a `basic.nack`, or, without publisher confirms, the gateway retries a few times.
 
 use std::sync::Arc;
 use std::time::Duration;

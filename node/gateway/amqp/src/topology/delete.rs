@@ -58,8 +58,8 @@ impl VirtualHost {
         Ok(u32::try_from(purged).unwrap_or(u32::MAX))
     }
 
-    /// Whether a queue may be auto-deleted when its last consumer leaves. True for an unknown
-    /// queue, because its declaration may still be pending on a channel.
+    /// Whether a queue may be deleted when its last consumer leaves. Also true if the queue is not
+    /// found, because another channel may still be declaring it.
     pub(crate) fn may_auto_delete(&self, name: &str) -> bool {
         self.as_system().find(name).ok().flatten().is_none_or(|queue| queue.auto_delete)
     }

@@ -23,8 +23,8 @@ const OPERATOR_KEYS: [&str; 6] = [
 ];
 /// Keys that only a declaration may set, never a policy.
 const DECLARATION_ONLY_KEYS: [&str; 2] = ["max-priority", "single-active-consumer"];
-/// Prefixes of keys that control RabbitMQ's replication and memory. They are accepted but have no
-/// effect.
+/// Prefixes of policy keys that tune RabbitMQ's replication and memory use. Kontiki accepts and
+/// ignores these keys.
 const IGNORED_PREFIXES: [&str; 5] =
     ["ha-", "max-in-memory-", "queue-master-locator", "queue-version", "target-group-size"];
 

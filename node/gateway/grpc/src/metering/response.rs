@@ -22,8 +22,8 @@ use crate::error::plain_status;
 
 /// Size of the chunks that are passed to the connection.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Response messages up to this size need no memory reservation beyond the fixed one that every
-/// call has.
+/// Response messages up to this size are covered by the fixed amount of memory that every call
+/// reserves.
 const UNCOUNTED_BYTES_MAX: usize = 8 << 10;
 
 /// The body of a unary or streaming response, counted against the memory budget.
@@ -37,13 +37,12 @@ struct ResponseState {
     body: Option<Body>,
     /// The part of the current frame that has not been passed to the connection yet.
     remaining: Bytes,
-    /// Since when the client has left the last chunk of the response unread; `None` once the
-    /// connection asks for more data.
+    /// When the last chunk was passed to the connection; `None` once the connection asks for more
+    /// data.
     unread_since: Option<Instant>,
-    /// Memory reserved for the gRPC encoder's buffer, which the encoder keeps between messages
-    /// however large it has grown.
+    /// Memory reserved for the gRPC encoder's buffer, which does not shrink between messages.
     buffer: Option<Arc<Share>>,
-    /// Whether the client was sent the gRPC trailers that report its unread response as dropped.
+    /// Whether the client has been told that its unread response was dropped.
     eviction_reported: bool,
     /// Whether the response may be dropped to free memory if the client does not read it.
     evictable: bool,
@@ -79,8 +78,8 @@ impl MeteredResponse {
             unread_since: None,
             buffer: None,
             eviction_reported: false,
-            // A streaming response can always be dropped if unread, because it may hold much memory
-            // even if its messages are small.
+            // Allow an unread streaming response to be dropped whatever its size: even with small
+            // messages, it can hold a lot of memory.
             evictable: reservation.streams,
             reservation,
         };
@@ -98,12 +97,12 @@ impl MeteredResponse {
 }
 
 impl ResponseState {
-    /// Returns the next chunk of the current frame.
+    /// Returns the next chunk of the response to pass to the connection.
     fn next_chunk(&mut self, memory: &Memory) -> Frame<Bytes> {
         self.unread_since = Some(Instant::now());
         let chunk = self.remaining.split_to(self.remaining.len().min(CHUNK_BYTES));
-        // A slice that waits in the connection's send buffer keeps the whole message allocated, so
-        // send a copy when memory is scarce.
+        // If memory is scarce, send a copy: a slice would keep the whole message allocated while it
+        // waits to be sent.
         let whole = self.remaining.is_empty() || !memory.is_under_pressure();
         Frame::data(if whole { chunk } else { Bytes::copy_from_slice(&chunk) })
     }
@@ -118,7 +117,7 @@ impl UnreadResponse for MeteredResponse {
 
     fn abort(&self) {
         let mut state = self.state();
-        // Free the response's data. The call's fixed memory reservation remains until the
+        // Free the response's data now. The call's fixed memory overhead stays reserved until the
         // connection drops the body.
         let remaining = std::mem::take(&mut state.remaining);
         let evicted = (state.body.take(), remaining, state.buffer.take());

@@ -132,7 +132,7 @@ fn parse_request(request: v1::RedriveRequest) -> Result<Redrive, Error> {
         v1::RedriveFilterKind::SnsAttributes => Language::PolicyOnHeaders,
         v1::RedriveFilterKind::SnsBody => Language::PolicyOnBody,
     };
-    // Sort by name, so that equal requests produce equal commands.
+    // Sort the headers by name, so that equal requests produce identical Raft commands.
     let set_headers: BTreeMap<_, _> = set_headers.into_iter().collect();
     Ok(Redrive {
         queue,

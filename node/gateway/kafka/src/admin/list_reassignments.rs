@@ -80,8 +80,8 @@ fn topic_reassignment(
     (!partitions.is_empty()).then(|| result.with_partitions(partitions))
 }
 
-/// Describes a shard's reassignment. A node involved in the move is reported as being removed if it
-/// is a voter, and otherwise as being added.
+/// Describes the move of a shard's replicas as a Kafka reassignment. Of the nodes involved, current
+/// voters are reported as being removed, and the others as being added.
 fn shard_reassignment(shard: &ShardDescription) -> OngoingPartitionReassignment {
     let brokers = |nodes: &mut dyn Iterator<Item = NodeId>| -> Vec<BrokerId> {
         let distinct: BTreeSet<NodeId> = nodes.collect();

@@ -53,7 +53,8 @@ pub(super) async fn node_with(access: AccessOptions) -> TestNode {
     node
 }
 
-/// Returns a node without authentication that is never started, so it has no lease on its catalog.
+/// Returns a node that is never started, so it cannot confirm that its catalog is current.
+/// Authentication is off.
 pub(super) async fn node_without_lease() -> TestNode {
     serve(testing::TestNode::prepare(testing::start(&Disk::new(), 0)).await).await
 }

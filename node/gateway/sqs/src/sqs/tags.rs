@@ -10,7 +10,7 @@ use crate::wire::text::is_xml_char;
 use crate::wire::{Member, Writer};
 
 const TAGS: Member = Member::new("Tags", "Tag").with_entry("Key", "Value");
-/// `CreateQueue` spells the member name in lower case.
+/// The tags parameter of `CreateQueue`, whose name is lower case, unlike in other SQS actions.
 const CREATE_QUEUE_TAGS: Member = Member::new("tags", "Tag").with_entry("Key", "Value");
 const LABEL_PREFIX: &str = "sqs.tag.";
 const TAGS_MAX: usize = 50;

@@ -39,7 +39,8 @@ fn excess_batches_are_left_for_the_next_fetch() {
 fn first_batch_is_kept_and_next_offset_never_decreases() {
     let mut outcomes = [fetched(vec![batch(0, 500)]), fetched(vec![batch(3, 500)])];
     trim_to_limit(&mut outcomes, &[0, 5], 100, 0);
-    // The removed batch starts at offset 3, but the request was for offset 5.
+    // The second partition's batch is cut from the response. Its next offset stays at the requested
+    // 5, not at the batch's start, 3.
     assert_eq!(batch_counts_and_offsets(&outcomes), [(1, 100), (0, 5)]);
 }
 

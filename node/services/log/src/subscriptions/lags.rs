@@ -26,9 +26,10 @@ use crate::Log;
 
 /// Minimum interval between two scans.
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// Minimum pause after a scan, as a multiple of the scan's duration.
+/// After computing subscription lag, pause for at least this many times as long as the computation
+/// took.
 const PAUSE_FACTOR: u32 = 50;
-/// Number of positions to read before yielding to other tasks.
+/// Number of committed subscription offsets to read before yielding to other tasks.
 const PAGE: usize = 500;
 
 /// A subscription's lag over a set of partitions.
@@ -52,12 +53,12 @@ impl SubscriptionLag {
 
 type ByShard = BTreeMap<ShardId, BTreeMap<SubscriptionId, SubscriptionLag>>;
 
-/// The results of the last lag scan.
+/// The most recently computed lag of each subscription.
 #[derive(Debug, Default)]
 pub(crate) struct LagCache {
     found: Mutex<ByShard>,
-    /// Names of the subscriptions with a consumer on any node. Collected only while there are too
-    /// many subscriptions to export all.
+    /// Names of the subscriptions that have a consumer on any node. Collected only if there are too
+    /// many subscriptions to export metrics for all of them.
     attached: Mutex<BTreeSet<String>>,
 }
 
@@ -116,7 +117,8 @@ async fn scan_shard(shard: &Shard) -> BTreeMap<SubscriptionId, SubscriptionLag> 
 
 type Page = (Vec<(SubscriptionId, SubscriptionLag)>, Option<PositionKey>);
 
-/// Returns the lag for the next page of positions, and the last key if more may follow.
+/// Computes the lag for one page of a shard's committed subscription offsets. Also returns the key
+/// to continue after, if more may follow.
 fn scan_page(shard: &Shard, after: Option<PositionKey>) -> Result<Page, Error> {
     let (view, space) = shard.view();
     let view = view.as_ref();
@@ -159,11 +161,12 @@ fn partition_lag(
     Ok(SubscriptionLag { records, oldest_ms, committed_ms })
 }
 
-/// Returns the lag from the last scan, summed over the shards that this node still leads.
+/// Returns each subscription's last computed lag, summed over the shards that this node still
+/// leads.
 pub(crate) fn local_lags(log: &Log) -> BTreeMap<SubscriptionId, SubscriptionLag> {
     let mut all: BTreeMap<SubscriptionId, SubscriptionLag> = BTreeMap::new();
     for (shard, found) in log.lags.lock().iter() {
-        // A shard that has a new leader is reported by that node.
+        // Skip shards that this node no longer leads: their new leader reports them.
         if log.node.raft.shard(*shard).is_some_and(|shard| is_ready_leader(&shard)) {
             found.iter().for_each(|(id, lag)| all.entry(*id).or_default().add(*lag));
         }
@@ -181,9 +184,9 @@ impl fmt::Debug for LagCollector {
 }
 
 impl LagCollector {
-    /// Returns the name, lag in records and lag in seconds of each exported subscription, and the
-    /// number omitted. Subscriptions with a consumer take priority, by descending lag; then come
-    /// the most recently committed ones.
+    /// Returns (name, lag in records, lag in seconds) for each exported subscription, and the
+    /// number left out. Subscriptions with a consumer come first, by descending lag, then the
+    /// others by most recent commit.
     fn samples(log: &Log) -> (Vec<(String, u64, u64)>, usize) {
         let found = local_lags(log);
         let mut all: Vec<(String, SubscriptionLag)> = log.node.catalog.read(|catalog| {

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use super::commit::{self, ByShard, Committer};
 use crate::Log;
 
-/// Resolves `start` to an offset per partition. Partitions without an entry, such as those being
-/// created or deleted, start at 0, which means the log start offset.
+/// Converts `start` to an offset for each partition. A partition that is missing from the result,
+/// for example because it is being created, is read from its beginning.
 ///
 /// # Errors
 /// A shard has no leader before the deadline.
@@ -51,9 +51,8 @@ pub(super) async fn resolve(
     Ok(all)
 }
 
-/// Returns the offset at `at` for each partition that `read` queries, or its end offset if no
-/// record is recent enough. The end offsets are read first: reading them later would skip the
-/// records that arrived in between.
+/// Returns the offset that matches `at` in each partition, or the end offset if no record is that
+/// recent. End offsets are read first, so that records arriving meanwhile are not skipped.
 async fn offsets_at<F>(
     at: OffsetSpec,
     read: impl Fn(OffsetSpec) -> F,
@@ -73,8 +72,8 @@ where
     found.into_iter().zip(ends).map(start).collect()
 }
 
-/// Returns a durable subscription's positions in the partitions, and commits start offsets where
-/// none are committed yet.
+/// Returns a durable subscription's committed offset in each partition. Where there is none, first
+/// commits the start offset.
 ///
 /// # Errors
 /// A shard has no leader before the deadline.
@@ -100,7 +99,7 @@ pub(super) async fn durable_positions(
     Ok(positions)
 }
 
-/// Resolves a durable subscription's start offsets in the partitions, and commits them.
+/// Determines where a durable subscription starts in each partition, and commits those offsets.
 ///
 /// # Errors
 /// A shard has no leader before the deadline.

@@ -49,8 +49,8 @@ pub enum LimitScope {
     #[default]
     #[n(0)]
     Stored,
-    /// As in RabbitMQ: only message bodies count, excluding messages that are leased or that a
-    /// waiting consumer can take at once.
+    /// Only the bodies of messages that wait for delivery count, as in RabbitMQ. Messages that a
+    /// consumer can take at once are excluded.
     #[n(1)]
     Ready,
 }

@@ -55,7 +55,8 @@ pub(super) fn delete_records(
     Ok(Reply::RecordsDeleted(finish(machine, context.effects, partition, start, removed)))
 }
 
-/// Returns a live partition, or rejects a queue, whose messages are only removed by settling.
+/// Returns the state of a topic partition. Rejects a queue, because its messages cannot be trimmed
+/// by offset.
 fn live_log(machine: &Partitions, partition: PartitionId) -> Result<&PartitionState, Rejection> {
     let state = machine.live(partition)?;
     if state.kind.is_queue() { Err(Rejection::IsAQueue(partition)) } else { Ok(state) }

@@ -20,7 +20,8 @@ const SKIP_BUDGET: u32 = 4_096;
 /// How long a receive with an attempt id can be retried: 5 minutes, as in SQS.
 const ATTEMPT_TTL_MS: i64 = 300_000;
 
-/// The batch of the previous message, cached because it probably holds the next one too.
+/// The record batch that held the previous message, cached because it probably holds the next one
+/// too.
 #[derive(Default)]
 struct CurrentBatch {
     base: Offset,
@@ -42,8 +43,8 @@ pub(super) fn apply(
     let mut update = QueueUpdate::of(machine, context, id)?;
     let end = update.partition.log_end_offset;
     if update.settings.priority_order == PriorityOrder::Strict {
-        // Clear the counters that only weighted priority order uses, in case the queue used it
-        // before.
+        // The queue may have used weighted priorities before. Clear their counters, which strict
+        // priorities do not use.
         update.queue.state.leads.clear();
     }
     let mut search = MessageSearch::for_delivery(end, &update.settings, SKIP_BUDGET);
@@ -73,8 +74,8 @@ pub(super) fn apply(
     }
     limits::trim_ready(&mut update, &mut { limits::DROPPED_MAX })?;
     if search.is_exhausted() {
-        // The search stopped at its limit, so more messages may be available. Set an immediate
-        // timer, which makes waiting consumers retry.
+        // The search for messages stopped early, so more may be available. Fire the queue's timer
+        // now, so that waiting consumers try again.
         update.queue.state.wake_at(update.ctx.stamp.time_ms);
     }
     update.finish();
@@ -99,7 +100,8 @@ fn next_deliverable(
 ) -> Result<Option<Detached>, Error> {
     let in_flight_max = update.settings.in_flight_max as usize;
     while !search.is_exhausted() {
-        // Messages awaiting redelivery already count toward `in_flight_max`.
+        // At `in_flight_max`, only redeliveries are allowed, because they already count toward that
+        // limit.
         let found = if update.queue.deliveries.len() < in_flight_max {
             search.next(update.queue, &mut update.ctx)?
         } else {
@@ -193,8 +195,8 @@ fn grant(
     Grant { offset, lease, until_ms, acquired, failed, first_ms }
 }
 
-/// Handles a retried receive: renews and returns the leases of the original request, except those
-/// that were settled or extended since.
+/// Handles a retry of a receive request: returns the same messages and renews their leases.
+/// Messages that were settled or had their lease extended since are left out.
 pub(super) fn reacquire(
     machine: &mut Machine<'_>,
     context: Context<'_>,

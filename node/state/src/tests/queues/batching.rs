@@ -15,7 +15,7 @@ use crate::queue::{
 struct TestMessage {
     size: u32,
     attributes: Attributes,
-    /// Whether this message ends its batch in the batched run.
+    /// Whether a new batch starts after this message, when the messages are sent in batches.
     ends_batch: bool,
 }
 

@@ -79,7 +79,8 @@ fn a_partly_leased_batch_is_not_dropped() {
         fixture.settle(&leased[0], Action::Acknowledge);
         let rest = fixture.offsets(400);
         assert_eq!((rest.len(), rest[0], rest[299]), (300, 1, 301));
-        // All messages are now leased, and a rejected send drops nothing.
+        // All remaining messages are leased and cannot be dropped to make room, so the send is
+        // rejected.
         let error_text = fixture.send_bytes(1, 400).unwrap_err().to_string();
         assert!(error_text.contains("has 700 bytes and cannot accept 400"), "{error_text}");
         assert_eq!(fixture.dropped(), 1);
@@ -95,7 +96,7 @@ fn a_send_larger_than_the_limit_is_rejected_and_drops_nothing() {
     assert_eq!((fixture.state().unsettled, fixture.dropped()), (5, 0));
 }
 
-/// If the target queue rejected an oversized dead letter, that message would block all later dead
+/// An oversized dead letter must be accepted, because it would otherwise block all later dead
 /// letters.
 #[test]
 fn a_transferred_message_is_accepted_even_if_larger_than_the_limit() {
@@ -117,7 +118,7 @@ fn a_transferred_message_is_accepted_even_if_larger_than_the_limit() {
     }
 }
 
-/// However many of the oldest messages are leased, the available ones after them can be dropped.
+/// On overflow, available messages are dropped even if many older messages are leased.
 #[test]
 fn available_messages_are_dropped_behind_any_number_of_leased_ones() {
     let mut fixture = Fixture::new(dropping(150_000));
@@ -130,7 +131,8 @@ fn available_messages_are_dropped_behind_any_number_of_leased_ones() {
     assert_eq!(fixture.offsets(1), [1_101]);
 }
 
-/// While dead letters cannot be moved to their target, new messages only replace dropped ones.
+/// While dead letters cannot be moved out, the queue accepts a new message only in place of a
+/// dropped one.
 #[test]
 fn a_queue_does_not_grow_while_most_messages_are_in_transit() {
     let dead_letter = Some("dead".to_owned());
@@ -177,7 +179,7 @@ fn dead_letters_in_transit_do_not_count_toward_the_limit() {
     assert_eq!((fixture.state().moving(), fixture.state().counts().available), (7, 3));
 }
 
-/// Thousands of messages of a blocked group precede the message of an unblocked group.
+/// A deliverable message must be found even behind thousands of messages of a blocked FIFO group.
 #[test]
 fn an_unblocked_group_is_found_behind_any_number_of_blocked_messages() {
     let mut fixture = Fixture::new(QueueSettings { fifo: true, ..QueueSettings::default() });
