@@ -1,5 +1,5 @@
-//! Support for the deliberate bug [`Mutant::LearnerInQuorum`]: a registry of this process's Raft
-//! groups, to look up learner progress. Unused unless that mutant is armed.
+//! A registry of this process's Raft groups, for looking up the progress of learners. It is used
+//! only when a test enables the deliberate bug [`Mutant::LearnerInQuorum`].
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -12,7 +12,7 @@ use crate::replica::Raft;
 
 static GROUPS: Mutex<BTreeMap<(ReplicaId, ShardId), Raft>> = Mutex::new(BTreeMap::new());
 
-/// Registers a Raft group for [`learner_has`].
+/// Registers a Raft group, so that [`learner_has`] can look up its learners.
 pub(crate) fn register(replica: ReplicaId, shard: ShardId, raft: &Raft) {
     if mutant::is(Mutant::LearnerInQuorum) {
         let mut groups = GROUPS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -20,8 +20,8 @@ pub(crate) fn register(replica: ReplicaId, shard: ShardId, raft: &Raft) {
     }
 }
 
-/// Whether the mutant is armed and a learner of the group led by `replica` has the entry at
-/// `index`.
+/// Whether a learner in the Raft group led by `replica` has the entry at `index`. Always false
+/// unless the deliberate bug [`Mutant::LearnerInQuorum`] is enabled.
 pub(crate) fn learner_has(replica: ReplicaId, shard: ShardId, index: u64) -> bool {
     if !mutant::is(Mutant::LearnerInQuorum) {
         return false;

@@ -1,10 +1,10 @@
 //! Log reversion: a follower has lost entries that it acknowledged, for example because its node
 //! was started from an older copy of its disk.
 //!
-//! Each heartbeat names the last entry that the follower has acknowledged to this leader. A
-//! follower that lacks this entry durably takes its replica out of service: with an incomplete log
-//! and forgotten votes, it cannot vote safely. The leader then reports the follower to openraft as
-//! unreachable, because openraft asserts that logs never revert.
+//! Each heartbeat names the last entry that the follower has acknowledged to this leader. If the
+//! follower lacks that entry, it takes its replica out of service, even across restarts: it may
+//! also have forgotten its votes, so it cannot vote safely. The leader then tells openraft that the
+//! follower is unreachable, because openraft panics if a log reverts.
 //!
 //! A leader that was elected after the loss has no record of the acknowledgment, and simply catches
 //! the follower up.
@@ -42,8 +42,8 @@ impl Followers {
 /// The last entry that one follower has acknowledged.
 #[derive(Default)]
 pub(crate) struct FollowerAck {
-    /// The leader's term and the index of the acknowledged entry. The index is valid only in that
-    /// term, because a later leader may replace uncommitted entries.
+    /// The leader's term, and the index of the entry that the follower acknowledged. The index is
+    /// valid only in that term, because a later leader may replace uncommitted entries.
     last: Mutex<Option<(u64, u64)>>,
     reported: AtomicBool,
 }
@@ -94,8 +94,8 @@ pub(crate) fn check(view: &dyn View, shard: ShardId, replica: ReplicaId) -> Resu
     Ok(())
 }
 
-/// Returns the row value that marks a replica as having lost log entries. It contains the replica
-/// id, so that it cannot affect a replacement replica on this node.
+/// Returns the stored marker that says that `replica` has lost log entries. It names the replica,
+/// so that a later replacement on this node ignores it.
 fn marker(replica: ReplicaId) -> Bytes {
     Bytes::copy_from_slice(&replica.0.to_be_bytes())
 }

@@ -22,18 +22,19 @@ use crate::options::Options;
 use crate::shard::Shard;
 use crate::syncs::{CHECK_INTERVAL, SyncMonitor};
 
-/// If a disk sync takes longer than this, a replica rejects requests even if the quorum needs it.
-/// openraft would otherwise buffer a response for each until the sync ends.
+/// If a disk sync takes longer than this, the replica rejects Raft requests even if the quorum
+/// depends on it. Otherwise openraft's pending responses would pile up until the sync ends.
 const PENDING_MAX: Duration = Duration::from_secs(30);
 
 /// The task that handles disk stalls for one replica.
 pub(crate) struct StallGuard {
     shard: Shard,
     syncs: Arc<SyncMonitor>,
-    /// How long a replica waits after a disk stall before it may start an election. The leader may
-    /// have paused its heartbeats, and needs this time to resume them.
+    /// How long a replica waits after its disk recovers before it may start an election. The leader
+    /// may have stopped sending it heartbeats during the stall, and needs time to resume.
     grace: Duration,
-    /// How long a replica with a stalled disk stays out of Raft while no other leader is elected.
+    /// How long a replica with a stalled disk waits for another leader to be elected before it
+    /// takes part in Raft again.
     election_wait: Duration,
 }
 
@@ -43,7 +44,7 @@ impl StallGuard {
         Self { shard, syncs, grace: election * 8, election_wait: election * 20 }
     }
 
-    /// Runs until the replica stops. Idle while syncs are fast.
+    /// Handles disk stalls until the replica stops. Does nothing while disk syncs are fast.
     pub(crate) async fn run(self) {
         let mut closed = self.shard.0.progress.machine_closed.subscribe();
         let mut delayed = self.syncs.watch_delayed();
@@ -69,8 +70,8 @@ impl StallGuard {
         let mut ticks_from = Instant::now();
         loop {
             let next = Instant::now() + CHECK_INTERVAL;
-            // Check that openraft's core task responds. An unanswered check is reused, so that
-            // checks do not pile up while the task is blocked.
+            // Ping openraft's core task to see whether it is blocked. Keep waiting for an
+            // unanswered ping instead of sending another.
             let response = ping.get_or_insert_with(|| raft.with_raft_state(|_| ()).boxed());
             let is_blocked = timeout_at(next, response).await.is_err();
             if !is_blocked {
@@ -79,8 +80,8 @@ impl StallGuard {
             let is_withdrawn = self.update_withdrawal(&mut replaceable_since);
             let rejects = is_blocked || is_withdrawn || self.syncs.pending() > PENDING_MAX;
             progress.set_rejecting(rejects && is_enabled);
-            // The leader may pause its heartbeats while this replica does not respond. Delay the
-            // election timer, so that this pause does not trigger an election.
+            // The leader may stop sending heartbeats while this replica does not respond. Postpone
+            // elections, so that the missing heartbeats do not trigger one.
             if rejects || self.is_late_to_acknowledge() {
                 ticks_from = Instant::now() + self.grace;
             }
@@ -102,20 +103,22 @@ impl StallGuard {
             && log.wait_flushed(appended).now_or_never().is_none()
     }
 
-    /// Decides whether this replica stays out of Raft because its disk is stalled, and returns true
-    /// if so. A leader that drops out transfers its leadership.
+    /// Decides whether this replica stops taking part in Raft because its disk is stalled, and
+    /// returns true if so. If it is the leader, it also transfers its leadership.
     fn update_withdrawal(&self, replaceable_since: &mut Option<Instant>) -> bool {
         let progress = &self.shard.0.progress;
         let peers = self.syncs.responsive_peers();
         let successor = self.successor(&peers);
-        // A stalled replica that was elected again steps down only if a quorum of other voters has
-        // acknowledged its entries. Otherwise the shard might never keep a leader.
+        // If this replica was re-elected despite its stalled disk, it steps down again only once a
+        // quorum of other voters has acknowledged its entries. Otherwise the shard might never keep
+        // a leader.
         if self.shard.role().leads && self.successor(&self.followers_among(&peers)).is_some() {
             *replaceable_since = None;
         }
         *replaceable_since = successor.map(|_| replaceable_since.unwrap_or_else(Instant::now));
-        // Take part in Raft again if no leader is heard from within `election_wait`. The other
-        // nodes may respond but be unable to vote, for example because their replicas are corrupt.
+        // Resume taking part in Raft if no other leader appears within `election_wait`. The other
+        // nodes may be reachable but unable to vote, for example because their replicas are
+        // corrupt.
         let is_withdrawn = replaceable_since.is_some_and(|since| {
             let last_contact =
                 progress.last_heartbeat_at().map_or(since, |last_contact| last_contact.max(since));
@@ -128,15 +131,16 @@ impl StallGuard {
         if let Some(to) = successor.filter(|_| has_resigned) {
             tracing::warn!(shard = %self.shard.id(), to = %to.node(),
                 "transferring leadership because the disk is stalled");
-            // Do not wait for the transfer. If openraft is blocked, it sends no heartbeats either,
-            // so the other replicas elect a new leader anyway.
+            // Do not wait for the leadership transfer. If openraft is too blocked to perform it, it
+            // sends no heartbeats either, so the other replicas elect a new leader anyway.
             let raft = self.shard.0.raft.clone();
             tokio::spawn(async move { raft.trigger().transfer_leader(to.0).await.is_ok() });
         }
         is_withdrawn
     }
 
-    /// Returns the `peers` that have acknowledged entries of this leader in its current term.
+    /// Returns those of the nodes `peers` that have acknowledged a log entry to this leader in its
+    /// current term.
     fn followers_among(&self, peers: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let receiver = self.shard.0.raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -145,8 +149,8 @@ impl StallGuard {
         nodes.filter(|node| peers.contains(node)).collect()
     }
 
-    /// Returns the voter with the most replicated log among those on the nodes `peers`, or `None`
-    /// if those voters are not a quorum.
+    /// Chooses the next leader: the most up-to-date voter on the nodes `peers`. Returns `None` if
+    /// the voters on those nodes are not a quorum.
     fn successor(&self, peers: &BTreeSet<NodeId>) -> Option<ReplicaId> {
         if peers.is_empty() || mutant::is(Mutant::LeadWhileStalled) {
             return None;
@@ -162,8 +166,8 @@ impl StallGuard {
         }
         let matched = |id: &u64| Some(metrics.replication.as_ref()?.get(id)?.as_ref()?.index);
         let mut candidates: Vec<u64> = membership.voter_ids().filter(is_responsive).collect();
-        // Rotate the candidates by shard id, so that ties do not send every shard's leadership to
-        // the same node.
+        // Start at a different candidate for each shard, so that equally good candidates share the
+        // leaderships.
         let first =
             usize::try_from(self.shard.id().0).unwrap_or(0).checked_rem(candidates.len())?;
         candidates.rotate_left(first);

@@ -2,8 +2,8 @@
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Runs `call` on this thread. On a Tokio worker, the other tasks move to another thread first: a
-/// few hanging syncs would otherwise block all workers, including the disk stall detection.
+/// Runs the blocking function `call` on this thread. On a Tokio worker, its other tasks move to
+/// another thread first, so that a hanging disk cannot block all tasks.
 pub fn run<T>(call: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(call),

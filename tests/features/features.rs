@@ -1,4 +1,4 @@
-//! This package has no code. Cargo resolves features for the packages on its command line, so two
-//! commands with different packages compile shared dependencies twice. Adding `-p kontiki-features`
-//! to a command enables the features of `cargo test --workspace` without building this package's
-//! dependencies.
+//! An empty package that avoids recompiling dependencies. Cargo chooses dependency features from
+//! the packages on its command line, so different commands can compile the same dependency twice.
+//! With `-p kontiki-features`, a command uses the same features as `cargo test --workspace`,
+//! without building this package's dependencies.

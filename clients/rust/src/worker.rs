@@ -43,8 +43,8 @@ pub struct WorkerOptions {
     /// Delay after a failed receive request, in milliseconds. Default 500.
     pub retry_ms: u64,
     /// The consumer name, at most 128 bytes. Required if the queue is exclusive or has a single
-    /// active consumer. The queue drops a stopped consumer after its `consumer_timeout_ms`. Default
-    /// empty.
+    /// active consumer. After the worker stops, the queue keeps it registered for
+    /// `consumer_timeout_ms`. Default empty.
     pub consumer: String,
     /// The consumer priority. Workers with a higher priority receive messages first. Default 0.
     pub priority: i32,
@@ -236,7 +236,8 @@ impl Client {
                 Some(ended) = state.tasks.join_next_with_id(), if !state.tasks.is_empty() =>
                     match ended {
                         Ok((task, proceed)) => state.scheduler.on_finished(task, proceed),
-                        // A destructor panicked after the handler had finished.
+                        // The handler's task failed. Panics of the handler are caught, so this was
+                        // a panic in a destructor.
                         Err(error) => state.scheduler.on_finished(error.id(), false),
                     },
                 () = tokio::time::sleep_until(not_before), if !may_receive => {}
@@ -328,7 +329,8 @@ impl Worker<'_> {
         }
     }
 
-    /// Releases the messages that must be redelivered after an earlier message of their group.
+    /// Releases the messages of a FIFO group that must not start, because an earlier message of the
+    /// group will be redelivered.
     async fn release_skipped(&mut self) {
         for receipt in self.scheduler.take_releases() {
             let _ = self.verdicts.send(Settlement::unprocessed(receipt)).await;
@@ -339,7 +341,7 @@ impl Worker<'_> {
     async fn accept(&mut self, messages: Vec<v1::IncomingMessage>) {
         self.leases.renew(messages.iter().map(|one| &one.receipt), Instant::now());
         for message in &messages {
-            // The send cannot fail: the receiving task outlives the worker loop.
+            // The send cannot fail: the task that extends leases outlives the worker loop.
             let _ = self.leased.send(message.receipt.clone()).await;
         }
         if messages.len() > 1 && !self.scheduler.knows_order() {
@@ -391,7 +393,8 @@ async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-/// Returns the receipts of all unstarted messages, including those of an in-flight receive.
+/// Returns the receipts of all messages that were not passed to the handler. Waits briefly for a
+/// pending receive request, to include its messages.
 async fn unstarted_receipts(scheduler: Scheduler, receiving: Option<ReceiveFuture>) -> Vec<String> {
     let mut left = scheduler.into_unstarted();
     if let Some(receiving) = receiving
@@ -429,7 +432,8 @@ async fn await_verdict<F: Future<Output = Verdict>>(
     })
 }
 
-/// Sends a reply. Returns the action that settles the message, and whether the reply was delivered.
+/// Sends the reply to a request message. Returns how to settle that message, and whether the reply
+/// counts as delivered.
 async fn send_reply(
     client: &Client,
     reply_to: Option<ReplyAddress>,
@@ -446,7 +450,8 @@ async fn send_reply(
         match client.reply(reply_to.request(response.clone())).await {
             Ok(_) => return (SettleAction::Acknowledge, true),
             Err(error) if error.code == code::NO_WAITING_CALLER => {
-                // An earlier attempt may have delivered the reply.
+                // The requester is no longer waiting. If this is a retry, assume that an earlier
+                // attempt reached it.
                 return (SettleAction::Acknowledge, attempts > 1);
             }
             Err(error) if error.kind == v1::ErrorKind::Invalid => {

@@ -105,8 +105,8 @@ impl Credentials {
     pub async fn create_user(&self, addresses: &[String], timeout: Duration) -> anyhow::Result<()> {
         let Some(administrator) = &self.administrator else { return Ok(()) };
         let admin = client(addresses.to_vec(), administrator.clone())?.admin();
-        // Add the access rule before the user, so that the user has its permissions on every node
-        // that knows it.
+        // Add the access rule first, so that no node knows the user without knowing its
+        // permissions.
         let rule = v1::Rule {
             who: Some(v1::rule::Who::User(USER.0.to_owned())),
             rights: vec![v1::Right::All.into()],

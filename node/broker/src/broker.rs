@@ -47,7 +47,8 @@ pub struct BrokerConfig {
     pub random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
     /// Called when storage fails.
     pub fatal: FatalHook,
-    /// Observer of replica events; [`NoProbe`](kontiki_raft::NoProbe) in production.
+    /// A hook through which tests observe replica events; [`NoProbe`](kontiki_raft::NoProbe) in
+    /// production.
     pub probe: Arc<dyn kontiki_raft::Probe>,
     /// Peer addresses of the nodes that bootstrap the cluster; empty on a node that joins.
     pub initial_members: BTreeMap<NodeId, String>,
@@ -309,8 +310,8 @@ impl Broker {
         self.node().raft.shards().iter().map(kontiki_raft::Shard::status).collect()
     }
 
-    /// Shuts down gracefully: transfers leaderships, lets streams release their leases, rejects new
-    /// requests and completes those in flight.
+    /// Shuts down gracefully: transfers leaderships, gives consumer streams time to release their
+    /// messages, rejects new requests and completes those in flight.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             self.cluster.transfer_leaderships().await;

@@ -1,8 +1,8 @@
 //! Calls between nodes name their intended recipient, and any other node rejects them.
 //!
-//! An address can temporarily lead to another node or cluster (stale DNS, reused IP addresses). A
-//! gRPC channel would stay connected to that node, so a rejected caller drops its channel. Older
-//! releases check the recipient only for Raft traffic.
+//! An address can temporarily lead to the wrong node or cluster (stale DNS, reused IP addresses). A
+//! gRPC channel would stay connected to that node, so the caller drops its channel after such a
+//! rejection. Older releases check the recipient only for Raft traffic.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,8 +53,8 @@ impl PeerChannel {
         }
     }
 
-    /// Sets `is_misdirected` when a call reaches the wrong node, instead of evicting the channel
-    /// from the connection cache. For channels that are not cached.
+    /// Makes the channel set the flag `is_misdirected` when a call reaches the wrong node. Use it
+    /// for channels outside the connection cache, which cannot simply be evicted.
     #[must_use]
     pub fn reporting_to(self, is_misdirected: Arc<AtomicBool>) -> Self {
         Self { is_misdirected: Some(is_misdirected), ..self }

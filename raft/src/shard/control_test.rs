@@ -69,7 +69,8 @@ async fn outgoing_leader_accepts_a_new_change_during_joint_consensus() {
     );
     nodes[2].1.watch().wait_for(|role| role.ready).await.unwrap();
     assert_eq!(nodes[2].1.status().voters, [THREE]);
-    // The old leader can now be removed, and accepts no further changes after that.
+    // The old leader can now remove itself from the group. After that, it rejects membership
+    // changes.
     assert_ok_or_not_leader(retry_change(async || shard.remove_learner(ONE).await).await);
     let rejected = retry_change(async || shard.add_learner(ONE).await).await;
     assert!(matches!(rejected, Err(ControlError::NotLeader { .. })), "{rejected:?}");

@@ -73,7 +73,7 @@ impl Future for Pending {
     }
 }
 
-/// Admission control for commands, shared by all shards of a node.
+/// The node-wide limits on memory and disk space that decide whether a new command is accepted.
 #[derive(Debug)]
 pub(crate) struct Admission {
     node: NodeId,
@@ -83,7 +83,8 @@ pub(crate) struct Admission {
     /// Free bytes on the disk at the last check.
     free_bytes: AtomicU64,
     free_bytes_min: u64,
-    /// The minimum free bytes for commands without payloads, which include those that free space.
+    /// Minimum free disk space, in bytes, for accepting a command without payloads, such as one
+    /// that frees space.
     free_bytes_small_min: u64,
     stopping: AtomicBool,
 }
@@ -181,10 +182,10 @@ struct CommandQueue {
     waiters: Vec<CommandWaiter>,
     bytes: usize,
     closed: bool,
-    /// The id and deadline of the current pause, during which no commands are proposed.
+    /// If proposing commands is paused, the id of the pause and the time at which it ends.
     held: Option<(u64, Instant)>,
     holds: u64,
-    /// The callers that wait for each proposed log entry, by the number of its [`InFlightEntry`].
+    /// For each in-flight log entry, its [`InFlightEntry`] number and the callers that wait for it.
     entries: Vec<(u64, Vec<CommandWaiter>)>,
     next_entry_id: u64,
 }
@@ -201,7 +202,8 @@ struct SubmitterInner {
     /// Notified when the last in-flight entry completes.
     idle: Notify,
     in_flight: AtomicUsize,
-    /// The number of followers that are low on disk space, or 0 if a quorum exists without them.
+    /// Number of followers that are low on disk space. Set to 0 if the other replicas form a
+    /// quorum.
     full_followers: AtomicU32,
     limits: Limits,
 }
@@ -298,8 +300,8 @@ impl Submitter {
         self.0.wake.notify_one();
     }
 
-    /// Fails all queued and in-flight commands immediately. Used when the disk has stalled and
-    /// would block them.
+    /// Fails all queued and in-flight commands immediately, so that their callers do not wait for a
+    /// stalled disk.
     pub(crate) fn abandon(&self) {
         let (queued, entries) = {
             let mut queue = self.lock();
@@ -315,9 +317,9 @@ impl Submitter {
         }
     }
 
-    /// Pauses proposals until `until` at most, and waits for the in-flight entries to complete.
-    /// Returns the id of the pause; `None` if the deadline passed first or proposals are already
-    /// paused.
+    /// Stops proposing commands, until the time `until` at the latest, and waits for the in-flight
+    /// entries. Returns an id for this pause; `None` if the wait times out or a pause is already in
+    /// effect.
     pub(crate) async fn hold(&self, until: Instant) -> Option<u64> {
         let hold = {
             let mut queue = self.lock();
@@ -328,7 +330,7 @@ impl Submitter {
             queue.held = Some((queue.holds, until));
             queue.holds
         };
-        // Wake the proposal loop, so that it sets a timer for the end of the pause.
+        // Wake the task that proposes commands, so that it sets a timer for the end of the pause.
         self.0.wake.notify_one();
         loop {
             let idle = self.0.idle.notified();
@@ -342,8 +344,8 @@ impl Submitter {
         }
     }
 
-    /// Ends the pause of proposals with id `hold`. Returns whether it was still in effect, so that
-    /// nothing was proposed during it.
+    /// Resumes proposing commands after the pause with id `hold`. Returns false if that pause had
+    /// already ended, in which case commands may have been proposed.
     pub(crate) fn end_hold(&self, hold: u64) -> bool {
         let mut queue = self.lock();
         if queue.held.is_none_or(|(number, _)| number != hold) {
@@ -362,7 +364,7 @@ impl Submitter {
         queue.held.map(|(_, until)| until)
     }
 
-    /// Takes the commands for the next entry, up to the limits, and marks them as in flight.
+    /// Takes as many queued commands as fit in one log entry, and marks them as in flight.
     fn take(&self) -> Option<(Vec<Command>, InFlightEntry)> {
         let mut queue = self.lock();
         if queue.commands.is_empty() || queue.held.is_some() {
@@ -373,7 +375,8 @@ impl Submitter {
         let number = queue.next_entry_id;
         queue.next_entry_id += 1;
         queue.entries.push((number, pending));
-        // Incremented under the lock, so that a concurrent call to `hold` waits for this log entry.
+        // Count the entry as in flight while still locked, so that a concurrent pause of proposals
+        // (`hold`) waits for it.
         self.0.in_flight.fetch_add(1, Ordering::AcqRel);
         Some((commands, InFlightEntry { submitter: self.clone(), number, accepted }))
     }
@@ -415,9 +418,9 @@ impl Submitter {
             if self.0.in_flight.load(Ordering::Acquire) < self.0.limits.in_flight
                 && let Some((commands, entry)) = self.take()
             {
-                // Recheck free disk space: the value seen when the command was queued may be a
-                // second old. If followers then rejected it for lack of space, its outcome would be
-                // unknown.
+                // Check the free disk space again, because the last check may be a second old.
+                // Rejecting the commands here gives a definite error; a rejection by followers
+                // would leave their outcome unknown.
                 self.0.admission.set_free_bytes(free_bytes());
                 let has_payloads = commands.iter().any(|command| !command.payloads.is_empty());
                 if let Err(error) = self.0.admission.check_disk(has_payloads) {
@@ -434,7 +437,7 @@ impl Submitter {
             let woken = self.0.wake.notified();
             match held {
                 None => woken.await,
-                // A timeout only means that the pause of proposals has ended.
+                // Proposals are paused, so also wake up when the pause ends.
                 Some(until) => drop(tokio::time::timeout_at(until, woken).await),
             }
         }
@@ -472,7 +475,8 @@ struct InFlightEntry {
 }
 
 impl InFlightEntry {
-    /// Takes the callers that wait for this log entry, unless they have already been notified.
+    /// Takes the callers that wait for this log entry. `None` if they have already been given a
+    /// result.
     fn take_waiters(&self) -> Option<Vec<CommandWaiter>> {
         let mut queue = self.submitter.lock();
         let at = queue.entries.iter().position(|(number, _)| *number == self.number)?;
@@ -515,7 +519,8 @@ impl Drop for InFlightEntry {
     }
 }
 
-/// Maps an openraft error. Only a rejection before the append guarantees that nothing is applied.
+/// Converts an openraft write error. The outcome is unknown unless the entry was rejected before it
+/// was appended.
 fn propose_error(error: &ClientWriteError<Types>) -> ProposeError {
     match error {
         ClientWriteError::ForwardToLeader(forward) => {
@@ -533,8 +538,8 @@ impl super::Shard {
         self.0.submitter.submit(&self.0.progress, command, payloads)
     }
 
-    /// Records how many followers are low on disk space, or 0 if a quorum exists without them.
-    /// While it is nonzero, commands with payloads are rejected.
+    /// Records how many followers are low on disk space; pass 0 if the other replicas form a
+    /// quorum. While the number is not 0, commands with payloads are rejected.
     pub fn set_full_followers(&self, nodes: u32) {
         self.0.submitter.0.full_followers.store(nodes, Ordering::Relaxed);
     }

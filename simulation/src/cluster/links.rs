@@ -21,7 +21,7 @@ impl Cluster {
         faults.insert(fault);
     }
 
-    /// Reopens the link directions that only this fault has cut.
+    /// Undoes the link cuts of `fault`. A link stays cut if another fault has also cut it.
     pub fn heal_links(&mut self, fault: usize) {
         let sim = &self.sim;
         self.links.0.retain(|(from, to), faults| {
@@ -47,14 +47,16 @@ impl Cluster {
         self.sim.set_link_max_message_latency(one.as_str(), other.as_str(), latency.unwrap_or(max));
     }
 
-    /// Sets the fraction of messages between a host and `others` that briefly break their link.
+    /// Sets the probability that a message between a host and `others` causes a brief failure of
+    /// their link.
     pub fn set_loss(&mut self, host: &str, others: &[String], rate: f64) {
         for other in others.iter().filter(|other| *other != host) {
             self.sim.set_link_fail_rate(host, other.as_str(), rate);
         }
     }
 
-    /// Cuts or reopens the links between a host and `others`, except those that a fault has cut.
+    /// Isolates a host from `others`, or reconnects it. Links that an injected fault has cut stay
+    /// cut.
     pub(super) fn set_isolated(&mut self, host: &str, others: &[String], isolated: bool) {
         for other in others {
             for (from, to) in [(host, other.as_str()), (other.as_str(), host)] {

@@ -97,8 +97,8 @@ impl Directory {
         }
     }
 
-    /// Removes a segment's file. A corrupt file that can't be removed is left until the next start,
-    /// so that it doesn't block the removal of others.
+    /// Removes a segment's file. If file system corruption prevents that, only logs a warning, so
+    /// that other segments can still be removed. The file then stays until the next start.
     pub fn remove(&self, id: SegmentId) -> Result<(), Error> {
         let path = self.path(id);
         let Err(error) = fs::remove_file(&path) else { return Ok(()) };

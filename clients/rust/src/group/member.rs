@@ -147,7 +147,8 @@ impl Member {
         match failure.code {
             code::GROUP_UNKNOWN_MEMBER | code::GROUP_EPOCH_FENCED => Recovery::Rejoin,
             code::GROUP_INSTANCE_FENCED if self.options.instance.is_empty() => Recovery::Rejoin,
-            // The member's previous session may briefly still count as alive.
+            // The coordinator may briefly still consider this member's previous session alive, so
+            // retry.
             code::GROUP_INSTANCE_IN_USE | code::GROUP_EPOCH_STALE => Recovery::Reconnect,
             _ if failure.is_retriable() => Recovery::Reconnect,
             _ => Recovery::Stop,
@@ -165,8 +166,8 @@ impl Member {
         }
     }
 
-    /// Drops all partitions, which other members may own by now. Returns once the application has
-    /// seen the loss, so that the member can rejoin.
+    /// Gives up all partitions, because other members may own them by now. Returns once the
+    /// application has noticed this, so that the member can rejoin.
     async fn lose_partitions(&mut self, cause: &Error) {
         self.epoch = 0;
         self.committer.fail(&self.shared, cause);
@@ -227,7 +228,7 @@ impl Member {
         self.failing_since = None;
         self.handle_response(first.ok_or_else(timed_out)?);
         let done = self.serve(&requests, responses, to_error, timed_out).await;
-        // An in-flight commit is retried on the next stream.
+        // Queue any unanswered offset commit again, to retry it on the next stream.
         self.committer.requeue(&self.shared);
         done
     }
@@ -270,8 +271,8 @@ impl Member {
         }
     }
 
-    /// Whether a leaving member can leave now: all offsets are committed, or the wait has timed
-    /// out.
+    /// Whether a member that wants to leave its group may do so now: its offsets are committed, or
+    /// waiting for that has timed out.
     fn is_ready_to_leave(&mut self, commit_at: Option<Instant>) -> bool {
         let leaving_since = *self.leaving_since.get_or_insert_with(Instant::now);
         let all_committed = commit_at.is_none() && !self.committer.is_in_flight();
@@ -370,7 +371,8 @@ impl Member {
         let mut all = BTreeMap::new();
         for Assigned { topic, partition, offset } in std::mem::take(&mut self.partial_assignment) {
             let key: PartitionKey = (Arc::from(topic), partition);
-            // The node sends the committed offset only when the partition is first assigned.
+            // Keep the start offset of a partition that is already owned: the node sends it only on
+            // first assignment.
             let begin = *self.owned.entry(key.clone()).or_insert(offset);
             all.insert(key, begin);
         }

@@ -10,11 +10,12 @@ use super::{Row, Scale, Target};
 
 const APPLIED: &str = "kontiki_raft_applied_entries";
 
-/// Rows allowed for each producer and consumer group that was used and then abandoned. Their
-/// record, sequence number and committed offset remain until they expire.
+/// Number of rows that one abandoned producer and consumer group may leave behind. Their record,
+/// sequence number and committed offset stay until they expire.
 const ROWS_PER_ABANDONED: u64 = 6;
 const BYTES_PER_ABANDONED: u64 = 1 << 10;
-/// Extra rows allowed for state of constant size, such as the batch of a message that stays leased.
+/// Extra rows allowed for state that does not grow with use, such as the record batch of a message
+/// that stays leased.
 const SPARE_ROWS: u64 = 100;
 const SPARE_BYTES: u64 = 1 << 20;
 
@@ -50,8 +51,8 @@ impl Counts {
     }
 }
 
-/// Returns the report lines for stored rows and bytes. Their limits assume that temporary queues
-/// and settled messages leave nothing behind.
+/// Returns the report lines that compare the stored rows and bytes of the fresh and the aged
+/// cluster. The limits assume that deleted queues and settled messages leave nothing behind.
 pub fn rows([fresh, aged]: [Counts; 2], scale: Scale) -> [Row; 2] {
     let rows_max = fresh.rows + scale.abandoned * ROWS_PER_ABANDONED + SPARE_ROWS;
     let bytes_max = fresh.bytes + scale.abandoned * BYTES_PER_ABANDONED + SPARE_BYTES;

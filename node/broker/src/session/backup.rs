@@ -23,7 +23,7 @@ impl Session {
         call.finish(result)
     }
 
-    /// Keeps the point-in-time shard copies of a backup from expiring.
+    /// Extends the lifetime of the point-in-time shard copies from which a backup is being read.
     ///
     /// # Errors
     /// A node no longer has its copies.

@@ -181,7 +181,8 @@ impl Session {
         }
     }
 
-    /// Resolves when the client's permissions change, or this node may have missed such a change.
+    /// Resolves when the client's permissions change, or when this node is too far behind to know
+    /// them.
     pub async fn permissions_changed(&self) -> Error {
         tokio::select! {
             () = self.caller.client.changed() => Error::permissions_changed(),
@@ -206,8 +207,8 @@ impl Session {
         self.services.node.time_ms()
     }
 
-    /// Returns the wall-clock time of a majority of nodes, for absolute times that clients send or
-    /// receive. It can jump, so durations use [`time_ms`](Self::time_ms).
+    /// Returns the wall-clock time on which a majority of nodes agree. Use it for timestamps
+    /// exchanged with clients. It can jump, so measure durations with [`time_ms`](Self::time_ms).
     #[must_use]
     pub fn wall_ms(&self) -> i64 {
         self.services.node.wall_ms()

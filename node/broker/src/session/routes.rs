@@ -1,10 +1,10 @@
 //! Authorizes settings that make the cluster forward messages (routes), such as bindings and
 //! dead-letter destinations.
 //!
-//! The cluster forwards messages without a client, so permissions are checked when a route is
-//! created. Its creator needs `write` on the destination, as if sending there directly. `write` on
-//! an exchange covers its bindings, but a default exchange is only another way to name queues. A
-//! route also exposes the messages of its source, so no rule may deny its creator `read` on it.
+//! No client is involved when the cluster forwards a message, so permissions are checked when the
+//! route is created. Its creator needs `write` on the destination, and must not be denied `read` on
+//! the source. For an exchange, `write` on it suffices, whatever it is bound to. For a default
+//! exchange, the queues that it reaches are checked instead.
 
 use kontiki_access::{Kind, Pattern, Right};
 use kontiki_queues::{QueueSettings, Redrive};
@@ -16,8 +16,8 @@ use super::caller::Caller;
 use super::{Protocol, Session};
 use crate::counters::Verb;
 
-/// Maximum number of dead letters scanned to find their original queues, when authorizing a move
-/// back to them.
+/// Maximum number of dead letters that are read to check whether a client may move them back to
+/// their original queues.
 const ORIGINS_MESSAGES_MAX: usize = 100_000;
 
 /// Key of the metadata entry in which the AMQP gateway stores the arguments of a queue or exchange
@@ -59,7 +59,8 @@ impl<'a> Destination<'a> {
 enum Requirement {
     /// The action is allowed only if an access rule or a virtual host permission grants it.
     Granted,
-    /// The action is allowed unless a rule denies it, because another permission implies it.
+    /// The action is allowed unless a rule denies it. Used where another permission of the client
+    /// already implies it.
     NotDenied,
 }
 
@@ -77,8 +78,8 @@ impl Caller {
         self.authorize_for(verb, right, kind, name)
     }
 
-    /// Checks that the client may write to the queue or stream that `key` names in a default
-    /// exchange. `host` is the AMQP virtual host, if any.
+    /// Checks that the client may publish to a default exchange with routing key `key`, which names
+    /// a queue or stream. `host` is the AMQP virtual host, if any.
     pub(super) fn check_routing_key(
         &self,
         node: &Node,
@@ -98,8 +99,8 @@ fn kind_of(node: &Node, name: &str) -> Option<Kind> {
 }
 
 impl Session {
-    /// Checks that the client may make a queue or exchange forward messages to `destination`, as by
-    /// dead-lettering. Passes if there is no destination.
+    /// Checks that the client may make `source` forward messages to `destination`, for example as
+    /// dead letters. Succeeds if `destination` is `None`.
     pub(super) fn check_route(
         &self,
         verb: Verb,
@@ -111,8 +112,9 @@ impl Session {
         self.check_write(verb, Requirement::Granted, destination)
     }
 
-    /// Lets only AMQP sessions and unrestricted clients set the metadata key [`DECLARATION_LABEL`].
-    /// Its value can name forwarding destinations, which only an AMQP declaration authorizes.
+    /// Checks that only AMQP clients and clients with all permissions set the metadata key
+    /// [`DECLARATION_LABEL`]. Its value can name destinations for messages, and only the AMQP
+    /// gateway checks the permissions on those.
     pub(super) fn check_labels<'a>(
         &self,
         mut labels: impl Iterator<Item = &'a str>,
@@ -125,8 +127,8 @@ impl Session {
         Err(self.denied(format_args!("set the label {DECLARATION_LABEL}: declare it over AMQP")))
     }
 
-    /// Checks that the client may set a policy's dead-letter and alternate exchanges. As in
-    /// RabbitMQ, permission to set policies suffices, unless a rule denies access.
+    /// Checks that the client may use the dead-letter and alternate exchanges that a policy names.
+    /// As in RabbitMQ, no extra permission is needed, but a deny rule still applies.
     pub(super) fn check_policy_routes(&self, verb: Verb, policy: &Parameter) -> Result<(), Error> {
         if self.client().may_do_everything() {
             return Ok(());
@@ -137,8 +139,8 @@ impl Session {
         let key = field("dead-letter-routing-key").filter(|key| !key.is_empty());
         let routes = [
             (Kind::Queue, field("dead-letter-exchange"), key),
-            // Also check the policy's routing key against the default exchange, which a queue may
-            // set as its own dead-letter exchange.
+            // A queue may combine the policy's routing key with the default exchange as its
+            // dead-letter exchange, so check that destination too.
             (Kind::Queue, key.map(|_| ""), key),
             (Kind::Exchange, field("alternate-exchange"), None),
         ];
@@ -160,9 +162,9 @@ impl Session {
         Ok(())
     }
 
-    /// Checks that the client may move a queue's messages to the redrive's target. Without a
-    /// target, messages return to their original queues, which needs only `read` on the source
-    /// unless a rule denies it.
+    /// Checks that the client may write to the destination of a redrive (a bulk move of messages).
+    /// Returning messages to their original queues is allowed unless a rule denies writing to one
+    /// of them.
     pub(super) async fn check_redrive(&self, redrive: &Redrive) -> Result<(), Error> {
         let verb = Verb::Redrive;
         if !redrive.target.is_empty() {
@@ -209,13 +211,14 @@ impl Session {
             let name = &*host::native(&host, key);
             return match kind_of(&self.services.node, name) {
                 Some(kind) => require(need, (kind, name)),
-                // The name does not exist yet, and may be created as a queue or as a stream.
+                // The destination does not exist yet. It may later be created as a queue or as a
+                // stream, so check both.
                 None => require(need, (Kind::Queue, name))
                     .and_then(|()| require(Requirement::NotDenied, (Kind::Topic, name))),
             };
         }
-        // Publishers choose the routing keys, so messages can reach any queue or stream of the
-        // virtual host.
+        // Without a fixed routing key, messages can reach any queue or stream of the virtual host,
+        // so check them all.
         let reaches_all = |kind| {
             !self.client().is_denied_any(Right::Write, kind, Some(&host))
                 && (need == Requirement::NotDenied

@@ -94,7 +94,8 @@ async fn a_rejected_message_does_not_fail_the_rest_of_its_batch() {
     node.queue_with(&[("retention_ms", "60000")]).await;
     let calls: Vec<_> = (0..CALLS)
         .map(|number| {
-            // The state machine rejects this delay: retention would drop the message first.
+            // Every tenth message gets a delay longer than the queue's retention, which the queue
+            // rejects.
             let delay_ms = (number % 10 == 3).then_some(3_600_000);
             node.send_numbered(NewMessage { delay_ms, ..numbered(number) })
         })
@@ -138,6 +139,6 @@ async fn a_byte_limit_keeps_the_same_messages_however_they_are_batched() {
         }
         kept.push(node.session.describe_queue("q").await.expect("the queue exists").available);
     }
-    // A record with a 3-byte body occupies 10 bytes.
+    // Each record takes 10 bytes, so 100 fit in `bytes_max`.
     assert_eq!(kept, [100; 3]);
 }

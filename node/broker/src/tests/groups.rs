@@ -237,8 +237,8 @@ async fn connected_members_are_notified_of_changes_and_can_reconnect() {
     bob.linger();
     let owned = vec![("orders".to_owned(), 1 - kept)];
     let back = Join { member, epoch, owned, ..join_as("bob") };
-    // Bob's first reconnect is dropped before it reaches the coordinator. Its cleanup must not end
-    // his second connection.
+    // Bob reconnects twice, dropping the first connection before the coordinator sees it. Cleaning
+    // up that connection must not end the second one.
     node.session.join_group(back.clone()).expect("bob rejoins").linger();
     let mut bob = node.session.join_group(back).expect("bob rejoins");
     assert_eq!(partitions(&assigned(&mut bob).await), [(1 - kept, None)]);

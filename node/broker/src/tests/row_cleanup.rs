@@ -7,8 +7,8 @@ use kontiki_state::partition::read;
 use super::exchanges::reject;
 use super::node::{TestNode, eventually, node};
 
-/// Counts, over all shards, the partition rows (including deletion markers) and the rows that track
-/// messages moved in from other queues.
+/// Counts two kinds of rows over all shards: those of partitions (even deleted ones), and those
+/// that track messages moved in from other queues.
 fn rows(node: &TestNode) -> (usize, usize) {
     let (mut partitions, mut origins) = (0, 0);
     for shard in node.broker.node().led_shards() {

@@ -7,7 +7,7 @@ use crate::wire::{Input, Member, Writer};
 const ENTRIES_MAX: usize = 10;
 const ID_BYTES_MAX: usize = 80;
 
-/// The member names of a batch action's request and result lists.
+/// The field names of the lists in a batch action's request and response.
 pub(crate) struct BatchMembers {
     pub entries: Member,
     pub successful: Member,

@@ -24,7 +24,8 @@ use crate::messages::{
 use crate::partitions::Partitions;
 use crate::stored::StoredConsumer;
 
-/// Minimum number of heartbeats per session timeout. Also bounds the duration of a long poll.
+/// A member must be able to send this many heartbeats per session timeout. This limits the
+/// heartbeat interval and the duration of a long poll.
 const HEARTBEATS_PER_SESSION: u32 = 3;
 /// Factor by which a member heartbeats more often while it waits for partitions.
 const RECONCILE_SPEEDUP: u32 = 5;
@@ -142,7 +143,7 @@ impl ConsumerGroup {
         member.check_connection(request.connection)?;
         if request.epoch == Heartbeat::STATIC_LEAVE_EPOCH && member.row.info.instance.is_some() {
             member.row.is_absent = true;
-            // The member has stopped reading, so its pending revocations are complete.
+            // The leaving member has stopped reading, so treat its revoked partitions as released.
             member.row.revoking.0.clear();
             member.revoke_until = None;
             *context.changed = true;
@@ -179,8 +180,8 @@ impl ConsumerGroup {
         found.next().map(|(id, _)| id.clone())
     }
 
-    /// Resolves the subscriptions, and starts a new epoch if the subscribed topics or their
-    /// partition counts have changed.
+    /// Looks up the topics that the members subscribe to. Starts a new group epoch if these topics
+    /// or their partition counts have changed.
     fn refresh_topics(
         &mut self,
         context: &mut Context<'_>,

@@ -30,8 +30,8 @@ impl Groups {
         })
     }
 
-    /// Adds a position without an offset for each partition that the group's members subscribe to
-    /// and that is not among `positions`.
+    /// Extends `positions` with the subscribed partitions that it lacks. These get no committed
+    /// offset.
     pub(crate) fn add_uncommitted(&self, group: &GroupDescription, positions: &mut Vec<Position>) {
         // Other protocol types, such as that of Kafka Connect, have metadata in other formats.
         if group.protocol_type != "consumer" {
@@ -41,8 +41,8 @@ impl Groups {
         for member in &group.members {
             names.extend(member.subscription.topics.iter().map(String::as_str));
             names.extend(decode_subscription(&member.metadata).unwrap_or_default());
-            // Include topics that the member subscribes to by pattern, taken from its target
-            // assignment.
+            // A subscription by pattern lists no topic names, so also take the topics from the
+            // member's target assignment.
             ids.extend(member.target.0.iter().map(|at| at.topic));
         }
         let counts: BTreeMap<String, usize> = self.node.catalog.read(|catalog| {

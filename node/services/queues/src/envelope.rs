@@ -44,12 +44,11 @@ pub(crate) fn unchanged(record: kontiki_records::Record) -> Record {
     Record { key, value, headers, timestamp_ms: timestamp.max(0) }
 }
 
-/// Prepares a record for a move to another queue without adding headers, so it is no larger than
-/// the original.
+/// Prepares a record for a move to another queue. Adds no headers, so the record does not grow.
 pub(crate) fn bare(record: kontiki_records::Record) -> Record {
     let mut record = unchanged(record);
-    // Timing headers apply only to the source queue. A request/reply message keeps its expiry,
-    // which is its sender's deadline.
+    // Remove the timing headers, which apply only to the source queue. A request keeps its expiry,
+    // because that is when its sender stops waiting for a reply.
     let is_request = caller_deadline(&record.headers).is_some();
     let is_obsolete = |header: &Header| {
         header.name == DELIVER_AT.as_bytes()
@@ -60,8 +59,8 @@ pub(crate) fn bare(record: kontiki_records::Record) -> Record {
     record
 }
 
-/// Prepares a record for a move to another queue, with dead-letter headers. `direct` means that it
-/// does not pass through an exchange.
+/// Adds the dead-letter headers to a record that moves to another queue. `direct` means that the
+/// move bypasses exchanges.
 pub(crate) fn envelope(
     source: &str,
     ids: &Ids,
@@ -73,7 +72,7 @@ pub(crate) fn envelope(
 ) -> Record {
     let mut record = bare(record);
     let headers = &mut record.headers;
-    // A move requested by an operator clears the dead-letter history.
+    // A move to a queue that the operator named clears the message's dead-letter history.
     if outgoing.transfer.explicit_target().is_some() {
         deaths::clear(headers);
     } else {

@@ -25,13 +25,13 @@ use crate::state::Queues;
 pub enum Action {
     /// Removes the message; it is never redelivered.
     Acknowledge,
-    /// Removes the message even if the lease has expired and the message is available again or
-    /// leased to another consumer. In a FIFO queue, equal to [`Action::Acknowledge`].
+    /// Removes the message even if this lease has expired. In a FIFO queue, the lease must still be
+    /// valid, as for [`Action::Acknowledge`].
     Delete,
     /// Makes the message available for redelivery.
     Release {
-        /// Redelivery delay. `None`: after a failure, the backoff of the error class or of the
-        /// queue; otherwise no delay.
+        /// Delay before redelivery. If `None`, a failed delivery waits for the configured backoff,
+        /// and any other is available at once.
         delay_ms: Option<i64>,
         /// Whether this delivery counts as a failure.
         failed: bool,
@@ -113,7 +113,8 @@ impl Queues {
                 }
                 Ok(Settlement { offset: receipt.offset, lease: receipt.lease, action })
             });
-            // A valid settlement gets a placeholder, replaced below by the queue's result.
+            // Add a placeholder result for each valid request. It is replaced below, once the queue
+            // has applied the settlement.
             results.push(checked.map(|settlement| {
                 reasons.add(valid.len(), cause.as_ref());
                 valid.push(settlement);
@@ -188,8 +189,8 @@ async fn settle_all(queues: Arc<Queues>, location: PartitionLocation, mut all: V
     }
 }
 
-/// Collects the failure reasons for one settle command. Consecutive messages with the same reason
-/// share one entry.
+/// Collects the failure reasons of the messages that one Raft command settles. Consecutive messages
+/// with the same reason share one entry.
 #[derive(Default)]
 struct Reasons<'a> {
     all: Vec<FailureReport>,

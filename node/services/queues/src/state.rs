@@ -41,8 +41,8 @@ pub struct Queues {
     pub(crate) traffic: Traffic,
 }
 
-/// Receives queue and exchange events from this node's replicas. It must exist before the node is
-/// created.
+/// The handler of queue and exchange events from this node's replicas. It is created before the
+/// node itself.
 pub struct Events {
     exchanges: Arc<CompiledRoutes>,
     timers: Arc<QueueTimers>,
@@ -126,7 +126,7 @@ impl Queues {
         self.callers.count()
     }
 
-    /// Returns the bytes sent to and received from each queue through this node.
+    /// Returns, for each queue, the message bytes that clients of this node have sent and received.
     #[must_use]
     pub fn traffic(&self) -> Vec<(TopicId, [u64; 2])> {
         self.node.catalog.read(|catalog| self.traffic.all(|queue| catalog.topic(queue).is_some()))
@@ -141,8 +141,8 @@ impl Queues {
         self.callers.complete_forwarded(reply)
     }
 
-    /// Whether consumers are waiting on a queue, with the Raft command that leases messages to them
-    /// already prepared.
+    /// Whether consumers are waiting on a queue, and will be leased its next messages as soon as
+    /// they arrive.
     #[must_use]
     pub fn has_receivers(&self, queue: PartitionId) -> bool {
         self.prepared.is_prepared(queue)

@@ -37,11 +37,11 @@ pub(crate) async fn run(node: &Arc<Node>, drains: &Drains) {
 /// Caches which partitions are known to match the catalog.
 #[derive(Debug, Default)]
 struct Reconciler {
-    /// The catalog version up to which all changes have been applied to the shards. While `terms`
-    /// is unchanged, only topics changed after this version are checked.
+    /// The catalog version up to which all changes have been applied to the shards. Only later
+    /// changes need checking, until a shard's Raft term changes.
     settled: Option<CatalogVersion>,
     terms: BTreeMap<ShardId, u64>,
-    /// The confirmed settings version of each partition, by shard.
+    /// The settings version that each partition is known to have applied, by shard.
     known: HashMap<ShardId, HashMap<PartitionId, u64>>,
     /// Shards that are known to have no leftover rows of deleted partitions.
     without_markers: BTreeSet<ShardId>,
@@ -116,8 +116,8 @@ impl Reconciler {
         self.settled = settled.then_some(version);
     }
 
-    /// Returns the lowest id among the partitions in `items` that should exist but are not yet
-    /// known to exist on `shard`.
+    /// Returns the lowest id of a partition in `items` that may still have to be created on
+    /// `shard`.
     fn first_missing(&self, shard: ShardId, items: &[ReconcileItem]) -> Option<PartitionId> {
         let exists =
             |id: &PartitionId| self.known.get(&shard).is_some_and(|it| it.contains_key(id));
@@ -125,8 +125,8 @@ impl Reconciler {
         live.map(|item| item.partition).filter(|id| !exists(id)).min()
     }
 
-    /// Brings partitions of one shard in line with the catalog. Returns whether each now matches
-    /// it, or is a deleted queue that still has messages in transit.
+    /// Makes partitions of one shard match the catalog. Returns whether all now do, ignoring
+    /// deleted queues that are still moving messages to other queues.
     async fn reconcile_shard(
         &mut self,
         node: &Arc<Node>,
@@ -195,8 +195,8 @@ async fn raise_feature_level(node: &Arc<Node>, shard: &Shard) -> bool {
     }
 }
 
-/// Returns, for each shard in `known`, the partitions to reconcile because of catalog changes after
-/// `since`.
+/// Returns the partitions whose topics changed after catalog version `since`, by shard. Only the
+/// shards in `known` are included.
 fn pending_items(
     catalog: &Catalog,
     since: Option<CatalogVersion>,
@@ -227,8 +227,8 @@ fn pending_items(
     items
 }
 
-/// Returns the reconciliation work for `queues`, which are deleted but still have messages in
-/// transit.
+/// Returns the work items that delete `queues`. These queues were deleted while still moving
+/// messages to other queues.
 fn draining(catalog: &Catalog, queues: &[PartitionId]) -> Vec<ReconcileItem> {
     let item = |&partition: &PartitionId| {
         Some(ReconcileItem {
@@ -310,8 +310,8 @@ fn settings(
     })
 }
 
-/// Removes a partition's rows in batches, once it has no messages in transit. Returns whether all
-/// are removed.
+/// Removes a deleted partition's rows in batches, once none of its messages is still moving to
+/// another queue. Returns whether all rows are removed.
 async fn purge(
     node: &Arc<Node>,
     shard: &Shard,

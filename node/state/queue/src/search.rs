@@ -20,7 +20,7 @@ use super::{Message, PriorityOrder, QueueSettings, weights};
 /// Message rows per scan.
 const ROWS_PER_SCAN: u64 = 256;
 
-/// A search for deliverable messages, which lasts for one command.
+/// The state of a search for deliverable messages while one Raft command is applied.
 pub(super) struct MessageSearch {
     /// The offset at which the search stops, normally the log end.
     end: Offset,
@@ -31,28 +31,29 @@ pub(super) struct MessageSearch {
     weighted: bool,
     /// Number of messages skipped so far to share deliveries fairly among message groups.
     pub(super) lookahead: u32,
-    /// Whether messages are taken even if they are not due.
+    /// Whether to also take messages whose delivery delay has not ended.
     ignore_delay: bool,
-    /// Number of messages that may still be skipped or found undeliverable.
+    /// Number of messages that this search may still skip before it stops.
     skip_budget: u32,
-    /// Prefetched message rows, from the queue's read position up to the offset `ahead_to`.
+    /// Prefetched rows of the next messages in offset order, up to the offset `ahead_to`.
     ahead: BTreeMap<Offset, MessageRow>,
     ahead_to: Offset,
-    /// Prefetched index rows of available messages, by priority class.
+    /// Prefetched entries of the index of available messages, by priority.
     prefetched: BTreeMap<u8, Prefetch>,
     /// Prefetched rows of scheduled messages that are now due.
     overdue: Prefetch,
-    /// Messages leased to the current consumer. They do not block later messages of their FIFO
-    /// groups for that consumer.
+    /// Messages just leased to the consumer being served. That consumer may also receive later
+    /// messages of their FIFO groups.
     pub(super) granted: BTreeSet<Offset>,
     /// FIFO groups from which the current consumer received a message, and may receive more.
     pub(super) groups: BTreeSet<u64>,
-    /// Messages awaiting redelivery that are next in their FIFO group after a message leased to the
-    /// current consumer.
+    /// Messages that await redelivery and may go to the consumer being served, because it just got
+    /// the previous message of their FIFO group.
     pub(super) following: BTreeSet<Offset>,
 }
 
-/// A message that was removed from its rows and indexes, to be leased, requeued or settled.
+/// A message that was taken out of the queue's rows and indexes. The caller must lease, requeue or
+/// settle it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Detached {
     pub offset: Offset,
@@ -96,14 +97,15 @@ impl MessageSearch {
         Self { ignore_delay: true, ..Self::new(end, false, skip_budget) }
     }
 
-    /// Resets the per-consumer state for the next consumer.
+    /// Forgets which messages and FIFO groups went to the previous consumer, before searching for
+    /// the next one.
     pub(super) fn begin_consumer(&mut self) {
         self.granted.clear();
         self.groups.clear();
         self.following.clear();
     }
 
-    /// Counts an undeliverable message against the limit on messages that one command may skip.
+    /// Counts one skipped message. Each command may skip only a limited number.
     pub(super) fn count_skip(&mut self) {
         self.skip_budget = self.skip_budget.saturating_sub(1);
     }
@@ -113,13 +115,14 @@ impl MessageSearch {
         self.skip_budget = skip_budget;
     }
 
-    /// Whether the command has used up its budget of skipped and undeliverable messages.
+    /// Whether the search must stop because the command has skipped as many messages as it may.
     pub(super) fn is_exhausted(&self) -> bool {
         self.skip_budget == 0
     }
 
     /// Takes the next deliverable message out of the queue's indexes. Returns `None` if there is
-    /// none or too many were skipped; the next command then continues the search.
+    /// none, or if this command has skipped too many messages; the next command then continues the
+    /// search.
     pub(super) fn next(
         &mut self,
         queue: &mut Queue,
@@ -192,13 +195,15 @@ impl MessageSearch {
         } else if self.fair {
             return self.next_fair(queue, ctx);
         } else if let Some(offset) = queue.resume_points.keys().next().copied() {
-            // These messages were skipped while the queue had fair groups enabled.
+            // First deliver the messages that were skipped while the setting `fair_groups` was
+            // still on.
             return take_skipped(queue, ctx, offset).map(Some);
         }
         self.in_order(queue, ctx)
     }
 
-    /// Takes the next message out of the queue's indexes, choosing its priority class by weight.
+    /// Takes the next message of a queue with weighted priorities. The weights decide which
+    /// priority is served.
     fn next_weighted(
         &mut self,
         queue: &mut Queue,
@@ -222,7 +227,8 @@ impl MessageSearch {
                 weights::charge(&mut queue.state.leads, class);
                 return Ok(next);
             }
-            // Only the lowest priority class can turn out to be empty; choose again without it.
+            // The chosen priority has no message, which can happen only for the lowest. Choose
+            // again without it.
             last_class = None;
         }
     }
@@ -262,7 +268,8 @@ impl MessageSearch {
         Ok(Some(Detached { offset, message: entry.message, base: None }))
     }
 
-    /// Discards the prefetched message rows if they may include the message just taken at `offset`.
+    /// Discards the prefetched message rows if taking the message at `offset` may have made them
+    /// stale.
     pub(super) fn invalidate_ahead(&mut self, queue: &Queue, offset: Offset) {
         if offset >= queue.state.cursor {
             self.ahead_to = Offset(0);
@@ -280,7 +287,8 @@ impl MessageSearch {
         self.in_order(queue, ctx)
     }
 
-    /// Takes the next deliverable message in offset order, starting at the queue's read position.
+    /// Takes the next deliverable message in offset order, continuing from where the last such
+    /// search stopped.
     pub(super) fn in_order(
         &mut self,
         queue: &mut Queue,
@@ -305,8 +313,8 @@ impl MessageSearch {
                     if ctx.is_legacy() || !queue.state.skips_undue(offset) {
                         return Ok(None);
                     }
-                    // Skip this message: the queue's delay was shortened, so later messages may be
-                    // due before it.
+                    // This message is not due yet. Skip it, because the queue's delay was shortened
+                    // and later messages may be due earlier.
                     queue.state.cursor.0 += 1;
                 }
                 Location::InOrder { .. } => {
@@ -383,7 +391,7 @@ pub(super) fn returned_classes(queue: &Queue) -> Vec<u8> {
     classes
 }
 
-/// Returns the first message of a priority class that can be redelivered now.
+/// Returns the first message of priority `class` that is ready for redelivery.
 pub(super) fn returned_of(queue: &Queue, class: u8) -> Option<(u8, Offset)> {
     queue.returned.range((class, Offset(0))..=(class, Offset(u64::MAX))).next().copied()
 }
@@ -409,8 +417,8 @@ pub(super) fn read_row(
     row.map(|row| MessageRow::decode(ctx.space.shard, &row)).transpose()
 }
 
-/// Decodes the copy of a message's row that an index entry holds. Earlier releases wrote empty
-/// index entries; for those, the row itself is read.
+/// Decodes a message's row from the copy in an index entry. If the entry is empty, as written by
+/// earlier releases, reads the row itself.
 pub(super) fn row_from_index(
     ctx: &mut QueueContext<'_>,
     offset: Offset,

@@ -43,7 +43,7 @@ fn random_config(context: &mut Context) -> MemberConfig {
     let topics = match rng.random_range(0..10) {
         0..5 => Vec::from(SHARED.map(str::to_owned)),
         5..7 => vec![(*SHARED.choose(rng).expect("the list is not empty")).to_owned()],
-        // Subscribe to all topics by pattern.
+        // An empty list makes the member subscribe to all topics by pattern.
         _ => Vec::new(),
     };
     let is_static = rng.random_bool(0.2);
@@ -69,7 +69,8 @@ async fn run_member(context: &mut Context, mut member: Member) {
                 member.disconnect(context);
                 state = MemberState::Disconnected;
             }
-            // Pause for 0.5 to 1.4 session timeouts, then commit as if still a member.
+            // Pause for about one session timeout, so that the session may or may not expire, and
+            // then commit.
             12..18 => {
                 let ms = member.session_ms() * context.rng.random_range(5..15) / 10;
                 tokio::time::sleep(Duration::from_millis(ms)).await;

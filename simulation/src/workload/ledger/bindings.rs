@@ -1,5 +1,5 @@
-//! Adds bindings, and publishes through every node after each one. This includes isolated or
-//! removed nodes, whose catalog lacks the binding.
+//! Adds bindings one at a time, and after each one publishes through every node, even isolated or
+//! removed nodes that do not know the binding.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use super::{Context, Ledger, TIMEOUT_MS, retry};
 use crate::history::{LedgerCall, OpResponse, RecordName};
 use crate::workload::exchanges::publish_result;
 
-/// The exchange under test. It has no alternate exchange, so a node confirms an unroutable message
-/// without contacting a shard.
+/// The exchange under test. It has no alternate exchange, so a node that knows no matching binding
+/// confirms a message without storing it anywhere.
 const EXCHANGE: &str = "growing";
 const QUEUES: [&str; 2] = ["bound-a", "bound-b"];
 
@@ -38,8 +38,8 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         }
         let key = format!("key-{}", round / QUEUES.len());
         bind(&ledger, &key, queue).await;
-        // Wait, so that the recorded history shows the publishes after the bind: it has millisecond
-        // resolution.
+        // The test history has millisecond resolution. Wait, so that it shows the publishes as
+        // later than the bind.
         tokio::time::sleep(Duration::from_millis(2)).await;
         let nodes = ledger.context.direct.node_ids();
         let messages: Vec<_> = nodes.map(|node| (node, ledger.message(100))).collect();

@@ -4,7 +4,8 @@ use kontiki_it::fixture::{Fixture, TOPIC};
 use kontiki_it::{LaunchConfig, files, http, wait};
 use kontiki_proto::v1::{self, ErrorKind};
 
-/// Small enough to fill quickly. `SMALL_DISK` lowers the nodes' free space limits to match.
+/// Size of a node's disk, small enough to fill quickly. `SMALL_DISK` lowers the free space limits
+/// to match.
 const DISK_BYTES: u64 = 512 << 20;
 const SMALL_DISK: &str = "[raft]\n\
     free_bytes_propose_min = 134217728\n\

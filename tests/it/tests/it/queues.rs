@@ -99,8 +99,8 @@ async fn message_is_leased_to_one_consumer_through_any_node() {
     assert_eq!((counts.available, counts.leased, counts.sent_total), (0, 2, 2));
 
     assert_eq!(acknowledge(&one, QUEUE, &received[..1]).await, [None]);
-    // Let the second message's lease expire. It is shortened only now, so that it outlasts the
-    // checks above.
+    // Shorten the second message's lease and let it expire. It had to be long until now, to outlast
+    // the checks above.
     let (queue, receipts) = (QUEUE.to_owned(), receipts(&received[1..]));
     one.extend(v1::ExtendRequest { queue, receipts, lease_ms: 500 }).await.unwrap();
     let again = receive(&two, QUEUE, 10, WAIT_MS).await;
@@ -383,8 +383,8 @@ async fn invalid_requests_are_rejected_without_losing_messages() {
     assert_eq!(bodies(&receive(&admin, QUEUE, 9, 0).await), ["b"]);
 }
 
-/// While each node is killed once, every sent message is processed, and none is redelivered after
-/// its acknowledgement.
+/// Kills each node once, and checks that every sent message is processed and that no acknowledged
+/// message is redelivered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn workers_survive_node_failures() {
     const MESSAGES: usize = 600;

@@ -1,5 +1,5 @@
-//! Text forms of typed values. A stored header keeps its type only while its text matches this
-//! form, so the forms must not change.
+//! Converts typed header values to text. The format must not change: a stored header gets its
+//! original type back only if its text matches this conversion.
 
 use amq_protocol::types::{AMQPValue, DecimalValue};
 use bytes::Bytes;

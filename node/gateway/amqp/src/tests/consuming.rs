@@ -222,7 +222,7 @@ async fn a_new_leader_deletes_only_auto_delete_queues_that_had_a_consumer() {
         send!(client, Queue, queue::Declare, queue = queue.into(), auto_delete = true);
         recv!(client, Queue, queue::DeclareOk);
     }
-    // Simulates a consumer that receives nothing and is lost with its node.
+    // Register a consumer that receives no message and disappears when the node stops.
     node.session().attach("consumed", "lost", false).await.unwrap();
     client.publish("polled", &["a", "b"]).await;
     send!(client, Basic, basic::Get, no_ack = true);

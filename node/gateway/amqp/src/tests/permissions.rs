@@ -1,4 +1,5 @@
-//! Tests of denied requests and indirect routes, checked through the audit log.
+//! Tests that check, through the audit log, which requests are denied, including those that would
+//! forward messages to a forbidden destination.
 
 use kontiki_broker::access::{ResourceNames, Right, Rights, Rule, RuleSubject};
 use kontiki_broker::testing::AuditFile;
@@ -24,8 +25,8 @@ async fn start() -> (TestNode, AuditFile) {
         .add_rule(Rule { subject: RuleSubject::AllUsers, allow: false, rights, kind: None, names })
         .await
         .unwrap();
-    // This policy also uses `ledger` for dead letters. A client that names `ledger` in its own
-    // arguments must still be denied.
+    // A policy names `ledger` as the dead-letter exchange. That must not let a client name it in
+    // its own queue arguments.
     let key = ParameterKey::new(Component::Policy, "/", "p");
     let value = json!({ "pattern": "", "definition": { "dead-letter-exchange": "ledger" } });
     session.set_parameter(Parameter { key, value: value.to_string() }).await.unwrap();

@@ -15,11 +15,11 @@ use super::{AmqpError, Hosts, Queue, QueueType, VirtualHost};
 
 /// Minimum interval between maintenance passes.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// The interval between maintenance passes grows by this multiple of the last scan's duration,
-/// which bounds CPU use with many queues.
+/// The pause between maintenance passes is extended by this many times the duration of the last
+/// scan. This bounds CPU use when there are many queues.
 const INTERVAL_FACTOR: u32 = 50;
-/// Number of maintenance passes to wait after a policy change, so that the request that made the
-/// change can apply it first.
+/// Number of maintenance passes to wait before applying a changed policy. Normally the request that
+/// changed it applies it in that time.
 const GRACE_PASSES: u8 = 3;
 /// A node's connections are considered lost once it has been unreachable for this long.
 const NODE_LOST_MS: i64 = 10_000;
@@ -32,7 +32,8 @@ struct MaintenanceState {
     applied: Option<u64>,
     /// Node id and connection id of each exclusive queue's owner, by queue id.
     owners: BTreeMap<u64, (u32, String)>,
-    /// Reverse index of `owners`. A node without exclusive queues has no entry.
+    /// The exclusive queues of each node, as (connection id, queue id). Nodes that have none are
+    /// omitted.
     owned: BTreeMap<u32, BTreeSet<(String, u64)>>,
     scan_duration: Duration,
     policies: [Vec<Arc<Parameter>>; 2],
@@ -62,8 +63,8 @@ struct QueueChanges {
 impl QueueChanges {
     fn read(broker: &Broker, session: &Session, since: Option<u64>) -> Result<Self, AmqpError> {
         session.require_current_catalog()?;
-        // List the changed queues before the virtual hosts, so that every changed queue's virtual
-        // host is included.
+        // List the changed queues first, so that the list of virtual hosts read next includes the
+        // host of each.
         let changed = since.and_then(|version| session.topics_changed_since(version));
         let rows = session.parameters(Component::Host, None);
         let names: BTreeSet<&str> =
@@ -71,8 +72,8 @@ impl QueueChanges {
         let mut hosts = BTreeMap::new();
         for name in names {
             let host = VirtualHost::open(broker, session.clone(), name)?;
-            // Always read all streams: the list of changed topics does not cover changes to stream
-            // declarations.
+            // Read all streams, even when only changes are needed: a changed stream declaration
+            // does not mark its topic as changed.
             let queues = if changed.is_some() { host.streams() } else { host.queues()? };
             hosts.insert(name.to_owned(), (host, queues));
         }
@@ -113,8 +114,8 @@ impl Hosts {
         if state.version != Some(version) {
             let started_at = Instant::now();
             if let Err(failure) = self.scan(broker, session, state) {
-                // Forget the connections to check: without the catalog, this node cannot delete
-                // their queues anyway.
+                // Forget the connections whose exclusive queues still need checking: without the
+                // catalog, this node cannot delete queues anyway.
                 lock(&self.0.unchecked).clear();
                 state.version = None;
                 return Err(failure);
@@ -210,7 +211,8 @@ impl Hosts {
 }
 
 fn is_lost(node: u32, cluster: &ClusterDescription) -> bool {
-    // Only the catalog leader decides: a partitioned node would see all other nodes as lost.
+    // Only the catalog leader may declare a node lost. Otherwise an isolated node would consider
+    // all others lost.
     node != cluster.observer.0
         && leads_catalog(cluster)
         && cluster.nodes.iter().find(|known| known.node.0 == node).is_none_or(|known| {

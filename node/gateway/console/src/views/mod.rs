@@ -17,7 +17,7 @@ use self::health::Health;
 use crate::endpoint::ReadinessCheck;
 use crate::list::{ListPage, ListQuery};
 
-/// A request for a view, with the user's session.
+/// A request for the data of a console page, with the user's session.
 pub(crate) struct ViewRequest<'a> {
     pub(crate) node: u32,
     pub(crate) session: &'a Session,
@@ -38,11 +38,11 @@ pub(crate) async fn view(path: &str, request: ViewRequest<'_>) -> Option<Result<
     })
 }
 
-/// A view with the fields that all responses share.
+/// The data of one console page, plus the fields that every response has.
 #[derive(Serialize)]
 struct ViewResponse<T> {
     node: u32,
-    /// Null if the user may not describe the cluster.
+    /// The cluster's health; null if the user may not describe the cluster.
     health: Option<Health>,
     #[serde(flatten)]
     view: T,
@@ -59,7 +59,7 @@ impl ViewRequest<'_> {
         json.map_err(|error| Error::internal(format!("failed to serialize view: {error}")))
     }
 
-    /// Renders one page of a list built from the cluster's activity statistics.
+    /// Renders one page of a list. `select` builds the page from the cluster's activity statistics.
     async fn list<R: Serialize>(
         &self,
         select: impl FnOnce(&VisibleActivity, &ListQuery) -> Result<ListPage<R>, Error>,
@@ -68,7 +68,7 @@ impl ViewRequest<'_> {
         struct ListResponse<'a, R> {
             #[serde(flatten)]
             list: ListPage<R>,
-            /// Nodes whose statistics are missing.
+            /// Nodes that did not respond with their statistics.
             silent: &'a [u32],
         }
         let query = ListQuery::parse(self.query)?;

@@ -40,13 +40,15 @@ pub enum ProblemKind {
     Behind,
     /// The round-trip time to a node is too long for the configured timeouts.
     SlowLink,
-    /// Shards have fewer replicas than the replication factor and the active nodes allow.
+    /// Shards have fewer replicas than the replication factor, although there are active nodes to
+    /// host more.
     TooFewReplicas,
     /// Shards are being moved to other nodes.
     Moving,
     /// A node is being removed.
     Leaving,
-    /// All nodes support a newer feature level than the active one.
+    /// The cluster's feature level (the version number that enables new behavior) is lower than all
+    /// nodes support.
     OldFeatureLevel,
 }
 
@@ -133,7 +135,7 @@ fn problem(kind: ProblemKind, text: String, advice: impl Into<String>) -> Proble
 /// Shards that have the same problem.
 struct AffectedShards {
     shards: Vec<ShardId>,
-    /// The unreachable nodes of these shards.
+    /// The unreachable nodes that host replicas of these shards.
     unreachable: Vec<NodeId>,
 }
 
@@ -290,7 +292,8 @@ fn replica_problems(node: NodeId, description: &ClusterDescription, problems: &m
     }
 }
 
-/// A rebuild changes the shard's Raft membership, which requires a majority of healthy replicas.
+/// Whether a lost replica of the shard can be rebuilt. That changes the Raft membership, so a
+/// majority of replicas must be healthy.
 fn can_rebuild(shard: &ShardDescription) -> bool {
     let states = shard.replicas.iter().map(|replica| replica.state);
     let healthy =

@@ -122,7 +122,7 @@ fn long_poll_completes_as_soon_as_a_partition_is_free() {
         panic!("bob's long poll is still pending")
     };
     assert_eq!(response.assignment.0.len(), 2);
-    // Without a change, the long poll completes at its timeout.
+    // If the assignment does not change, the long poll completes at its timeout.
     (bob.epoch, bob.owned) = (response.epoch, response.assignment);
     let request = wait(&group, &bob);
     let pending = group.submit(request);
@@ -132,8 +132,8 @@ fn long_poll_completes_as_soon_as_a_partition_is_free() {
     assert!(group.responses.contains_key(&pending));
 }
 
-/// A member may have two heartbeats in flight. The older one must not release partitions that the
-/// response to the other one assigned.
+/// A member may have two heartbeats in flight. The older one does not list the partitions that were
+/// assigned in the meantime, and must not release them.
 #[test]
 fn stale_heartbeat_does_not_release_newer_partitions() {
     let mut group = Group::new();
@@ -245,7 +245,8 @@ fn requests_from_a_replaced_connection_are_fenced() {
     };
     let request = over(&group, &Client::default(), 0, 0);
     let (ann, first) = take(&mut group, request);
-    // Ann reconnects. The old connection stays fenced after a failover.
+    // Ann reconnects, which fences her old connection. It must stay fenced after a coordinator
+    // failover.
     let request = over(&group, &ann, 0, ann.epoch);
     let (ann, second) = take(&mut group, request);
     assert_eq!((first, second), (1, 2));

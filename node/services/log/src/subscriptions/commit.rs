@@ -19,19 +19,19 @@ const REQUEST_PARTITIONS_MAX: usize = 1_024;
 /// Partitions grouped by shard, each with a value.
 pub(super) type ByShard<T> = BTreeMap<ShardId, Vec<(PartitionId, T)>>;
 
-/// The subscription and consumer that commit positions.
+/// Identifies the subscription, and its consumer, on whose behalf positions are committed.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Committer {
     pub(super) subscription: SubscriptionId,
-    /// Orders the subscription's consumers: a newer one has a higher number. See
+    /// A number that is higher for each new consumer of the subscription. See
     /// [`CommitPosition::generation`].
     pub(super) generation: u64,
     /// Whether the commit may move positions backward.
     pub(super) reset: bool,
 }
 
-/// Commits a subscription's positions. The commit is silently ignored if a newer consumer has reset
-/// the positions.
+/// Commits a subscription's positions. Has no effect if a later consumer of the subscription has
+/// reset them.
 ///
 /// # Errors
 /// The error of the first shard that failed. Commits on other shards stay in effect.

@@ -17,14 +17,14 @@ use crate::waiter::ReceiveWaiter;
 
 /// Fallback polling interval, in case a change notification is missed.
 const FALLBACK_POLL: Duration = Duration::from_secs(2);
-/// The polling interval is extended by its base value for every this many queues that the node
-/// serves receive requests for.
+/// The fallback polling interval grows by [`FALLBACK_POLL`] for every this many queues that the
+/// node is serving, to limit the total cost.
 const DISPATCHERS_PER_STEP: usize = 50;
 
 /// An event that wakes the idle task that serves a queue's receive requests.
 pub(super) enum WakeEvent {
-    /// The command that leases messages to waiting consumers was submitted, right after one that
-    /// may make messages available.
+    /// The lease command that was prepared for the waiting consumers has been submitted, because
+    /// messages may have become available.
     Submitted(Pending),
     /// The queue changed, a caller disconnected, or the timer fired.
     Changed,
@@ -35,9 +35,8 @@ pub(super) enum WakeEvent {
 }
 
 impl Dispatcher {
-    /// Waits for a queue change or a timer while no waiting receive request can be served.
-    /// Meanwhile, a command is kept ready that leases messages for those requests as soon as
-    /// messages arrive.
+    /// Waits for a queue change or a timer when there is nothing to deliver. Also prepares a lease
+    /// command for the waiting receive requests, so that they get new messages at once.
     pub(super) async fn idle(
         &mut self,
         watch: &PartitionWatch,
@@ -46,8 +45,8 @@ impl Dispatcher {
     ) {
         let recheck_at = Instant::now() + self.poll_interval();
         let recheck_at = plan.recheck_at.map_or(recheck_at, |sooner| sooner.min(recheck_at));
-        // Do not prepare a lease command in advance while delivery is blocked or limited: those
-        // conditions must be rechecked first.
+        // Prepare the next lease command in advance only if delivery is unrestricted. A restriction
+        // must be rechecked before messages are leased.
         let may_prepare = !self.blocked && plan.at_most.is_none();
         let mut order = may_prepare.then(|| self.lease_batch(plan, &snapshot));
         let mut prepared = None;
@@ -73,8 +72,8 @@ impl Dispatcher {
             (event, None) => (None, event),
         };
         drop(prepared);
-        // Do this before adding new receive requests: `order` refers to the waiting requests by
-        // index.
+        // Take the requests that the lease command serves before adding new ones, because `order`
+        // refers to them by index.
         let batched = match (&submitted, order) {
             (Some(_), Some(order)) => self.take_batched(&order),
             _ => Vec::new(),
@@ -89,8 +88,8 @@ impl Dispatcher {
         if let Some(pending) = submitted {
             match pending.await {
                 Err(error) if error != ProposeError::Unknown => {
-                    // The command was not applied, so let its receive requests wait again. A
-                    // persistent error is reported on the next attempt.
+                    // The lease command was not applied, so put its receive requests back in the
+                    // waiting list. If the error persists, the next attempt reports it.
                     self.requeue(batched);
                     self.empty_at = None;
                 }
@@ -111,8 +110,8 @@ impl Dispatcher {
         self.waiting.len() > RECEIVES_PER_COMMAND
     }
 
-    /// Waits while many receive requests are queued. New ones are appended without recomputing the
-    /// delivery plan, which takes time linear in their number.
+    /// Like `wait`, for when many receive requests are waiting. New requests are queued without
+    /// ending the wait, because replanning delivery for each would be slow.
     async fn wait_with_backlog(
         &mut self,
         watch: &PartitionWatch,
@@ -147,8 +146,8 @@ impl Dispatcher {
                 None => std::future::pending().await,
             }
         };
-        // With many waiting requests, do not watch for disconnects. Messages leased to a
-        // disconnected caller are released without counting an attempt.
+        // Watching many requests for disconnects is costly, so skip it then. Messages leased to a
+        // disconnected caller are released without counting as a delivery attempt.
         let watched = if self.has_backlog() { 0 } else { self.waiting.len() };
         let waiting = &mut self.waiting;
         let disconnected = poll_fn(|context| {

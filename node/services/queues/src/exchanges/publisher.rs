@@ -1,8 +1,8 @@
 //! Pipelines one client's publishes while preserving their order.
 //!
-//! Each call routes its messages and enqueues them before the next call starts, and a queue stores
-//! messages in that order (see `pending_calls`). No call waits for an earlier one to be stored, so
-//! a stalled queue delays only its own messages.
+//! Each publish call routes its messages and hands them to their queues before the next call
+//! starts. A queue stores messages in that order (see `pending_calls`). No call waits for an
+//! earlier one to be stored, so a stalled queue delays only its own messages.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use tokio::time::{Instant, timeout_at};
 use crate::exchanges::publish::{Outcome, Publication, Publish};
 use crate::state::Queues;
 
-/// An ordered publisher: in each queue, a call's messages follow those of earlier calls, across all
-/// exchanges. A message that fails or is rejected leaves a gap.
+/// A publisher whose messages reach each queue in the order of its calls, even through different
+/// exchanges. If a message fails, later ones are still stored.
 pub struct Publisher {
     queues: Arc<Queues>,
     /// FIFO lock that keeps publish calls in order.
@@ -34,8 +34,9 @@ impl Queues {
 }
 
 impl Publisher {
-    /// Publishes like [`Broker::publish`]. The call's order is fixed when this function returns. If
-    /// the node is out of memory, the call waits for earlier calls, and fails if there are none.
+    /// Publishes like [`Queues::publish`], in the order in which this function is called. If the
+    /// node is short of memory, waits for this publisher's earlier calls to free some, and fails if
+    /// there are none.
     ///
     /// Dropping the future does not cancel the publish: the messages may still be stored.
     pub fn publish(&self, publish: Publish) -> impl Future<Output = Outcome> + Send + use<> {
@@ -43,7 +44,8 @@ impl Publisher {
         let deadline = publish.deadline();
         let holders = Arc::clone(&self.holders);
         let mut turn = Box::pin(Arc::clone(&self.turn).lock_owned());
-        // Poll the lock now: the first poll fixes this call's position among the waiters.
+        // Poll the lock once now, so that this call gets its place in the lock's queue before any
+        // later call.
         let acquired = tokio::task::unconstrained(&mut turn).now_or_never();
         async move {
             let turn = match acquired {
@@ -68,7 +70,8 @@ pub(super) struct PublishTicket {
 }
 
 impl PublishTicket {
-    /// Returns a value for a publish call that need not wait for other calls.
+    /// Creates the value for a standalone publish call, which is not ordered relative to other
+    /// calls.
     pub(super) fn unordered() -> Self {
         Self { turn: None, holders: None, holds: false }
     }
@@ -78,10 +81,11 @@ impl PublishTicket {
         self.turn = None;
     }
 
-    /// Calls [`Queues::reserve_publish`], waiting for earlier calls to free memory if necessary.
+    /// Reserves memory for a publish with [`Queues::reserve_publish`]. If there is not enough,
+    /// waits for this publisher's earlier calls to free some.
     ///
     /// # Errors
-    /// THROTTLED, if no earlier call holds memory or none finishes in time.
+    /// THROTTLED if memory is short and this publisher's earlier calls do not free enough in time.
     pub(super) async fn reserve(
         &mut self,
         queues: &Queues,
@@ -92,8 +96,8 @@ impl PublishTicket {
         let Some(holders) = &self.holders else { return queues.reserve_publish(messages, targets) };
         let mut ends = holders.subscribe();
         loop {
-            // Read the number of reservations first, so that a release during the attempt still
-            // wakes this call.
+            // Read the count before trying to reserve, so that memory freed during the attempt
+            // still wakes this call.
             let others = *ends.borrow_and_update();
             match queues.reserve_publish(messages, targets) {
                 Ok(reserve) => {

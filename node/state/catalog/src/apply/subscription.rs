@@ -39,7 +39,8 @@ pub(super) fn create(
     if count >= SUBSCRIPTIONS_MAX {
         return Err(Rejection::SubscriptionsLimit(count));
     }
-    // Each command produces a different catalog version, so the id is unique.
+    // Use the next catalog version as the id. It is unique, because every command increases the
+    // version.
     let subscription = SubscriptionId(catalog.version().0 + 1);
     let row = Subscription {
         id: subscription,

@@ -89,7 +89,7 @@ fn consumer_and_breaker_settings_are_validated() {
 #[test]
 fn settings_of_earlier_releases_are_read_and_defaults_cost_no_bytes() {
     let bytes = crate::codec::encode(1, &QueueSettings::default());
-    // A CBOR array of 15 fields, as in earlier releases.
+    // Default settings encode as a CBOR array of 15 fields (0x8f), as in earlier releases.
     assert_eq!(bytes[1], 0x8f, "{bytes:?}");
     let decoded: QueueSettings = crate::codec::decode(1, &bytes).unwrap();
     assert_eq!(decoded, QueueSettings::default());

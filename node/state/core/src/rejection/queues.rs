@@ -55,7 +55,7 @@ pub struct RedriveUnfinished {
     /// The queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// The redrive number.
+    /// The id of the unfinished redrive (a bulk move of messages to other queues).
     #[n(1)]
     pub redrive: u64,
 }

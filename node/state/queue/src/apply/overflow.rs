@@ -24,14 +24,14 @@ use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 use crate::search::{self, Detached, MessageSearch};
 use crate::{LengthCounted, Overflow, QueueSettings, QueueState, Transfer};
 
-/// A send to a full queue drops at most this many more messages than it adds. This bounds the cost
-/// of a send after `length_max` was lowered.
+/// A send of N messages to a full queue drops at most N plus this many. This bounds the cost of a
+/// send after `length_max` was lowered.
 const EXTRA_DROPS_MAX: u64 = 64;
-/// Maximum number of messages that one send to a full queue skips while searching for messages to
-/// drop.
+/// Maximum number of messages that a full queue skips while it looks for messages to drop for one
+/// send.
 const SKIP_BUDGET: u32 = 1_024;
-/// Number of message rows read per scan for a FIFO queue's oldest available message. Small, because
-/// that is nearly always the first row.
+/// Number of rows read at a time when looking for a FIFO queue's oldest available message. Small,
+/// because the first row is nearly always the one.
 const ROWS_PER_SCAN: usize = 16;
 
 /// The size of a send.
@@ -46,8 +46,8 @@ pub(super) struct SendSize {
 }
 
 impl SendSize {
-    /// Whether this is a single message from another queue that alone exceeds `bytes_max`. It is
-    /// accepted anyway, because it would otherwise block the messages behind it forever.
+    /// Whether this is a single message, moved from another queue, that is larger than `bytes_max`.
+    /// It must be accepted, or it would block all later moves from that queue.
     fn never_fits(self, settings: &QueueSettings) -> bool {
         self.is_single_transfer && exceeds(self.bytes.into(), settings.bytes_max)
     }
@@ -66,8 +66,8 @@ fn length(queue: &QueueState, settings: &QueueSettings) -> u64 {
     }
 }
 
-/// Rejects a send that exceeds the queue's limits, unless dropping older messages may make room for
-/// it.
+/// Rejects a send that exceeds the queue's limits. Lets it pass if dropping older messages may make
+/// room.
 pub(super) fn check(
     machine: &Machine<'_>,
     id: PartitionId,
@@ -90,7 +90,8 @@ pub(super) fn check(
         Overflow::Reject | Overflow::RejectDeadLetter => {
             (exceeds(messages + more, settings.length_max), too_large)
         }
-        // Whether dropping old messages frees enough bytes is checked later, when they are dropped.
+        // Only reject here what dropping old messages cannot fix. Whether dropping frees enough
+        // bytes is checked later.
         Overflow::DropHead | Overflow::DeadLetterHead => {
             let stays = messages == queue.leased && queue.moving() == 0;
             let counted = settings.length_counted == LengthCounted::All;
@@ -117,9 +118,9 @@ pub(super) fn dropped_max(send: SendSize) -> u64 {
     send.messages + EXTRA_DROPS_MAX
 }
 
-/// Drops old messages to make room for a send. If there is still no room, rejects the send, unless
-/// the queue is moving the messages to itself (`is_self_transfer`). `left` limits how many messages
-/// are dropped for `length_max`.
+/// Drops old messages to make room for a send, and rejects the send if that is not enough. Messages
+/// that the queue moves to itself (`is_self_transfer`) are never rejected. `left` limits the drops
+/// due to `length_max`.
 pub(super) fn free_capacity(
     machine: &mut Machine<'_>,
     context: Context<'_>,
@@ -153,7 +154,8 @@ pub(super) fn free_capacity(
     Ok(())
 }
 
-/// Drops the excess after a limit was lowered. Returns whether more remains to be dropped.
+/// Drops the messages that no longer fit after a queue's limit was lowered. Returns whether more
+/// remain to be dropped.
 pub(super) fn shrink(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<bool, Error> {
     if !update.settings.overflow.evicts() || *left == 0 {
         return Ok(false);
@@ -167,7 +169,8 @@ pub(super) fn shrink(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<boo
     Ok(more || *left == 0)
 }
 
-/// Drops the first messages of a batch that exceeds `length_max` by itself.
+/// Drops old messages while the queue exceeds `length_max`, if its overflow policy allows that.
+/// Drops at most `left`.
 pub(super) fn trim_length(update: &mut QueueUpdate<'_>, left: &mut u64) -> Result<(), Error> {
     if !update.settings.overflow.evicts() {
         return Ok(());
@@ -210,10 +213,9 @@ impl QueueUpdate<'_> {
 /// Finds the messages that one command drops from a full queue.
 pub(super) struct EvictionFinder {
     search: MessageSearch,
-    /// The offset at which the scan of a FIFO queue's message rows resumes. Messages that this
-    /// command has dropped lie before it.
+    /// The offset at which to continue looking for a FIFO queue's oldest available message.
     rows_from: Offset,
-    /// Number of message rows that may still be examined.
+    /// Number of message rows that the search for messages to drop may still read.
     rows_left: u32,
 }
 
@@ -237,8 +239,8 @@ impl EvictionFinder {
         }
     }
 
-    /// Like [`next`](Self::next), but each call may skip [`SKIP_BUDGET`] messages. If it reaches
-    /// that limit, it does not fall back to a scheduled message.
+    /// Like [`next`](Self::next), but the limit of [`SKIP_BUDGET`] skipped messages applies to each
+    /// call. At that limit it returns `None` rather than a scheduled message.
     pub(super) fn next_exact(
         &mut self,
         update: &mut QueueUpdate<'_>,
@@ -250,9 +252,9 @@ impl EvictionFinder {
         if waiting.is_none() && !self.is_incomplete() {
             return self.scheduled(update);
         }
-        // Move the queue's delivery cursor past the dropped message. Otherwise a FIFO queue without
-        // consumers would keep a row for each dropped message, and every search would read them
-        // all.
+        // Move the offset at which delivery continues past the dropped message. Otherwise a FIFO
+        // queue without consumers would keep a row for each dropped message, and every search would
+        // read them all.
         if waiting.is_some_and(|next| next.offset == update.queue.state.cursor) {
             update.queue.state.cursor.0 += 1;
         }
@@ -305,8 +307,7 @@ impl EvictionFinder {
         Ok(offset)
     }
 
-    /// Returns the message that has been due the longest, among the scheduled messages whose time
-    /// has come.
+    /// Returns the scheduled message whose delay ended first. `None` if no delay has ended.
     fn overdue(update: &mut QueueUpdate<'_>) -> Result<Option<Offset>, Error> {
         if update.queue.state.overdue == 0 {
             return Ok(None);
@@ -320,15 +321,16 @@ impl EvictionFinder {
         Ok(Some(due.1))
     }
 
-    /// Takes the oldest available message out of a FIFO queue, even if its group is blocked.
+    /// Takes the oldest available message out of a FIFO queue, even if an earlier message of its
+    /// group is still leased.
     fn in_fifo(&mut self, update: &mut QueueUpdate<'_>) -> Result<Option<Detached>, Error> {
         let returned = update.queue.returned.first().map(|(_, offset)| *offset);
         let end = update.partition.log_end_offset;
         let marked = self.first_available_row(update, returned.unwrap_or(end))?;
         match marked.or(returned) {
             Some(offset) => self.detach(update, offset).map(Some),
-            // The scan reached its row limit, for example on messages in transit to other queues.
-            // Take a never-delivered message instead.
+            // The scan gave up before it found an available message, for example because many are
+            // being moved to other queues. Take one that was never delivered instead.
             None if self.rows_left == 0 => {
                 self.search.in_order_before(update.queue, &mut update.ctx, end)
             }

@@ -65,7 +65,7 @@ pub(super) struct Failure<'a> {
     pub reason: Option<&'a FailureReport>,
 }
 
-/// The way in which an unacknowledged delivery ended.
+/// How a delivery ended if the consumer did not acknowledge it.
 #[derive(Clone, Copy)]
 pub(super) enum DeliveryEnd<'a> {
     Failed(Failure<'a>),
@@ -121,8 +121,8 @@ fn settle(
     if action == Action::Delete && !update.settings.fifo {
         return delete(update, offset);
     }
-    // A lease past its deadline can still be settled until the queue's timer ends it, because no
-    // other consumer has the message yet.
+    // Accept a lease that is past its deadline but not yet expired by the queue's timer: no other
+    // consumer has the message yet.
     let delivery = update.queue.deliveries.get(&offset).filter(|delivery| match delivery.state {
         DeliveryState::Leased { lease: current, .. } => current == lease,
         DeliveryState::Returned { .. } => false,

@@ -46,7 +46,8 @@ fn a_transferred_message_may_exceed_the_size_limit_of_the_target() {
     assert_eq!(offer(&mut fixture, more, origin(2)), too_large(more, TRANSFER_BYTES_MAX));
 }
 
-/// A message can become unroutable when the queue that it is being moved to is deleted.
+/// If the destination of a moved message is deleted, the message returns to its source queue, even
+/// if that is full.
 #[test]
 fn an_unroutable_message_returns_once_even_if_its_source_is_full() {
     let full = QueueSettings { length_max: 2, overflow: Overflow::Reject, ..Default::default() };
