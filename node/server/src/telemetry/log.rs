@@ -31,7 +31,7 @@ pub enum TelemetryError {
     #[error("telemetry.otlp_endpoint: {0}")]
     Traces(#[from] opentelemetry_otlp::ExporterBuildError),
     /// A global subscriber is already installed.
-    #[error("logging is already initialized: {0}")]
+    #[error("logging is already initialized")]
     Installed(#[from] tracing_subscriber::util::TryInitError),
 }
 

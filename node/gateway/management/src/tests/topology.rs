@@ -1,4 +1,5 @@
-//! Tests of the mapping from declarations to native settings, and of the maintenance task.
+//! Tests that queues and exchanges declared over HTTP get the right native settings, and that
+//! policies and cleanup are applied in the background.
 
 use kontiki_amqp::topology::{DeclareQueue, Hosts};
 use kontiki_broker::exchanges::{Publication, Publish};

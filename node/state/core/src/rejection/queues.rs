@@ -48,7 +48,7 @@ pub struct QueueBytesExceeded {
 /// The queue already has a redrive in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 #[error(
-    "redrive {redrive} of queue {queue} is still running or has pending transfers: wait for it to \
+    "redrive {redrive} is still running or has messages in transit: wait for it to \
      finish, or cancel it"
 )]
 pub struct RedriveUnfinished {
