@@ -36,6 +36,8 @@ fn detail(rejection: &Rejection) -> String {
             "a batch of {bytes} bytes for partition {partition} exceeds the limit of {bytes_max} \
              bytes (message_bytes_max): send smaller batches, or raise the limit"
         )
+    } else if let Rejection::IsAQueue(_) = rejection {
+        "this is a queue, not a topic: use the queue operations (send, receive)".to_owned()
     } else {
         rejection.to_string()
     }

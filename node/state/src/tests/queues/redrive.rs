@@ -94,7 +94,7 @@ fn one_task_runs_at_a_time_and_completes_at_once_on_an_empty_queue() {
     let rejection = fixture.start(RedriveSpec::default()).unwrap_err();
     assert_eq!(rejection.code(), 155, "{rejection}");
     assert!(
-        rejection.to_string().starts_with("redrive 2 of queue 7 is still running"),
+        rejection.to_string().starts_with("redrive 2 is still running"),
         "{rejection}"
     );
     assert_eq!(fixture.cancel(2), RedriveStatus::Cancelling);
@@ -182,7 +182,7 @@ fn the_last_ten_tasks_and_those_with_pending_header_edits_are_kept() {
     }
     let (number, message) = refused.expect("the task limit is reached");
     assert_eq!(number, 36);
-    assert!(message.starts_with("redrive 16 of queue 7 is still running"), "{message}");
+    assert!(message.starts_with("redrive 16 is still running"), "{message}");
     assert_eq!(fixture.tasks().len(), 2 * redrive_limits::FINISHED_MAX);
     // A finished redrive is kept while its header changes are needed for messages in transit. Once
     // those have arrived, it can be dropped from the history.
