@@ -17,14 +17,16 @@ pub struct Hello {
     pub from_node: u32,
     #[prost(uint32, tag = "4")]
     pub to_node: u32,
-    /// Time after responding to a leader during which this node votes for no other candidate. 0, sent
-    /// by older releases, is treated as 300.
+    /// After responding to a leader, this node votes for no other candidate for this long. Older
+    /// releases send 0, which means 300 ms.
     #[prost(uint32, tag = "5")]
     pub promise_ms: u32,
-    /// Clock of the accepting node. Absent: the node runs an older release and gets no clock requests.
+    /// The clocks of the node that accepts the connection. Absent if it runs an older release, which
+    /// must not be sent clock requests.
     #[prost(message, optional, tag = "6")]
     pub clock: ::core::option::Option<ClockReading>,
-    /// Peer address of the connecting node, so that a node without data can join through it.
+    /// The address at which other nodes reach the connecting node. A receiver that has lost its data
+    /// can use it to rejoin the cluster.
     #[prost(string, tag = "7")]
     pub peer_address: ::prost::alloc::string::String,
 }
@@ -44,12 +46,13 @@ pub struct Frame {
     pub kind: i32,
     #[prost(uint32, tag = "2")]
     pub shard: u32,
-    /// Replica ids: node id in the upper 32 bits, incarnation in the lower 32.
+    /// Ids of the sending and the receiving replica. The upper 32 bits are the node id; the lower 32
+    /// distinguish successive replicas on that node.
     #[prost(uint64, tag = "3")]
     pub from: u64,
     #[prost(uint64, tag = "4")]
     pub to: u64,
-    /// Identifies an append stream or a single request.
+    /// Identifies the replication stream, or the single request, that this frame belongs to.
     #[prost(uint64, tag = "5")]
     pub session: u64,
     #[prost(uint64, tag = "6")]
@@ -92,7 +95,7 @@ pub mod snapshot_part {
         pub from: u64,
         #[prost(uint64, tag = "5")]
         pub to: u64,
-        /// Vote and snapshot metadata, encoded with the raft crate's codec.
+        /// The sender's Raft vote and the snapshot's metadata, in the encoding of the `raft` crate.
         #[prost(bytes = "bytes", tag = "6")]
         pub vote: ::prost::bytes::Bytes,
         #[prost(bytes = "bytes", tag = "7")]
@@ -100,7 +103,7 @@ pub mod snapshot_part {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Row {
-        /// Row key, without the prefix that identifies the local copy of the shard's state.
+        /// The row's storage key, without the prefix that is specific to the sender's replica.
         #[prost(bytes = "bytes", tag = "1")]
         pub key: ::prost::bytes::Bytes,
         #[prost(bytes = "bytes", tag = "2")]
@@ -129,13 +132,15 @@ pub struct IdentifyResponse {
     pub cluster_id: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub version: ::prost::alloc::string::String,
-    /// Digest of the configured initial members and shard count, which must match on all nodes.
+    /// A hash of the bootstrap settings (initial members and shard count). It must be the same on all
+    /// nodes.
     #[prost(string, tag = "4")]
     pub founding: ::prost::alloc::string::String,
     /// Whether the node is a member of a cluster that, as far as it knows, has finished bootstrapping.
     #[prost(bool, tag = "5")]
     pub founded: bool,
-    /// Configured client address, which may differ from the catalog's. Empty in older releases.
+    /// The client address in the node's own configuration, which may differ from the one in the
+    /// catalog. Older releases leave it empty.
     #[prost(string, tag = "6")]
     pub client_address: ::prost::alloc::string::String,
 }
@@ -158,10 +163,11 @@ pub struct FoundResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinRequest {
-    /// The node's description, encoded with the catalog's codec.
+    /// The joining node's description, in the encoding that the catalog stores.
     #[prost(bytes = "bytes", tag = "1")]
     pub spec: ::prost::bytes::Bytes,
-    /// Whether an operator added this node, which allows it to replace a member at another address.
+    /// Whether an operator asked this node to join. If so, it may take over the id of a member that
+    /// has a different address.
     #[prost(bool, tag = "2")]
     pub invited: bool,
 }
@@ -171,7 +177,8 @@ pub struct JoinResponse {
     pub failure: ::core::option::Option<Failure>,
     #[prost(string, tag = "2")]
     pub cluster_id: ::prost::alloc::string::String,
-    /// Number of data directories that the node has had, starting at 1.
+    /// Counts the data directories that the node has had: 1 at first, and one more each time it
+    /// rejoins with an empty disk.
     #[prost(uint32, tag = "3")]
     pub incarnation: u32,
     /// All members, so that the joining node can connect to them.
@@ -230,22 +237,22 @@ pub struct ProposeRequest {
     /// 0: respond once the command is applied. 1: respond once it is in the leader's log.
     #[prost(uint32, tag = "6")]
     pub ack: u32,
-    /// Hint that the command may make messages of a queue deliverable. The leader then proposes the
-    /// receive for waiting consumers right after it, instead of one commit later.
+    /// A hint that the command may make a queue's messages deliverable. The leader can then lease them
+    /// to waiting consumers right away, without first waiting for the command to commit.
     #[prost(oneof = "propose_request::Brings", tags = "7, 8")]
     pub brings: ::core::option::Option<propose_request::Brings>,
 }
 /// Nested message and enum types in `ProposeRequest`.
 pub mod propose_request {
-    /// Hint that the command may make messages of a queue deliverable. The leader then proposes the
-    /// receive for waiting consumers right after it, instead of one commit later.
+    /// A hint that the command may make a queue's messages deliverable. The leader can then lease them
+    /// to waiting consumers right away, without first waiting for the command to commit.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Brings {
         /// Partition id of the queue to which the command adds messages.
         #[prost(uint64, tag = "7")]
         Messages(u64),
-        /// Partition id of the queue in which the command settles messages, which may unblock later
-        /// ones.
+        /// Partition id of the queue whose messages the command acknowledges or releases. That may make
+        /// other messages deliverable, for example in a FIFO group.
         #[prost(uint64, tag = "8")]
         Turns(u64),
     }
@@ -263,7 +270,7 @@ pub struct ProposeResponse {
 pub struct ReadRequest {
     #[prost(uint32, tag = "1")]
     pub shard: u32,
-    /// The request, encoded with the broker's versioned codec.
+    /// The read request, as a version byte followed by CBOR.
     #[prost(bytes = "bytes", tag = "2")]
     pub request: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "3")]
@@ -285,11 +292,12 @@ pub struct BarrierRequest {
     pub shard: u32,
     #[prost(uint32, tag = "2")]
     pub timeout_ms: u32,
-    /// Requests a lease: a period in which the sender may treat its copy of the catalog as up to date.
+    /// Set to request a lease, during which the sender may treat its own copy of the catalog as up to
+    /// date.
     #[prost(message, optional, tag = "3")]
     pub lease: ::core::option::Option<CatalogLease>,
-    /// Respond only once every node with a lease to read its local catalog copy has applied the
-    /// returned index, or its lease has expired.
+    /// Delay the response until every other node has applied the returned catalog index, or has lost
+    /// its lease to serve reads from its own copy of the catalog.
     #[prost(bool, tag = "4")]
     pub wait_for_leases: bool,
 }
@@ -314,7 +322,7 @@ pub struct ControlShardRequest {
     pub action: i32,
     #[prost(uint32, tag = "2")]
     pub shard: u32,
-    /// Replica id of the new leader, or of the non-voting replica.
+    /// Id of the replica that should become the leader, or be added as a non-voting replica.
     #[prost(uint64, tag = "3")]
     pub replica: u64,
 }
@@ -335,7 +343,7 @@ pub mod control_shard_request {
     pub enum Action {
         Unspecified = 0,
         TransferLeader = 1,
-        /// Replicate the catalog to a non-voting replica.
+        /// Add a non-voting replica (a Raft learner) to the catalog's shard.
         FollowCatalog = 2,
     }
     impl Action {
@@ -382,7 +390,7 @@ pub mod subscriptions_response {
         pub name: ::prost::alloc::string::String,
         #[prost(string, tag = "2")]
         pub pattern: ::prost::alloc::string::String,
-        /// As in kontiki.v1.PatternSyntax.
+        /// The syntax of `pattern`, as a value of kontiki.v1.PatternSyntax.
         #[prost(uint32, tag = "3")]
         pub syntax: u32,
         /// Filter language. 0: no filter. 1: CEL. 2: SNS policy on the headers. 3: SNS policy on the
@@ -403,7 +411,8 @@ pub mod subscriptions_response {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatusRequest {
-    /// The sender's node id and data directory id. Unset if the sender only looks up leaders.
+    /// The sender's node id and the id of its data directory. Both are unset if the sender only wants
+    /// to find shard leaders.
     #[prost(uint32, tag = "1")]
     pub from_node: u32,
     #[prost(bytes = "bytes", tag = "2")]
@@ -514,7 +523,7 @@ pub mod status_response {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PassReplyRequest {
-    /// Identifies the waiting caller; 16 bytes.
+    /// A 16-byte token that identifies the client call that is waiting for this reply.
     #[prost(bytes = "bytes", tag = "1")]
     pub token: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "2")]
@@ -546,12 +555,12 @@ pub struct DiskState {
     /// Whether disk space is low: the node rejects new records and avoids leading shards.
     #[prost(bool, tag = "3")]
     pub low: bool,
-    /// Whether disk syncs take longer than `raft.sync_stall_ms`. If set in a request, the receiver
-    /// measures its own sync latency.
+    /// Whether the sender's disk syncs take longer than `raft.sync_stall_ms`. A node that receives a
+    /// request with this set tests the speed of its own disk.
     #[prost(bool, tag = "4")]
     pub stalled: bool,
-    /// Whether a recent disk sync was fast, so that this node can take over leadership from a node
-    /// with a stalled disk.
+    /// Whether this node's disk has recently synced quickly. If so, it can take over as leader from a
+    /// node whose disk has stalled.
     #[prost(bool, tag = "5")]
     pub responsive: bool,
 }
@@ -561,8 +570,8 @@ pub struct HoldShardsRequest {
     pub backup: ::prost::bytes::Bytes,
     #[prost(uint32, repeated, tag = "2")]
     pub shards: ::prost::alloc::vec::Vec<u32>,
-    /// Timeout after which the shards paused for a backup resume automatically and their copies are
-    /// discarded.
+    /// Maximum time for which the shards stay paused. After it, they resume on their own and their
+    /// backup copies are discarded.
     #[prost(uint32, tag = "3")]
     pub hold_ms: u32,
 }
@@ -706,7 +715,8 @@ pub mod activity_part {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayMessage {
-    /// Opaque to all but the gateways. An empty response means that the node does not run the gateway.
+    /// A payload that only the protocol gateways interpret. In a response, empty means that the node
+    /// does not run the gateway.
     #[prost(bytes = "bytes", tag = "1")]
     pub body: ::prost::bytes::Bytes,
 }
@@ -714,7 +724,8 @@ pub struct GatewayMessage {
 #[repr(i32)]
 pub enum FrameKind {
     Unspecified = 0,
-    /// An AppendEntries request in the stream (shard, session), ordered by `sequence`.
+    /// An AppendEntries request. `shard` and `session` identify its replication stream, and `sequence`
+    /// its position in that stream.
     Append = 1,
     AppendReply = 2,
     Vote = 3,
@@ -723,10 +734,11 @@ pub enum FrameKind {
     PreVoteReply = 6,
     TransferLeader = 7,
     TransferLeaderReply = 8,
-    /// Closes the stream (shard, session); no further appends follow.
+    /// Closes the replication stream identified by `shard` and `session`. No more AppendEntries
+    /// requests follow on it.
     Close = 9,
     Error = 10,
-    /// Requests a clock reading. Addressed to the node: shard and replica ids are ignored.
+    /// Requests the receiving node's current time. The frame's shard and replica ids are ignored.
     Clock = 11,
     ClockReply = 12,
 }
@@ -1243,7 +1255,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Identify"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes the receiving node a member of a cluster that is bootstrapping.
+        /// Enrolls the receiving node as an initial member of a new cluster.
         pub async fn found(
             &mut self,
             request: impl tonic::IntoRequest<super::FoundRequest>,
@@ -1379,7 +1391,8 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.node.v1.Peer", "Read"));
             self.inner.unary(req, path, codec).await
         }
-        /// Confirms the leadership of a shard and returns its applied index, as a barrier for local reads.
+        /// Confirms a shard's leadership and returns the leader's applied index. A replica that has
+        /// reached this index can serve an up-to-date read.
         pub async fn barrier(
             &mut self,
             request: impl tonic::IntoRequest<super::BarrierRequest>,
@@ -1502,7 +1515,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("kontiki.node.v1.Peer", "PassReply"));
             self.inner.unary(req, path, codec).await
         }
-        /// Queries the receiver's management API about its connections.
+        /// Asks another node about its client connections, on behalf of the RabbitMQ management API.
         pub async fn ask_gateway(
             &mut self,
             request: impl tonic::IntoRequest<super::GatewayMessage>,
@@ -1695,7 +1708,7 @@ pub mod peer_server {
             tonic::Response<super::IdentifyResponse>,
             tonic::Status,
         >;
-        /// Makes the receiving node a member of a cluster that is bootstrapping.
+        /// Enrolls the receiving node as an initial member of a new cluster.
         async fn found(
             &self,
             request: tonic::Request<super::FoundRequest>,
@@ -1734,7 +1747,8 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::ReadRequest>,
         ) -> std::result::Result<tonic::Response<super::ReadResponse>, tonic::Status>;
-        /// Confirms the leadership of a shard and returns its applied index, as a barrier for local reads.
+        /// Confirms a shard's leadership and returns the leader's applied index. A replica that has
+        /// reached this index can serve an up-to-date read.
         async fn barrier(
             &self,
             request: tonic::Request<super::BarrierRequest>,
@@ -1769,7 +1783,7 @@ pub mod peer_server {
             tonic::Response<super::PassReplyResponse>,
             tonic::Status,
         >;
-        /// Queries the receiver's management API about its connections.
+        /// Asks another node about its client connections, on behalf of the RabbitMQ management API.
         async fn ask_gateway(
             &self,
             request: tonic::Request<super::GatewayMessage>,

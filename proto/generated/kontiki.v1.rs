@@ -1052,10 +1052,10 @@ pub struct Record {
 /// Identifies a batch of an idempotent producer, so that a retry is stored once.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProducerSequence {
-    /// From InitProducer.
+    /// The producer id returned by InitProducer.
     #[prost(uint64, tag = "1")]
     pub producer_id: u64,
-    /// From InitProducer, 0..=32767.
+    /// The producer epoch returned by InitProducer, 0..=32767.
     #[prost(uint32, tag = "2")]
     pub producer_epoch: u32,
     /// Sequence number of the first record of the batch; the sequence counts the records that this
@@ -1100,7 +1100,7 @@ pub mod partition_records {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceRequest {
-    /// Streams only: returned in the response.
+    /// Used only with ProduceStream: echoed in the response to this request.
     #[prost(uint64, tag = "1")]
     pub correlation_id: u64,
     #[prost(enumeration = "Acks", tag = "2")]
@@ -1197,10 +1197,10 @@ pub struct FetchedPartition {
     /// Raft term of the shard that holds the partition.
     #[prost(uint64, tag = "6")]
     pub leader_epoch: u64,
-    /// Set with RECORD_FORMAT_RECORDS.
+    /// The decoded records. Set if the requested format is RECORD_FORMAT_RECORDS.
     #[prost(message, repeated, tag = "7")]
     pub records: ::prost::alloc::vec::Vec<Record>,
-    /// Set with RECORD_FORMAT_BATCHES: whole batches, in order.
+    /// Whole encoded batches, in order. Set if the requested format is RECORD_FORMAT_BATCHES.
     #[prost(bytes = "bytes", repeated, tag = "8")]
     pub batches: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// Offset for the next fetch.
@@ -1214,7 +1214,7 @@ pub struct FetchResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchStreamRequest {
-    /// Set in the first message only.
+    /// Format of the fetched records. Set it only in the stream's first message.
     #[prost(enumeration = "RecordFormat", tag = "4")]
     pub format: i32,
     #[prost(oneof = "fetch_stream_request::Request", tags = "1, 2, 3")]
@@ -1482,8 +1482,8 @@ pub enum Acks {
     Unspecified = 0,
     /// Respond immediately, before anything is stored. Failures are not reported.
     None = 1,
-    /// Guarantees only that the leader has the records, and returns no offset (0, with `offset_known`
-    /// false). The response is sent once the write can no longer be rejected.
+    /// Respond once the leader has the records and can no longer reject them. No offset is returned:
+    /// `offset_known` is false.
     Leader = 2,
     /// Respond when a quorum has the records on disk (fsync) and they are visible to consumers.
     Quorum = 3,
@@ -1517,13 +1517,13 @@ impl Acks {
 #[repr(i32)]
 pub enum Durability {
     Unspecified = 0,
-    /// No guarantee.
+    /// The records may not be stored at all.
     None = 1,
-    /// At least in the leader's log.
+    /// The records are at least in the leader's log.
     Leader = 2,
-    /// In the memory of a quorum (topics with durability=quorum-memory).
+    /// The records are in the memory of a quorum (topics with durability=quorum-memory).
     QuorumMemory = 3,
-    /// On the disks of a quorum.
+    /// The records are on the disks of a quorum.
     QuorumFsync = 4,
 }
 impl Durability {
@@ -2506,8 +2506,8 @@ pub mod content_filter {
         /// durable subscription or a binding.
         #[prost(string, tag = "2")]
         PolicyOnHeaders(::prost::alloc::string::String),
-        /// An Amazon SNS filter policy, applied to the body, which must be a JSON object. Same size
-        /// limits.
+        /// An Amazon SNS filter policy, applied to the body, which must be a JSON object. It has the
+        /// same size limits as `policy_on_headers`.
         #[prost(string, tag = "3")]
         PolicyOnBody(::prost::alloc::string::String),
     }
@@ -2535,7 +2535,7 @@ pub mod start_at {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeRequest {
-    /// Set in the first message of the stream only.
+    /// The subscription to open. Set it only in the first message of the stream.
     #[prost(message, optional, tag = "1")]
     pub subscribe: ::core::option::Option<subscribe_request::Subscription>,
     /// Allows the server to send this many more records. Outstanding credit is limited to 10,000.
@@ -2560,8 +2560,8 @@ pub mod subscribe_request {
         /// With `subscription`: absent, or equal to the durable subscription's filter.
         #[prost(message, optional, tag = "3")]
         pub filter: ::core::option::Option<super::ContentFilter>,
-        /// Start position; absent means latest. With `subscription`, allowed only together with `reset`.
-        /// In Python, `from` is a keyword: Subscription(pattern="orders.\*", \*\*{"from":
+        /// Start position; absent means latest. For a durable subscription, it is allowed only together
+        /// with `reset`. In Python, `from` is a keyword: Subscription(pattern="orders.\*", \*\*{"from":
         /// StartAt(earliest=True)}).
         #[prost(message, optional, tag = "4")]
         pub from: ::core::option::Option<super::StartAt>,
@@ -2576,8 +2576,8 @@ pub mod subscribe_request {
         /// Restart at `from` instead of at the acknowledged positions, for example to replay records.
         #[prost(bool, tag = "7")]
         pub reset: bool,
-        /// Positions from earlier responses at which to resume an ephemeral subscription, at most
-        /// 10,000. If set, `from` is ignored and unlisted partitions are treated as new.
+        /// Resumes an ephemeral subscription at these positions, taken from earlier responses; at most
+        /// 10,000. If set, `from` is ignored, and unlisted partitions are treated as newly created.
         #[prost(message, repeated, tag = "8")]
         pub positions: ::prost::alloc::vec::Vec<super::SubscriptionPosition>,
     }
@@ -2589,21 +2589,21 @@ pub struct SubscriptionPosition {
     pub topic: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// Every record below this offset was delivered or did not match.
+    /// Every record below this offset was delivered or did not match the filter.
     #[prost(uint64, tag = "3")]
     pub offset: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeResponse {
-    /// Matching records of one partition, in offset order.
+    /// The topic of `records`. All records in a response are from one partition, in offset order.
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
     #[prost(message, repeated, tag = "3")]
     pub records: ::prost::alloc::vec::Vec<Record>,
-    /// With records: the position after them, to acknowledge once they are processed. Without records:
-    /// the start positions, or positions that advanced past non-matching records.
+    /// If the response has records, the position after them; acknowledge it once they are processed.
+    /// Otherwise, the start positions or progress past records that did not match the filter.
     #[prost(message, repeated, tag = "4")]
     pub positions: ::prost::alloc::vec::Vec<SubscriptionPosition>,
 }
@@ -2685,7 +2685,8 @@ pub mod list_subscriptions_response {
         pub from: ::core::option::Option<super::StartAt>,
         #[prost(int64, tag = "6")]
         pub created_ms: i64,
-        /// The attached consumer; absent if none of the responding nodes has one.
+        /// The consumer that is currently reading the subscription; absent if no responding node reports
+        /// one.
         #[prost(message, optional, tag = "7")]
         pub attached: ::core::option::Option<Open>,
         /// Total lag in records, over all partitions. Set if the request has `lag`.
@@ -2709,7 +2710,7 @@ pub mod list_subscriptions_response {
         /// Number of records between `position` and `high_watermark`, whether they match or not.
         #[prost(uint64, tag = "5")]
         pub lag: u64,
-        /// Set if the lag is unknown, in which case the other numbers are 0.
+        /// Set if the partition's lag could not be determined. The offsets and `lag` are then 0.
         #[prost(message, optional, tag = "6")]
         pub error: ::core::option::Option<super::Error>,
     }
@@ -2728,7 +2729,8 @@ pub mod list_subscriptions_response {
         pub filter: ::core::option::Option<super::ContentFilter>,
         #[prost(int64, tag = "5")]
         pub since_ms: i64,
-        /// Number of records since `since_ms` that matched, did not match, and caused a filter error.
+        /// This field and the next two count the records since `since_ms` that matched the filter, did
+        /// not match, or caused a filter error.
         #[prost(uint64, tag = "6")]
         pub matched: u64,
         #[prost(uint64, tag = "7")]
@@ -3679,13 +3681,14 @@ pub struct RedriveRequest {
 pub struct RedriveProgress {
     #[prost(uint64, tag = "1")]
     pub examined: u64,
-    /// Messages moved or being transferred; with `dry_run`, messages that would be moved. If the
-    /// target is deleted during a transfer, the messages return to the end of the redriven queue.
+    /// Number of messages that were moved or are being moved; with `dry_run`, that would be moved. If
+    /// the target queue is deleted meanwhile, messages in transit return to the end of the queue they
+    /// came from.
     #[prost(uint64, tag = "2")]
     pub moved: u64,
-    /// Messages not moved because their source queue is unknown, the target was deleted, they exceed
-    /// its size limit (not counting reserved headers), or they are requests whose caller no longer
-    /// waits for a reply.
+    /// Number of messages that could not be moved. Possible reasons: the original queue is unknown;
+    /// the target queue was deleted; the message exceeds the target's size limit (not counting
+    /// reserved headers); it is a request whose sender no longer waits for a reply.
     #[prost(uint64, tag = "3")]
     pub stranded: u64,
     /// Messages not moved because the filter failed to evaluate.
@@ -3835,8 +3838,8 @@ pub struct IncomingMessage {
     /// Number of failed deliveries.
     #[prost(uint32, tag = "8")]
     pub failures: u32,
-    /// Expiry time of the lease, in cluster time. For a scheduled message returned by `Peek`: the time
-    /// at which it becomes available.
+    /// Expiry time of the lease, in milliseconds since 1970. For a scheduled message returned by
+    /// `Peek`: the time at which it becomes available.
     #[prost(int64, tag = "9")]
     pub until_ms: i64,
     #[prost(string, tag = "10")]
@@ -3890,7 +3893,7 @@ pub struct Settlement {
 pub mod settlement {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Acknowledged {
-        /// As in `AcknowledgeRequest`.
+        /// Acknowledge even if the lease has expired; see `AcknowledgeRequest`.
         #[prost(bool, tag = "1")]
         pub even_if_ended: bool,
     }
@@ -3903,7 +3906,7 @@ pub mod settlement {
         /// Whether this delivery counts as a failure.
         #[prost(bool, tag = "2")]
         pub failed: bool,
-        /// The next three fields are as in `ReleaseRequest`.
+        /// `error_class`, `error` and `unattempted` have the same meaning as in `ReleaseRequest`.
         #[prost(string, tag = "3")]
         pub error_class: ::prost::alloc::string::String,
         #[prost(string, tag = "4")]
@@ -3913,7 +3916,7 @@ pub mod settlement {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Rejected {
-        /// Both fields are as in `RejectRequest`.
+        /// `error` and `error_class` have the same meaning as in `RejectRequest`.
         #[prost(string, tag = "1")]
         pub error: ::prost::alloc::string::String,
         #[prost(string, tag = "2")]
@@ -4027,8 +4030,8 @@ pub mod settle_response {
 pub struct PeekRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// Start position: 0, or `next` from the previous page. In Python, `from` is a keyword:
-    /// PeekRequest(queue="jobs", \*\*{"from": page.next}).
+    /// Where the page starts: 0 for the first page, otherwise `next` from the previous response. In
+    /// Python, where `from` is a keyword, write PeekRequest(queue="jobs", \*\*{"from": page.next}).
     #[prost(uint64, tag = "2")]
     pub from: u64,
     /// Page size, 1 to 1,000; 0 means 10. The response size limit of `ReceiveRequest` also applies.
@@ -4115,7 +4118,7 @@ pub struct RedriveTask {
     pub status: i32,
     #[prost(message, optional, tag = "3")]
     pub progress: ::core::option::Option<RedriveProgress>,
-    /// As in `RedriveRequest`.
+    /// The queue to which the redrive moves messages. Empty: each message's original queue.
     #[prost(string, tag = "4")]
     pub target: ::prost::alloc::string::String,
     #[prost(bool, tag = "5")]
@@ -6371,7 +6374,7 @@ pub struct PublishRequest {
     /// the request.
     #[prost(uint32, tag = "3")]
     pub timeout_ms: u32,
-    /// Streams only: returned in the response.
+    /// Used only by `PublishStream`, which returns it in the response to this request.
     #[prost(uint64, tag = "4")]
     pub correlation_id: u64,
 }
@@ -7441,7 +7444,7 @@ pub struct GroupOffset {
 /// The fields of a request are processed in the order listed. An empty request is a heartbeat.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinGroupRequest {
-    /// Set in the first message of the stream only.
+    /// The group to join and the member's settings. Set in the first message of the stream only.
     #[prost(message, optional, tag = "1")]
     pub member: ::core::option::Option<join_group_request::Member>,
     /// Offsets to commit, at most 10,000, for partitions assigned to this member. The response carries
@@ -7562,7 +7565,7 @@ pub mod join_group_response {
 pub struct ResetOffsetsRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    /// Offsets to set. This list and `forget` are limited to 10,000 entries.
+    /// Offsets to set, at most 10,000. The same limit applies to `forget`.
     #[prost(message, repeated, tag = "2")]
     pub offsets: ::prost::alloc::vec::Vec<GroupOffset>,
     /// Partitions whose committed offsets to delete, so that the group starts there like a new group.
@@ -8399,10 +8402,10 @@ pub struct RequestRequest {
     /// Time to wait for the reply, at most 300,000; 0 means 30,000.
     #[prost(uint32, tag = "5")]
     pub timeout_ms: u32,
-    /// As in `OutgoingMessage`.
+    /// Higher priorities are delivered first. Capped at the queue's `priority_max`.
     #[prost(uint32, tag = "6")]
     pub priority: u32,
-    /// As in `OutgoingMessage`; required in a FIFO queue.
+    /// Message group, at most 128 bytes. Required in a FIFO queue.
     #[prost(string, tag = "7")]
     pub group: ::prost::alloc::string::String,
 }
@@ -8907,7 +8910,7 @@ pub struct PartitionDescription {
     /// Bytes of the stored batches.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
-    /// False if the shard's leader did not respond, in which case the offsets and size are 0.
+    /// Whether the offsets and size are known. If the partition's leader did not respond, they are 0.
     #[prost(bool, tag = "5")]
     pub known: bool,
 }
@@ -9727,8 +9730,8 @@ pub struct RoleNames {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterUserResponse {}
-/// An absent limit keeps its value, which for a user without a quota is the default of the
-/// responding node. See Quota for units and ranges.
+/// Limits that are not set here keep their values. If the user has no quota yet, they are copied
+/// from the defaults of the node that serves the call. See Quota for units and ranges.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterUserLimitsRequest {
@@ -11393,7 +11396,8 @@ pub struct ClusterHealth {
     /// Current problems, most severe first.
     #[prost(message, repeated, tag = "2")]
     pub problems: ::prost::alloc::vec::Vec<Problem>,
-    /// Current cluster time, in milliseconds since 1970, for comparison with `since_ms`.
+    /// The cluster's current time, in milliseconds since 1970. Subtract a problem's `since_ms` from it
+    /// to get the problem's age.
     #[prost(int64, tag = "3")]
     pub time_ms: i64,
 }

@@ -24,7 +24,7 @@ use crate::mutant::{self, Mutant};
 use crate::syncs::SyncMonitor;
 use crate::types::Types;
 
-/// What to do once a Raft log write has finished.
+/// The action to take once a Raft log write has finished.
 pub(crate) enum Completion {
     /// Reports to openraft that a shard's entries are flushed up to `index`.
     Appended { log: Arc<ShardLog>, index: u64, flushed: IOFlushed<Types> },

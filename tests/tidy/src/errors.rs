@@ -124,7 +124,7 @@ mod tests {
         found.sort();
         assert_eq!(found.len(), 3, "{found:?}");
         assert!(found[0].starts_with("docs/errors.md:4: no error has code 7"), "{found:?}");
-        assert!(found[1].contains("codes.rs:2: code 2 has no row"), "{found:?}");
-        assert!(found[2].contains("code.rs:1: code 1000 has no row"), "{found:?}");
+        assert!(found[2].contains("codes.rs:2: code 2 has no row"), "{found:?}");
+        assert!(found[1].contains("code.rs:1: code 1000 has no row"), "{found:?}");
     }
 }

@@ -80,8 +80,8 @@ async fn a_name_in_use_is_reported_with_its_owner() {
     node.create_queue("q", &[]).await;
     node.create("t", 1, Overrides::default()).await;
     for (name, as_queue, if_not_exists, expected) in [
-        ("q", true, false, "queue q exists: "),
-        ("t", false, false, "topic t exists: "),
+        ("q", true, false, "queue q already exists: "),
+        ("t", false, false, "topic t already exists: "),
         ("t", true, false, "topic t exists, and a queue cannot"),
         ("t", true, true, "topic t exists, and a queue cannot"),
         ("q", false, false, "queue q exists, and a topic cannot"),

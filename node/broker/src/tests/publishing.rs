@@ -189,7 +189,7 @@ async fn slow_filters_stop_at_the_timeout_of_the_call() {
     };
     let error = results[0].as_ref().expect_err("late");
     // The timeout hit during routing, so the error names the exchange and not a queue.
-    assert!(error.detail.starts_with("exchange \"x\""), "{error}");
+    assert!(error.detail.contains("in time for exchange \"x\""), "{error}");
     assert_eq!(error.kind, Kind::Unavailable);
     let results = node.session.publish(call("x", slow())).await.expect("the timeout is enough");
     assert_eq!(copies(&results), [1]);

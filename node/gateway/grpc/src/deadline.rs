@@ -118,7 +118,7 @@ mod tests {
         let never = std::future::pending::<Result<(), Error>>();
         let error = deadline("1S").within("CreateTopic", never).await.expect_err("timed out");
         assert_eq!(error.kind, Kind::Unknown);
-        assert!(error.detail.starts_with("CreateTopic"));
+        assert!(error.detail.starts_with("timed out waiting for CreateTopic"));
         let done = deadline("1S").within("CreateTopic", async { Ok(5) }).await;
         assert_eq!(done, Ok(5));
     }

@@ -110,7 +110,7 @@ fn files_with_a_bom_crlf_or_utf16_are_accepted() {
 fn validation_errors_name_the_source_of_the_value() {
     let mut layers = vec![file("[raft]\nheartbeat_ms = 3\n").unwrap()];
     let text = message(load(&layers));
-    assert_eq!(text, "raft.heartbeat_ms = 3: at least 10 (from /etc/kontiki.toml)");
+    assert_eq!(text, "raft.heartbeat_ms = 3: must be at least 10 (from /etc/kontiki.toml)");
 
     layers = variables(&[("KONTIKI_SERVER__PEER__STREAMS_MAX", "0")]).unwrap();
     let text = message(load(&layers));

@@ -49,7 +49,7 @@ pub(crate) struct QueuedRequest {
     response: oneshot::Sender<Result<GroupResponse, Error>>,
 }
 
-/// What remains to be done for a request after the group coordinator has accepted it.
+/// The remaining work for a request after the group coordinator has accepted it.
 enum PendingAction {
     Respond,
     Commit(Vec<PartitionCommit>),

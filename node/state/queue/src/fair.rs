@@ -23,7 +23,7 @@ pub(super) const LOOKAHEAD_MAX: u32 = 1_024;
 /// serves groups fairly.
 pub(super) const SKIPPED_GROUPS_MAX: usize = 1_024;
 
-/// What to do with a queue's next message, so that all message groups get a fair share of
+/// The decision on a queue's next message, so that all message groups get a fair share of
 /// deliveries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FairDecision {

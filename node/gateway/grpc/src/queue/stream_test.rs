@@ -266,7 +266,7 @@ async fn messages_released_at_shutdown_do_not_count_as_failed() {
     let (fake, status) = fixture.ended().await;
     let status = status.expect("an error status");
     assert_eq!(status.code(), tonic::Code::Unavailable);
-    assert!(status.message().contains("stopping"), "{status}");
+    assert!(status.message().contains("shutting down"), "{status}");
     let (settled, detached) = fake.with_state(|state| (state.settled.clone(), state.detached));
     assert_eq!(settled, [(1, Action::Acknowledge), (2, release_action(false))]);
     assert_eq!(detached, 1);

@@ -61,8 +61,7 @@ impl Log {
             since_ms: self.node.time_ms(),
             counts: MatchCounts::default(),
         };
-        let options = &self.node.options;
-        let retry_ms = options.fetch.retry_after_ms;
+        let (options, retry_ms) = (&self.node.options, self.node.options.fetch.retry_after_ms);
         let session = self.sessions.open(open, options.subscribe.open_max, retry_ms)?;
         let mut cursors = Cursors::new(compiled, readable);
         let joined = self.node.catalog.read(|catalog| cursors.refresh(catalog)).joined;

@@ -188,11 +188,14 @@ fn check_delay(
     if delay_ms <= 0 {
         return Ok(());
     }
+    // The texts of both rejections are part of the replies that `frozen/replay.txt` hashes.
     let limited = |span_ms| (span_ms != UNLIMITED).then_some(span_ms);
     if let Some(retention_ms) =
         limited(settings.retention_ms).filter(|retention_ms| delay_ms >= *retention_ms)
     {
-        let allowed = format!("less than {retention_ms} (the queue's retention_ms)");
+        let allowed = format!(
+            "less than {retention_ms}: it would be dropped before, for the queue's retention_ms"
+        );
         return Err(Rejection::invalid("the delay of a message", delay_ms, &allowed));
     }
     let expires_in = attributes.expires_at_ms.map(|at| at.saturating_sub(now_ms).max(0));

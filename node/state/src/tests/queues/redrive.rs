@@ -93,10 +93,7 @@ fn one_task_runs_at_a_time_and_completes_at_once_on_an_empty_queue() {
     assert_eq!(fixture.start(RedriveSpec::default()), Ok((2, RedriveStatus::Running)));
     let rejection = fixture.start(RedriveSpec::default()).unwrap_err();
     assert_eq!(rejection.code(), 155, "{rejection}");
-    assert!(
-        rejection.to_string().starts_with("redrive 2 is still running"),
-        "{rejection}"
-    );
+    assert!(rejection.to_string().starts_with("redrive 2 is still running"), "{rejection}");
     assert_eq!(fixture.cancel(2), RedriveStatus::Cancelling);
     assert_eq!(fixture.start(RedriveSpec::default()).unwrap_err().code(), 155);
     assert_eq!(fixture.cancel(2), RedriveStatus::Cancelling);
