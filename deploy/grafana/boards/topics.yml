@@ -38,6 +38,16 @@ panels:
       Record batches deleted by retention, normally at a steady rate. Reducing the retention causes a spike,
       and lagging consumers miss the deleted records.
     queries: {"{{instance}}": 'rate(kontiki_broker_retained_batches_total{@}[@])'}
+  - title: Log compaction
+    unit: cps
+    about: >-
+      Finished and failed compaction sweeps, and the records that they removed. If sweeps keep failing,
+      compacted topics grow; see the leader's log.
+    queries:
+      sweeps: 'sum(rate(kontiki_broker_compaction_sweeps_total{@}[@]))'
+      failures: 'sum(rate(kontiki_broker_compaction_failures_total{@}[@]))'
+      records removed: 'sum(rate(kontiki_broker_compacted_records_total{@}[@]))'
+    runbook: disk-space
   - title: Produce latency
     unit: s
     about: >-

@@ -12,6 +12,7 @@
 //! | `requests` | request/reply with the caller and the worker on different nodes |
 //! | `node_failures` | killing, pausing and restarting nodes during writes |
 //! | `disk` | lost and corrupt disks |
+//! | `compaction` | compacted topics: node failures, disk space, backup and restore |
 //! | `access` | authentication and authorization |
 //! | `limits` | users who exceed their quotas |
 //! | `listeners` | clients that connect through different listeners |
@@ -33,6 +34,7 @@
 mod access;
 mod backups;
 mod command_line;
+mod compaction;
 mod disk;
 mod exchanges;
 mod groups;
