@@ -47,6 +47,9 @@ impl Bug {
                 | StateMutant::CatalogLeaseNeverEnds,
             ) => Profile::Conservation,
             Self::Queues(StateMutant::RestoreReusesIds) => Profile::Restore,
+            Self::Queues(StateMutant::CompactionDropsLatest | StateMutant::TombstoneGoesFirst) => {
+                Profile::Compaction
+            }
             Self::Raft(
                 RaftMutant::PurgeDuringSnapshot
                 | RaftMutant::LeadWhileStalled

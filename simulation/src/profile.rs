@@ -45,6 +45,8 @@ pub enum Profile {
     /// Injects one scripted fault under load, and checks that writes resume and the cluster
     /// recovers within set time limits.
     Liveness,
+    /// Compacted topics only, with every kind of fault except wrong clocks.
+    Compaction,
 }
 
 impl Profile {
@@ -65,6 +67,7 @@ impl Profile {
             Self::Identity => "identity",
             Self::Restore => "restore",
             Self::Liveness => "liveness",
+            Self::Compaction => "compaction",
         }
     }
 
@@ -87,11 +90,12 @@ impl Profile {
             Self::Identity => "nodes start with older or empty disks",
             Self::Restore => "a backup is restored into a new cluster while a client keeps running",
             Self::Liveness => "writes and rebuilds finish in time during one scripted fault",
+            Self::Compaction => "compacted topics only, with every kind of fault but wrong clocks",
         }
     }
 
     /// All profiles.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -105,6 +109,7 @@ impl Profile {
         Self::Identity,
         Self::Restore,
         Self::Liveness,
+        Self::Compaction,
     ];
 
     /// Returns the profile to run for a seed. This is `self`, except that `swarm` runs a
@@ -178,6 +183,7 @@ impl SeedParams {
             Profile::Leases => params.with_long_leases(node_count),
             Profile::Amqp => Self { clients: Suite::Amqp.clients().to_vec(), ..params },
             Profile::Groups => Self { clients: Suite::Groups.clients().to_vec(), ..params },
+            Profile::Compaction => Self { clients: vec![Workload::KeyedWriter; 3], ..params },
             Profile::Conservation => Self { work_ms: work_ms(15_000), ..params.with_ledgers() },
             Profile::Identity => {
                 Self { work_ms: work_ms(15_000), ..params.with_replaced_disks(node_count) }
@@ -209,7 +215,11 @@ impl SeedParams {
             Profile::Calm | Profile::Default => 4_000,
             Profile::Nemesis | Profile::Liveness => 1_000,
             Profile::Disk | Profile::Membership | Profile::Leases | Profile::Restore => 3_000,
-            Profile::Groups | Profile::Amqp | Profile::Conservation | Profile::Identity => 2_000,
+            Profile::Groups
+            | Profile::Amqp
+            | Profile::Conservation
+            | Profile::Identity
+            | Profile::Compaction => 2_000,
             Profile::Swarm => rng.random_range(1_500..8_000),
         };
         let clients = clients(seed, &mut rng);
@@ -395,7 +405,8 @@ impl SeedParams {
             | Profile::Conservation
             | Profile::Identity
             | Profile::Restore
-            | Profile::Liveness => 1,
+            | Profile::Liveness
+            | Profile::Compaction => 1,
         }
     }
 }
@@ -418,6 +429,8 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
         Profile::Liveness => vec![SCENARIO.name],
         Profile::Restore => vec!["partition", "restart", "power-loss"],
         Profile::Default | Profile::Amqp => all.collect(),
+        // A wrong clock could expire a tombstone during a short read.
+        Profile::Compaction => all.filter(|name| !name.starts_with("clock-")).collect(),
         Profile::Nemesis | Profile::Groups => KINDS
             .iter()
             .filter(|kind| !kind.loses_data && !kind.dedicated)

@@ -63,3 +63,8 @@ pub const SHARED: [&str; 2] = ["shared.a", "shared.b"];
 pub const GROUPS: [&str; 2] = ["readers", "others"];
 /// Time limit, after the faults end, for each partition to have an owner and be read to its end.
 pub const GROUP_SETTLE_MS: u64 = 30_000;
+
+/// The `delete_retention_ms` of compacted topics.
+pub const DELETE_RETENTION_MS: u64 = 2_000;
+/// Time limit, after the faults and the writes end, for a topic to be fully compacted.
+pub const COMPACTED_WITHIN_MS: u64 = 45_000;

@@ -121,6 +121,7 @@ pub fn call(call: &Call) -> String {
         }
         Call::Amqp(call) => format!("{call:?} over AMQP"),
         Call::Ledger(call) => truncate(&format!("{call:?}"), TEXT_CHARS_MAX),
+        Call::Compaction(call) => format!("{call:?} on a compacted topic"),
         Call::Count { queue } => format!("count {queue}"),
         Call::Group { group, call } => format!("{}, {group}{}", call.name(), group_arguments(call)),
     }
@@ -213,6 +214,10 @@ fn response(response: &OpResponse) -> String {
             format!("{} {}", part(at), offsets.join(", "))
         }
         OpResponse::Messages(messages) => format!("{} messages", messages.len()),
+        OpResponse::Scanned(scan) => {
+            let end = truncate(scan.error.as_deref().unwrap_or("complete"), TEXT_CHARS_MAX);
+            format!("{} records below offset {}, {end}", scan.records.len(), scan.next)
+        }
         OpResponse::Counted(counts) => format!("{counts:?}"),
         OpResponse::Group(response) => group_response(response),
         OpResponse::Sent { message_id, duplicate } => {

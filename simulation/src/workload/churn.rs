@@ -81,6 +81,7 @@ pub(super) async fn execute(client: &Client, call: Call) -> Result<OpResponse, E
         | Call::Count { .. }
         | Call::Amqp(_)
         | Call::Ledger(_)
+        | Call::Compaction(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => unreachable!("not a topic administration call"),
     }

@@ -5,6 +5,7 @@ mod all_nodes;
 mod amqp;
 mod bindings;
 mod churn;
+mod compaction;
 mod delete_records;
 mod direct;
 mod exchanges;
@@ -125,6 +126,8 @@ pub enum Workload {
     BusyWriter,
     /// Writes a few megabytes once, to make snapshots large.
     BallastWriter,
+    /// Writes values and tombstones to its own compacted topic, and reads the topic back.
+    KeyedWriter,
 }
 
 impl Workload {
@@ -292,6 +295,7 @@ pub async fn run(kind: Workload, context: Context) -> Result<(), String> {
         Workload::BindingPublisher => Box::pin(ledger::bindings::run(context)).await?,
         Workload::LeaderOnlyProducer => Box::pin(ledger::producers::run(context)).await?,
         Workload::Restorer => Box::pin(ledger::restore::run(context)).await?,
+        Workload::KeyedWriter => Box::pin(compaction::run(context)).await?,
         Workload::SteadyWriter | Workload::BusyWriter => Box::pin(load::write(context)).await,
         Workload::BallastWriter => Box::pin(load::store_ballast(context)).await,
     }

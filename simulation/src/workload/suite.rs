@@ -159,6 +159,7 @@ impl Workload {
             | Self::GroupFeeder
             | Self::GroupMember
             | Self::GroupReader
+            | Self::KeyedWriter
             | Self::AllNodesWriter
             | Self::AllNodesReader => (20, base_max_ms),
         }

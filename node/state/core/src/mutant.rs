@@ -1,7 +1,7 @@
-//! Mutants: deliberate bugs in queues, exchanges, subscriptions and groups, which prove that the
-//! simulation's checks can fail. They are compiled only with the feature `mutants`, which no
-//! release build has, and each is inactive until enabled. All replicas have the same bug, so only
-//! client-visible behavior can reveal it.
+//! Mutants: deliberate bugs in queues, exchanges, subscriptions, groups and log compaction, which
+//! prove that the simulation's checks can fail. They are compiled only with the feature `mutants`,
+//! which no release build has, and each is inactive until enabled. All replicas have the same bug,
+//! so only client-visible behavior can reveal it.
 
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +60,10 @@ pub enum Mutant {
     DeleteDropsOutbox,
     /// A restored cluster reissues the receipts and producer ids of the old one.
     RestoreReusesIds,
+    /// A compaction sweep occasionally also removes the newest record of a key.
+    CompactionDropsLatest,
+    /// A compaction sweep removes a tombstone but keeps the older values of its key.
+    TombstoneGoesFirst,
 }
 
 /// Whether this deliberate bug is enabled in this process.
@@ -75,7 +79,7 @@ pub use self::armed::{arm, is};
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 28] = [
         Self::DeliverEarly,
         Self::AcknowledgedComesBack,
         Self::LeaseEndsEarly,
@@ -102,6 +106,8 @@ impl Mutant {
         Self::FoundsAgain,
         Self::DeleteDropsOutbox,
         Self::RestoreReusesIds,
+        Self::CompactionDropsLatest,
+        Self::TombstoneGoesFirst,
     ];
 
     /// Returns the mutant's command-line name.
@@ -134,6 +140,8 @@ impl Mutant {
             Self::FoundsAgain => "empty-disk-founds-again",
             Self::DeleteDropsOutbox => "queue-delete-drops-outbox",
             Self::RestoreReusesIds => "restore-reuses-ids",
+            Self::CompactionDropsLatest => "compaction-drops-latest",
+            Self::TombstoneGoesFirst => "compaction-tombstone-goes-first",
         }
     }
 }

@@ -5,6 +5,7 @@ use super::acknowledged_not_lost::ACKNOWLEDGED_NOT_LOST;
 use super::attempts_exact::{ATTEMPTS_EXACT, NO_MORE_THAN_ASKED};
 use super::catalog_linearizable::CATALOG_LINEARIZABLE;
 use super::channels::{CONFIRMED_UNTIL_ACKED, REDELIVERED_SAYS_SO};
+use super::compaction_keeps_latest::COMPACTION_KEEPS_LATEST;
 use super::dead_lettered_everywhere::DEAD_LETTERED_EVERYWHERE;
 use super::deleted_stay_deleted::DELETED_STAY_DELETED;
 use super::full_disks::FULL_DISKS;
@@ -66,6 +67,7 @@ pub const ALL: &[&Check] = &[
     &WATERMARK_MONOTONIC,
     &READS_ARE_LINEARIZABLE,
     &DELETED_STAY_DELETED,
+    &COMPACTION_KEEPS_LATEST,
     &ONE_LEASE_AT_A_TIME,
     &SETTLED_STAYS_SETTLED,
     &MESSAGES_NOT_LOST,

@@ -85,6 +85,7 @@ fn topic_of(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
         | Call::Count { .. }
         | Call::Amqp(_)
         | Call::Ledger(_)
+        | Call::Compaction(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => None,
     }

@@ -8,6 +8,7 @@ mod all;
 mod attempts_exact;
 mod catalog_linearizable;
 mod channels;
+mod compaction_keeps_latest;
 mod dead_lettered_everywhere;
 mod deleted_stay_deleted;
 mod full_disks;

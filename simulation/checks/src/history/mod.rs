@@ -5,6 +5,7 @@
 //! be checked too.
 
 mod amqp;
+mod compaction;
 mod group;
 mod ledger;
 pub mod linearizable;
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::amqp::AmqpCall;
+pub use self::compaction::{CompactionCall, KeyedRecord, Scan};
 pub use self::group::{Assignment, GroupCall, GroupResponse};
 pub use self::ledger::{LedgerCall, Limit};
 pub use self::recorder::Recorder;
@@ -211,6 +213,8 @@ pub enum Call {
     Amqp(AmqpCall),
     /// An operation of a test client that tracks what happens to each message it sends.
     Ledger(LedgerCall),
+    /// An operation on a compacted topic.
+    Compaction(CompactionCall),
     /// An operation of a consumer group member.
     Group {
         /// The group name.
@@ -317,6 +321,7 @@ impl Call {
             Self::Count { .. } => "count",
             Self::Amqp(call) => call.name(),
             Self::Ledger(call) => call.name(),
+            Self::Compaction(call) => call.name(),
             Self::Group { call, .. } => call.name(),
         }
     }
@@ -412,6 +417,8 @@ pub enum OpResponse {
     Group(GroupResponse),
     /// The messages that a [`Call::Ledger`] operation reports, for example those that it received.
     Messages(Vec<RecordName>),
+    /// Response to [`CompactionCall::Read`].
+    Scanned(Scan),
 }
 
 /// The message counters of a queue.

@@ -42,7 +42,10 @@ enum Settlement {
 
 /// Retries an idempotent request until it succeeds, at most `ATTEMPTS_MAX` times. `step` names it
 /// in the error.
-async fn retry<T>(step: &str, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, String> {
+pub(super) async fn retry<T>(
+    step: &str,
+    attempt: impl AsyncFn() -> Result<T, Error>,
+) -> Result<T, String> {
     let mut attempts = 1;
     loop {
         match Box::pin(attempt()).await {

@@ -110,6 +110,7 @@ impl<'a> TopicOp<'a> {
             | Call::Count { .. }
             | Call::Amqp(_)
             | Call::Ledger(_)
+            | Call::Compaction(_)
             | Call::Group { .. }
             | Call::DeleteRecords { .. } => None,
         }
