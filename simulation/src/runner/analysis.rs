@@ -12,7 +12,7 @@ use super::one::OneArgs;
 use super::parallel::{CancelFlag, JobEvent, in_parallel};
 use super::run_config::RunConfig;
 use super::scratch::ScratchDir;
-use super::shrink::{ShrinkResult, shrink};
+use super::{ShrinkResult, shrink};
 use super::{names, terminal};
 use crate::report::{Details, Failure, RunResult, timeline};
 

@@ -4,7 +4,7 @@
 //! * [`RunConfig`]: the inputs of a run; `one` runs in the child process, `child` in the parent
 //! * `parallel`: runs several child processes concurrently
 //! * `batch`, `replay`, `determinism`, `mutants`, `list`: the commands
-//! * `analysis`: failure analysis, which uses `shrink`
+//! * `analysis`: failure analysis, which uses [`shrink`]
 //! * `names`: the names accepted on the command line
 //!
 //! Nothing in this module is simulated: it uses real time, threads and files.
@@ -17,7 +17,6 @@ mod determinism;
 mod list;
 mod mutants;
 mod names;
-mod numbers;
 mod one;
 mod orphan;
 mod parallel;
@@ -25,7 +24,6 @@ mod progress;
 mod replay;
 mod run_config;
 mod scratch;
-mod shrink;
 pub mod terminal;
 
 pub use self::batch::{BatchArgs, Output, run as batch};
@@ -33,12 +31,11 @@ pub use self::child::{ChildArgs, ChildOutcome, Spawner};
 pub use self::determinism::{DeterminismArgs, run as check_determinism};
 pub use self::list::list;
 pub use self::mutants::{MutantsArgs, run as mutants};
-pub use self::numbers::FaultNumbers;
 pub use self::one::{OneArgs, announce, run as one};
 pub use self::parallel::CancelFlag;
 pub use self::replay::{ReplayArgs, run as replay};
 pub use self::run_config::{RunConfig, RunTemplate};
-pub use self::shrink::{ShrinkResult, shrink};
+pub use crate::report::{FaultNumbers, ShrinkResult, shrink};
 
 /// The result of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
+use super::FaultNumbers;
 use super::names::{mutant_parser, profile_parser};
-use super::numbers::FaultNumbers;
 
 /// The settings shared by all simulation runs over a range of seeds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
