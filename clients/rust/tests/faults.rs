@@ -296,6 +296,31 @@ async fn a_consumer_reads_everything_once_while_streams_break() {
 }
 
 #[tokio::test]
+async fn a_consumer_reads_a_compacted_log_after_every_seek() {
+    const KEPT: [u64; 6] = [2, 3, 7, 8, 12, 15];
+    let cluster = Cluster::start().await;
+    let client = client(&cluster);
+    let producer = client.producer(ProducerOptions::default()).await.unwrap();
+    for number in 0..16 {
+        assert!(outcomes(send(&producer, number..number + 1).await).await[0].is_ok());
+    }
+    let base_offset = |batch: &[u8]| u64::from_be_bytes(*batch.first_chunk().unwrap());
+    cluster.state.lock().unwrap().log.retain(|batch| KEPT.contains(&base_offset(batch)));
+    let mut consumer = client.consumer(ConsumerOptions::default()).unwrap();
+    for from in 0..16 {
+        // Responses for this position may still be in flight after the seek below.
+        consumer.assign("t", 0, Position::Offset(8)).await.unwrap();
+        assert_eq!(consumer.next().await.unwrap().records[0].offset, 8);
+        consumer.assign("t", 0, Position::Offset(from)).await.unwrap();
+        let mut read = Vec::new();
+        while read.last() != KEPT.last() {
+            read.extend(consumer.next().await.unwrap().records.iter().map(|record| record.offset));
+        }
+        assert_eq!(read, KEPT.into_iter().filter(|at| *at >= from).collect::<Vec<_>>());
+    }
+}
+
+#[tokio::test]
 async fn a_timestamp_lookup_does_not_skip_concurrent_records() {
     let cluster = Cluster::start().await;
     let client = client(&cluster);

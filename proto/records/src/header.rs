@@ -69,7 +69,8 @@ pub enum TimestampType {
 /// The decoded header of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record. Not covered by the checksum.
+    /// Offset of the first record, unless compaction has removed that record. Not covered by the
+    /// checksum.
     pub base_offset: i64,
     /// Size of the whole batch in bytes, including the header.
     pub batch_bytes: u32,
@@ -102,8 +103,8 @@ impl BatchHeader {
     ///
     /// # Errors
     /// [`Error::Truncated`] if there are fewer than 61 bytes. [`Error::Invalid`] for a length below
-    /// 49, a magic other than 2, unknown attribute bits or codec, zero records, non-consecutive
-    /// offsets, a producer without epoch or sequence, or a transaction without a producer.
+    /// 49, a magic other than 2, unknown attribute bits or codec, zero records, more records
+    /// than offsets, a producer without epoch or sequence, or a transaction without a producer.
     pub fn peek(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let mut reader = Reader::new(reader.take("batch header", HEADER_BYTES)?);
@@ -142,6 +143,22 @@ impl BatchHeader {
             max_timestamp,
             producer: checked_producer(producer, control, transactional)?,
             record_count,
+        })
+    }
+
+    /// Checks that the batch has a record at each of its offsets, as a produced batch must. Only
+    /// compaction creates sparse batches.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the batch is sparse.
+    pub fn check_dense(&self) -> Result<(), Error> {
+        if self.last_offset_delta == self.record_count.saturating_sub(1) {
+            return Ok(());
+        }
+        Err(Error::Invalid {
+            field: "last_offset_delta",
+            value: i64::from(self.last_offset_delta),
+            expected: "record_count - 1 (offsets must be consecutive)",
         })
     }
 
@@ -257,11 +274,11 @@ fn record_count(count: i32) -> Result<u32, Error> {
 fn checked_offset_delta(last_offset_delta: i32, record_count: u32) -> Result<u32, Error> {
     u32::try_from(last_offset_delta)
         .ok()
-        .filter(|delta| *delta == record_count.saturating_sub(1))
+        .filter(|delta| *delta >= record_count.saturating_sub(1))
         .ok_or(Error::Invalid {
             field: "last_offset_delta",
             value: i64::from(last_offset_delta),
-            expected: "record_count - 1 (offsets must be consecutive)",
+            expected: "record_count - 1 (or more in a compacted batch)",
         })
 }
 

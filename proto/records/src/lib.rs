@@ -7,6 +7,7 @@
 //! | [`batch`](Batch) | a validated batch; patching of the fields that its checksum does not cover |
 //! | [`builder`](BatchBuilder) | encoding of records into a batch |
 //! | [`record`](Record) | lazy, zero-copy decoding of records |
+//! | [`retain`](Batch::retain) | removal of records from a batch, for log compaction |
 //! | [`validate`](validate_records) | full validation of an untrusted batch |
 //! | [`compression`](Compression) | the four codecs, each with a limit on the decompressed size |
 //! | [`control`](ControlMarker) | transaction markers |
@@ -30,6 +31,7 @@ mod header;
 mod limits;
 mod partitioner;
 mod record;
+mod retain;
 mod validate;
 mod varint;
 mod wire;
@@ -46,4 +48,5 @@ pub use header::{BatchHeader, HEADER_BYTES, PREFIX_BYTES, Producer, TimestampTyp
 pub use limits::Limits;
 pub use partitioner::{murmur2, partition_for_key};
 pub use record::{Header, HeaderRefs, Headers, Record, RecordIter, RecordRef, RecordRefs};
-pub use validate::{inspect_records, validate_records};
+pub use retain::Retained;
+pub use validate::{inspect_records, validate_records, visit_records};

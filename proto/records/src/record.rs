@@ -140,11 +140,18 @@ pub struct RecordRef<'a> {
 struct Cursor {
     header: BatchHeader,
     headers_max: u32,
+    /// Index of the next record.
     next: u32,
+    /// Lowest valid offset delta of the next record.
+    delta_min: i64,
     ended: bool,
 }
 
 impl Cursor {
+    fn new(header: BatchHeader, headers_max: u32) -> Self {
+        Self { header, headers_max, next: 0, delta_min: 0, ended: false }
+    }
+
     /// Decodes the next record from the front of `rest`.
     fn step<'a>(&mut self, rest: &mut &'a [u8]) -> Option<Result<RecordRef<'a>, Error>> {
         if self.ended {
@@ -164,7 +171,7 @@ impl Cursor {
         Some(decoded)
     }
 
-    fn decode<'a>(&self, reader: &mut Reader<'a>) -> Result<RecordRef<'a>, Error> {
+    fn decode<'a>(&mut self, reader: &mut Reader<'a>) -> Result<RecordRef<'a>, Error> {
         let length = reader.varint("record length")?;
         let length = usize::try_from(length).map_err(|_| Error::Invalid {
             field: "record length",
@@ -198,15 +205,22 @@ impl Cursor {
         }
     }
 
-    fn offset(&self, delta: i32) -> Result<i64, Error> {
-        if i64::from(delta) != i64::from(self.next) {
-            return Err(Error::Invalid {
-                field: "offset delta",
-                value: i64::from(delta),
-                expected: "the index of the record in its batch (offsets must be consecutive)",
-            });
+    /// Returns the offset of the next record. Its delta must leave an offset for each later record,
+    /// so in a dense batch it must equal the record's index.
+    fn offset(&mut self, delta: i32) -> Result<i64, Error> {
+        let delta = i64::from(delta);
+        let later = self.header.record_count.saturating_sub(self.next).saturating_sub(1);
+        let delta_max = i64::from(self.header.last_offset_delta.saturating_sub(later));
+        if !(self.delta_min..=delta_max).contains(&delta) {
+            let expected = if self.header.check_dense().is_ok() {
+                "the index of the record in its batch (offsets must be consecutive)"
+            } else {
+                "strictly increasing deltas up to last_offset_delta"
+            };
+            return Err(Error::Invalid { field: "offset delta", value: delta, expected });
         }
-        self.header.base_offset.checked_add(i64::from(delta)).ok_or(Error::Invalid {
+        self.delta_min = delta.saturating_add(1);
+        self.header.base_offset.checked_add(delta).ok_or(Error::Invalid {
             field: "base_offset",
             value: self.header.base_offset,
             expected: "a value low enough that the record offsets do not overflow",
@@ -254,8 +268,7 @@ pub struct RecordIter {
 
 impl RecordIter {
     pub(crate) fn new(header: BatchHeader, bytes: Bytes, headers_max: u32) -> Self {
-        let cursor = Cursor { header, headers_max, next: 0, ended: false };
-        Self { cursor, bytes, position: 0 }
+        Self { cursor: Cursor::new(header, headers_max), bytes, position: 0 }
     }
 
     /// Returns the uncompressed size of the remaining records in bytes.
@@ -298,8 +311,12 @@ pub struct RecordRefs<'a> {
 
 impl<'a> RecordRefs<'a> {
     pub(crate) fn new(header: BatchHeader, bytes: &'a [u8], headers_max: u32) -> Self {
-        let cursor = Cursor { header, headers_max, next: 0, ended: false };
-        Self { cursor, rest: bytes }
+        Self { cursor: Cursor::new(header, headers_max), rest: bytes }
+    }
+
+    /// Returns the uncompressed size of the remaining records in bytes.
+    pub(crate) fn bytes_left(&self) -> usize {
+        self.rest.len()
     }
 }
 

@@ -8,6 +8,7 @@ mod bombs;
 mod format;
 mod frozen;
 mod known;
+mod sparse;
 mod untrusted;
 
 const TIME: i64 = 1_700_000_000_000;

@@ -1,6 +1,6 @@
 //! Full validation of an untrusted batch: every record is decoded once and discarded.
 
-use crate::{Batch, ControlMarker, Decompressor, Error, Limits};
+use crate::{Batch, ControlMarker, Decompressor, Error, Limits, RecordRef};
 
 /// Validates the records against the header: the record count, consecutive offset deltas from 0,
 /// UTF-8 header names, no trailing bytes, and exactly one marker in a control batch. Returns the
@@ -25,13 +25,29 @@ pub fn inspect_records(
     batch: &Batch,
     limits: &Limits,
     decompressor: &mut Decompressor,
+    on_header: impl FnMut(&[u8]),
+) -> Result<i64, Error> {
+    visit_records(batch, limits, decompressor, |_| {}, on_header)
+}
+
+/// Like [`inspect_records`], but also calls `on_record` with every record.
+///
+/// # Errors
+/// Same as [`validate_records`].
+pub fn visit_records(
+    batch: &Batch,
+    limits: &Limits,
+    decompressor: &mut Decompressor,
+    mut on_record: impl FnMut(&RecordRef<'_>),
     mut on_header: impl FnMut(&[u8]),
 ) -> Result<i64, Error> {
-    let decompressed = batch.decompressed(limits, decompressor)?;
     let header = batch.header();
+    header.check_dense()?;
+    let decompressed = batch.decompressed(limits, decompressor)?;
     let mut largest = i64::MIN;
     for (record, index) in batch.record_refs(&decompressed, limits).zip(0_u32..) {
         let record = record?;
+        on_record(&record);
         largest = largest.max(record.timestamp);
         for (name, _) in record.headers.iter() {
             check_header_name(name).map_err(|error| error.in_record(index))?;

@@ -11,12 +11,13 @@ pub(crate) struct DecodedRecords {
     pub(crate) records: Vec<ConsumedRecord>,
     /// The next offset to read.
     pub(crate) next: u64,
-    /// Whether a batch began after the expected offset, leaving a gap. This can happen if the batch
-    /// was fetched before a seek.
+    /// Whether the first batch began after the expected offset. Either compaction has removed the
+    /// records in between, or the batches were fetched before a seek.
     pub(crate) gap: bool,
 }
 
-/// Decodes the records of `batches` from offset `start_offset` on.
+/// Decodes the records of one response from offset `start_offset` on. Gaps between its batches are
+/// always due to compaction.
 ///
 /// # Errors
 /// Returns INVALID if a batch is corrupt or its decompressed size exceeds the limit.
@@ -27,7 +28,7 @@ pub(crate) fn decode(
     decompressor: &mut Decompressor,
 ) -> Result<DecodedRecords, Error> {
     let mut decoded = DecodedRecords { records: Vec::new(), next: start_offset, gap: false };
-    for bytes in batches {
+    for (index, bytes) in batches.into_iter().enumerate() {
         let batch = Batch::parse(bytes, limits)?;
         let header = batch.header();
         let begin = u64::try_from(header.base_offset).unwrap_or(0);
@@ -37,10 +38,7 @@ pub(crate) fn decode(
             // before a seek.
             continue;
         }
-        if begin > decoded.next {
-            decoded.gap = true;
-            return Ok(decoded);
-        }
+        decoded.gap |= index == 0 && begin > start_offset;
         if !header.control {
             decoded.records.reserve(header.record_count as usize);
             for record in batch.records_with(limits, decompressor)? {
@@ -66,7 +64,7 @@ pub(crate) fn decode(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kontiki_records::{BatchBuilder, Compression, Header};
+    use kontiki_records::{BatchBuilder, Compression, Header, Retained};
 
     fn batch(base_offset: i64, values: &[&str], compression: Compression) -> Bytes {
         let mut builder = BatchBuilder::new(Limits::default());
@@ -103,7 +101,21 @@ mod tests {
         assert_eq!((offsets(&out), out.next, out.gap), (vec![], 5, false));
         let after = batch(9, &["a"], Compression::None);
         let out = decoded(vec![after], 5);
-        assert_eq!((offsets(&out), out.next, out.gap), (vec![], 5, true));
+        assert_eq!((offsets(&out), out.next, out.gap), (vec![9], 10, true));
+    }
+
+    #[test]
+    fn a_compacted_log_decodes_from_every_offset() {
+        let limits = Limits::default();
+        let dense = Batch::parse(batch(10, &["a"; 5], Compression::None), &limits).unwrap();
+        let kept = dense.retain(&limits, &mut Decompressor::default(), |it| it.offset % 2 == 1);
+        let Ok(Retained::Some(sparse)) = kept else { panic!("expected a sparse batch") };
+        let batches = vec![sparse.into_bytes(), batch(20, &["b"], Compression::None)];
+        for from in 5..=20 {
+            let out = decoded(batches.clone(), from);
+            let expected: Vec<u64> = [11, 13, 20].into_iter().filter(|at| *at >= from).collect();
+            assert_eq!((offsets(&out), out.next, out.gap), (expected, 21, from < 10));
+        }
     }
 
     #[test]

@@ -3,6 +3,11 @@
 //! One task runs the stream. It reads a response only when the prefetch buffer has room, so a full
 //! buffer never blocks it from handling commands. When the stream ends, the task reports where each
 //! partition must resume, and exits.
+//!
+//! A response does not identify the request that opened its partition. If it starts after the
+//! expected offset, either compaction has removed records, or it was fetched before a seek. Such a
+//! gap is accepted only if no earlier position can have responses in flight. Otherwise the task
+//! ends the stream, and its partitions resume on a new one, where the gap is unambiguous.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -60,6 +65,17 @@ impl FreedCredit {
 struct FetchPosition {
     generation: u64,
     next: u64,
+    /// Whether the stream may still deliver responses for an earlier position in this partition.
+    may_be_stale: bool,
+}
+
+/// The reason why a fetch stream ended without an error.
+#[derive(Debug)]
+enum StreamEnd {
+    /// The consumer was dropped.
+    Dropped,
+    /// The partitions must resume on a new stream.
+    Restart,
 }
 
 /// The task that runs the fetch stream to one node.
@@ -75,16 +91,19 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Runs until the stream breaks or the consumer is dropped.
+    /// Runs until the stream breaks or must be replaced, or the consumer is dropped.
     pub(crate) async fn run(mut self) {
         let mut session = FetchSession::new(&self.options);
         let ended = self.serve(&mut session).await;
         let error = match ended {
-            Ok(()) => return,
-            Err(error) => error,
+            Ok(StreamEnd::Dropped) => return,
+            Ok(StreamEnd::Restart) => None,
+            Err(error) => {
+                tracing::debug!(address = %self.address, %error, "fetch stream failed");
+                self.client.pool().discard(&self.address);
+                Some(error)
+            }
         };
-        tracing::debug!(address = %self.address, %error, "fetch stream failed");
-        self.client.pool().discard(&self.address);
         // Process the commands that are still queued, so that the partitions they open are reported
         // as closed too.
         self.commands.close();
@@ -97,8 +116,8 @@ impl Reader {
                 return;
             }
         }
-        for (key, FetchPosition { generation, next }) in session.positions {
-            let error = Some(error.clone());
+        for (key, FetchPosition { generation, next, .. }) in session.positions {
+            let error = error.clone();
             if self
                 .events
                 .send(ReaderEvent::PartitionClosed { key, generation, next, error })
@@ -113,7 +132,7 @@ impl Reader {
         let _ = self.events.send(exited).await;
     }
 
-    async fn serve(&mut self, session: &mut FetchSession) -> Result<(), Error> {
+    async fn serve(&mut self, session: &mut FetchSession) -> Result<StreamEnd, Error> {
         let channel = self.client.pool().get(&self.address).await?;
         let (requests, outgoing) = mpsc::channel(REQUESTS_MAX);
         // The first request grants the initial credit and selects the format of the returned
@@ -134,7 +153,7 @@ impl Reader {
             let has_capacity = requests.capacity() > 0;
             tokio::select! {
                 command = self.commands.recv(), if has_capacity => {
-                    let Some(command) = command else { return Ok(()) };
+                    let Some(command) = command else { return Ok(StreamEnd::Dropped) };
                     let effects = session.handle_command(command);
                     // `has_capacity` rules out a full channel. A closed one is reported when the
                     // response stream ends.
@@ -148,7 +167,7 @@ impl Reader {
                         .for_each(|credit| drop(requests.try_send(credit)));
                 }
                 permit = self.items.clone().reserve_owned(), if slot.is_none() => {
-                    let Ok(permit) = permit else { return Ok(()) };
+                    let Ok(permit) = permit else { return Ok(StreamEnd::Dropped) };
                     slot = Some(permit);
                 }
                 response = responses.message(), if slot.is_some() => {
@@ -159,6 +178,7 @@ impl Reader {
                     match session.handle_response(response) {
                         FetchOutput::Item(item) => drop(slot.take().map(|slot| slot.send(*item))),
                         FetchOutput::ReaderEvent(event) => drop(self.events.send(event).await),
+                        FetchOutput::Restart => return Ok(StreamEnd::Restart),
                         FetchOutput::Nothing => {}
                     }
                 }
@@ -176,6 +196,8 @@ struct CommandEffects {
 enum FetchOutput {
     Item(Box<PrefetchItem>),
     ReaderEvent(ReaderEvent),
+    /// The response has a gap that may be due to a seek, so the stream must be replaced.
+    Restart,
     Nothing,
 }
 
@@ -183,6 +205,9 @@ enum FetchOutput {
 #[derive(Debug)]
 struct FetchSession {
     positions: HashMap<PartitionKey, FetchPosition>,
+    /// Whether any partition was closed on this stream. A single flag, unlike a set of closed
+    /// partitions, needs no size limit, and costs only an occasional extra restart.
+    has_closed: bool,
     freed_credit: Arc<FreedCredit>,
     credit_bytes: u32,
     partition_bytes_max: u32,
@@ -201,6 +226,7 @@ impl FetchSession {
         };
         Self {
             positions: HashMap::new(),
+            has_closed: false,
             freed_credit: Arc::default(),
             credit_bytes: options.credit_bytes,
             partition_bytes_max: options.partition_bytes_max,
@@ -236,7 +262,9 @@ impl FetchSession {
                     offset,
                     max_bytes: self.partition_bytes_max,
                 };
-                self.positions.insert(key, FetchPosition { generation, next: offset });
+                let may_be_stale = self.has_closed || self.positions.contains_key(&key);
+                let position = FetchPosition { generation, next: offset, may_be_stale };
+                self.positions.insert(key, position);
                 let request = Some(Request::Open(Open { partition: Some(partition) }));
                 CommandEffects {
                     request: Some(v1::FetchStreamRequest { request, format }),
@@ -248,7 +276,7 @@ impl FetchSession {
                 let Some(position) = position.filter(|open| open.generation == generation) else {
                     return CommandEffects { request: None, event: None };
                 };
-                self.positions.remove(&key);
+                self.close(&key);
                 let close = Close { topic: key.0.to_string(), partition: key.1 };
                 let request = Some(Request::Close(close));
                 let next = position.next;
@@ -257,6 +285,11 @@ impl FetchSession {
                 CommandEffects { request: Some(v1::FetchStreamRequest { request, format }), event }
             }
         }
+    }
+
+    fn close(&mut self, key: &PartitionKey) {
+        self.positions.remove(key);
+        self.has_closed = true;
     }
 
     fn handle_response(&mut self, response: v1::FetchStreamResponse) -> FetchOutput {
@@ -272,7 +305,7 @@ impl FetchSession {
             self.freed_credit.add(used);
             return FetchOutput::Nothing;
         };
-        let FetchPosition { generation, next } = position;
+        let FetchPosition { generation, next, may_be_stale } = position;
         let decoded = match part.error {
             Some(error) => Err(error.into()),
             None => decode::decode(part.batches, next, &self.limits, &mut self.decompressor),
@@ -281,7 +314,7 @@ impl FetchSession {
             Ok(decoded) => decoded,
             Err(error) => {
                 self.freed_credit.add(used);
-                self.positions.remove(&key);
+                self.close(&key);
                 return FetchOutput::ReaderEvent(ReaderEvent::PartitionClosed {
                     key,
                     generation,
@@ -290,21 +323,11 @@ impl FetchSession {
                 });
             }
         };
-        let advanced = next > position.next;
-        self.positions.insert(key.clone(), FetchPosition { generation, next });
-        if gap && !advanced {
-            self.freed_credit.add(used);
-            self.positions.remove(&key);
-            let message =
-                format!("fetch from {}/{} skipped records after offset {next}", key.0, key.1);
-            let error = Some(Error::new(v1::ErrorKind::Unavailable, message));
-            return FetchOutput::ReaderEvent(ReaderEvent::PartitionClosed {
-                key,
-                generation,
-                next,
-                error,
-            });
+        if gap && may_be_stale {
+            return FetchOutput::Restart;
         }
+        let advanced = next > position.next;
+        self.positions.insert(key.clone(), FetchPosition { next, ..position });
         if !advanced {
             self.freed_credit.add(used);
             return FetchOutput::Nothing;

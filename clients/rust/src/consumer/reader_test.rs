@@ -64,16 +64,36 @@ async fn discarded_responses_free_their_credit() {
 }
 
 #[tokio::test]
-async fn a_gap_or_an_error_closes_the_partition() {
+async fn gaps_are_skipped_on_a_new_stream() {
     let mut session = session();
-    open(&mut session, 4, 7);
-    let FetchOutput::ReaderEvent(ReaderEvent::PartitionClosed { generation, next, error, .. }) =
-        session.handle_response(message(9, 1, 1))
-    else {
-        panic!("expected the gap to close the partition")
-    };
-    assert_eq!((generation, next), (4, 7));
-    assert!(error.is_some_and(|error| error.is_retriable()));
+    open(&mut session, 1, 7);
+    for base_offset in [9, 20] {
+        assert!(matches!(
+            session.handle_response(message(base_offset, 1, 1)),
+            FetchOutput::Item(_)
+        ));
+    }
+    assert_eq!(session.positions[&key()].next, 21);
+}
+
+#[tokio::test]
+async fn a_gap_after_a_seek_restarts_the_stream_without_skipping() {
+    for closes in [false, true] {
+        let mut session = session();
+        open(&mut session, 1, 0);
+        if closes {
+            session.handle_command(ReaderCommand::Close { key: key(), generation: 1 });
+        }
+        open(&mut session, 2, 7);
+        assert!(matches!(session.handle_response(message(7, 1, 1)), FetchOutput::Item(_)));
+        assert!(matches!(session.handle_response(message(9, 1, 1)), FetchOutput::Restart));
+        assert_eq!(session.positions[&key()].next, 8);
+    }
+}
+
+#[tokio::test]
+async fn an_error_closes_the_partition() {
+    let mut session = session();
     open(&mut session, 5, 7);
     let mut rejected = message(7, 1, 0);
     let code = 1012;

@@ -23,7 +23,8 @@ pub enum OffsetSpec {
     /// The end offset of this leader epoch. If the epoch has no records, an earlier epoch is used;
     /// [`FoundOffset::leader_epoch`] says which.
     EpochEnd(u64),
-    /// The first retained record at or after this offset, with its append time.
+    /// The first offset at or after this one that is within a retained batch, with the batch's
+    /// append time. Compaction may have removed the record at that offset.
     Offset(u64),
 }
 

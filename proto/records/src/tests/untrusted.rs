@@ -21,6 +21,7 @@ fn exercise(bytes: Bytes, limits: &Limits) {
         }
         assert!(count <= upper_bound.unwrap());
     }
+    let _ = batch.retain(limits, &mut Decompressor::default(), |record| record.offset % 2 == 0);
     let moved = batch.clone().at(i64::MAX, i32::MIN);
     if let Ok(plain) = moved.decompressed(limits, &mut Decompressor::default()) {
         let _ = moved.record_refs(&plain, limits).count();
@@ -115,7 +116,7 @@ fn each_field_of_the_header_is_checked() {
         (22, &[0x40], "attributes is 64"),
         (22, &[5], "compression codec is 5"),
         (22, &[0x10], "producer_id is -1"),
-        (23, &[0, 0, 0, 3], "last_offset_delta is 3"),
+        (23, &[0, 0, 0, 1], "last_offset_delta is 1"),
         (23, &[0xff; 4], "last_offset_delta is -1"),
         (43, &[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xfe], "producer_id is -2"),
         (43, &[0; 8], "producer_epoch is -1"),

@@ -46,9 +46,9 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "NUMBER,...", value_delimiter = ',')]
     partition: Vec<u32>,
     /// Start position: earliest, latest, an offset, last:5 or -5 (the last 5 records of each
-    /// partition), a date or time (2026-01-31, 2026-01-31T12:00:00+01:00; UTC by default), a
-    /// duration ago (15m, 2h, 7d), or @MILLISECONDS since 1970 [default: latest; earliest with
-    /// --until-end]
+    /// partition; fewer if compaction has removed some), a date or time (2026-01-31,
+    /// 2026-01-31T12:00:00+01:00; UTC by default), a duration ago (15m, 2h, 7d), or @MILLISECONDS
+    /// since 1970 [default: latest; earliest with --until-end]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Start>,
     /// Exit after this many records

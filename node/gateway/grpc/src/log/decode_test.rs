@@ -167,3 +167,18 @@ fn corruption_is_reported_with_its_offset() {
         assert!(decode_all(stored, 10).is_err(), "cut at {cut}");
     }
 }
+
+#[test]
+fn a_compacted_log_decodes_from_every_offset() {
+    let dense = batch(10, &["a", "b", "c", "d", "e"], Compression::None);
+    let kept =
+        dense.retain(&Limits::default(), &mut Decompressor::default(), |it| it.offset % 2 == 1);
+    let Ok(kontiki_records::Retained::Some(sparse)) = kept else { panic!("expected a new batch") };
+    for from in 5..=20 {
+        let batches = vec![sparse.clone(), batch(20, &["f"], Compression::None)];
+        let got = decode_all(fetched(batches, 21), from).expect("valid");
+        let mut expected = vec![(11, &b"b"[..]), (13, b"d"), (20, b"f")];
+        expected.retain(|(offset, _)| *offset >= from);
+        assert_eq!((offsets_and_values(&got.records), got.next_offset), (expected, 21));
+    }
+}

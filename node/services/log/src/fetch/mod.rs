@@ -55,7 +55,7 @@ pub struct FetchedRecords {
     /// The partition's leader epoch, which is the Raft term of its shard.
     pub leader_epoch: u64,
     /// Whole batches in order, with their offsets and leader epochs set. The first one may start
-    /// before the requested offset.
+    /// before the requested offset. Compaction leaves gaps before, between and inside batches.
     pub batches: Vec<Bytes>,
     /// Offset at which the next fetch continues.
     pub next_offset: u64,

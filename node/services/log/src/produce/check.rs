@@ -4,8 +4,8 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use kontiki_records::{
-    Batch, BatchBuilder, Compression, Decompressor, HEADER_BYTES, Limits, TimestampType,
-    inspect_records,
+    Batch, BatchBuilder, BatchHeader, Compression, Decompressor, HEADER_BYTES, Limits,
+    TimestampType, visit_records,
 };
 use kontiki_shards::options::{ProduceOptions, bounds};
 use kontiki_shards::{Code, Error, Kind, batch};
@@ -15,12 +15,18 @@ use super::{Data, Record, RecordSet};
 use crate::Log;
 
 impl Log {
-    /// Returns one valid batch that is within the topic's limits.
-    pub(super) fn checked_batch(&self, data: Data, settings: &Settings) -> Result<Batch, Error> {
+    /// Returns one valid batch that is within the topic's limits. If `requires_keys`, rejects
+    /// records without a key.
+    pub(super) fn checked_batch(
+        &self,
+        data: Data,
+        settings: &Settings,
+        requires_keys: bool,
+    ) -> Result<Batch, Error> {
         let limits = batch::limits(&self.node.options.produce, settings);
         let batch = match data {
-            Data::Batch(bytes) => validate_batch(bytes, settings, &limits),
-            Data::Records(set) => self.encode_records(set, settings, limits),
+            Data::Batch(bytes) => validate_batch(bytes, settings, &limits, requires_keys),
+            Data::Records(set) => self.encode_records(set, settings, limits, requires_keys),
         };
         let batch = batch.map_err(|error| batch::explain_too_large(error, settings))?;
         Ok(match settings.timestamp_type {
@@ -35,6 +41,7 @@ impl Log {
         set: RecordSet,
         settings: &Settings,
         limits: Limits,
+        requires_keys: bool,
     ) -> Result<Batch, Error> {
         let RecordSet { records, compression, producer } = set;
         if records.is_empty() {
@@ -49,6 +56,9 @@ impl Log {
         for record in &records {
             let timestamp = if record.timestamp_ms == 0 { now } else { record.timestamp_ms };
             check_record(record, timestamp)?;
+            if requires_keys && record.key.is_none() {
+                return Err(missing_key_error(settings));
+            }
             let (key, value) = (record.key.as_deref(), record.value.as_deref());
             builder.push(timestamp, key, value, &record.headers)?;
         }
@@ -63,19 +73,30 @@ thread_local! {
 
 /// Validates a batch that the client encoded: all records must decode, and none may use a reserved
 /// header name.
-fn validate_batch(bytes: Bytes, settings: &Settings, limits: &Limits) -> Result<Batch, Error> {
+fn validate_batch(
+    bytes: Bytes,
+    settings: &Settings,
+    limits: &Limits,
+    requires_keys: bool,
+) -> Result<Batch, Error> {
+    // A sparse batch is invalid whatever its size and checksum are.
+    BatchHeader::peek(&bytes)?.check_dense()?;
     let batch = Batch::parse(bytes, limits)?;
     reject_control(&batch)?;
-    let mut reserved = None;
+    let (mut reserved, mut lacks_key) = (None, false);
+    let on_header = |name: &[u8]| {
+        if is_reserved(name) && reserved.is_none() {
+            reserved = Some(reserved_name_error(name));
+        }
+    };
     let largest = DECOMPRESSOR.with_borrow_mut(|decompressor| {
-        inspect_records(&batch, limits, decompressor, |name| {
-            if is_reserved(name) && reserved.is_none() {
-                reserved = Some(reserved_name_error(name));
-            }
-        })
+        visit_records(&batch, limits, decompressor, |it| lacks_key |= it.key.is_none(), on_header)
     })?;
     if let Some(error) = reserved {
         return Err(error);
+    }
+    if requires_keys && lacks_key {
+        return Err(missing_key_error(settings));
     }
     // Correct the batch's maximum timestamp, as Kafka does, because some clients do not set it.
     let is_wrong = largest != batch.header().max_timestamp;
@@ -96,9 +117,13 @@ pub(super) fn record_set(
     if set.records.is_empty() {
         return Err(Error::invalid("the number of records", 0, "1 or more"));
     }
+    let requires_keys = settings.cleanup_policy.compacts();
     let mut bytes = HEADER_BYTES;
     for record in &set.records {
         check_record(record, record.timestamp_ms)?;
+        if requires_keys && record.key.is_none() {
+            return Err(missing_key_error(settings));
+        }
         if record.headers.len() > options.headers_max as usize {
             let expected = format!("at most broker.produce.headers_max = {}", options.headers_max);
             return Err(Error::invalid("the number of headers", record.headers.len(), &expected));
@@ -133,6 +158,15 @@ fn check_record(record: &Record, timestamp: i64) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+fn missing_key_error(settings: &Settings) -> Error {
+    let detail = format!(
+        "record has no key, but the topic's cleanup_policy is {}: set a key on every record, or \
+         set cleanup_policy to delete",
+        settings.cleanup_policy
+    );
+    Error::new(Kind::Invalid, Code::INVALID_BATCH, detail)
 }
 
 fn is_reserved(name: &[u8]) -> bool {
@@ -181,3 +215,7 @@ pub(super) fn record_bytes(record: &Record) -> usize {
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     64 + length(&record.key) + length(&record.value) + headers
 }
+
+#[cfg(test)]
+#[path = "check_test.rs"]
+mod tests;

@@ -189,7 +189,8 @@ impl Log {
             return self.write_small(small).map_err(with_partition);
         }
         self.flush(location.partition);
-        let batch = self.checked_batch(data, &settings).map_err(with_partition)?;
+        let requires_keys = settings.cleanup_policy.compacts();
+        let batch = self.checked_batch(data, &settings, requires_keys).map_err(with_partition)?;
         let ack = match acks {
             Acks::None => Ack::Accepted,
             // Even with `Acks::Leader`, wait until the state machine has applied the batch, because
@@ -214,7 +215,9 @@ impl Log {
         deadline: Instant,
         guard: Option<InFlightGuard>,
     ) -> Result<PartitionWrite, Error> {
-        let batch = self.checked_batch(Data::Records(set), settings)?;
+        // Each write's keys were checked before it was buffered. A second check could fail all the
+        // coalesced writes if the cleanup policy has changed since.
+        let batch = self.checked_batch(Data::Records(set), settings, false)?;
         let options = ProposeOptions::applied_by(deadline);
         let proposed = self.propose_batch(location, &name.topic, batch, options);
         Ok(PartitionWrite::InFlight { proposed, acks: Acks::Quorum, name, _guard: guard })

@@ -72,3 +72,30 @@ async fn expensive_filter_stops_soon_after_the_time_limit() {
     assert_eq!((offsets, selected.next_offset), (vec![0], 1));
     assert!(budget.is_spent());
 }
+
+#[tokio::test]
+async fn records_of_a_sparse_batch_keep_their_offsets() {
+    let keep = |record: &RecordRef<'_>| [12, 15, 16].contains(&record.offset);
+    let kept = batch(9, "v").at(10, 1).retain(&STORED_LIMITS, &mut Decompressor::default(), keep);
+    let Ok(kontiki_records::Retained::Some(sparse)) = kept else { panic!("expected a new batch") };
+    for from in 5..=16 {
+        let mut budget = Budget {
+            records: 10_000,
+            bytes: 64 << 20,
+            has_selection: false,
+            until: Instant::now() + Duration::from_secs(3_600),
+            turn: YieldBudget::default(),
+            decompressor: Decompressor::default(),
+            decompressed_bytes_max: 64 << 20,
+        };
+        let mut selected = SelectedRecords { next_offset: from, ..SelectedRecords::default() };
+        let chosen = budget.filter_batch(&sparse, None, Meta::default(), &mut selected).await;
+        let (bytes, offsets) = chosen.expect("a valid batch").expect("a record remains");
+        if from <= 10 {
+            assert_eq!((&bytes, offsets.len()), (sparse.bytes(), 0), "the batch is unchanged");
+        } else {
+            let expected: Vec<u64> = [12, 15, 16].into_iter().filter(|at| *at >= from).collect();
+            assert_eq!((offsets, selected.next_offset), (expected, 17));
+        }
+    }
+}

@@ -35,7 +35,7 @@ const PAGE: usize = 500;
 /// A subscription's lag over a set of partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SubscriptionLag {
-    /// Number of unacknowledged records.
+    /// Number of unacknowledged offsets, including those whose records compaction has removed.
     pub records: u64,
     /// Append time of the oldest unacknowledged record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,

@@ -1,0 +1,60 @@
+//! Tests of the checks for missing keys and sparse batches.
+
+use kontiki_records::Retained;
+use kontiki_state::settings::CleanupPolicy;
+
+use super::*;
+
+fn settings(cleanup_policy: CleanupPolicy) -> Settings {
+    Settings { cleanup_policy, ..Settings::default() }
+}
+
+/// Returns a batch of tombstones with these keys.
+fn encoded(keys: &[Option<&'static str>]) -> Batch {
+    let mut builder = BatchBuilder::new(Limits::default());
+    for key in keys {
+        builder.push(1, key.map(str::as_bytes), None, &[]).expect("within the limits");
+    }
+    builder.finish(Compression::None, None).expect("not empty")
+}
+
+/// Checks tombstones with these keys, as an encoded batch and as a record set.
+fn check_both(policy: CleanupPolicy, keys: &[Option<&'static str>]) -> [Result<(), Error>; 2] {
+    let settings = settings(policy);
+    let record = |key: &Option<&'static str>| Record {
+        key: key.map(|key| Bytes::from_static(key.as_bytes())),
+        ..Record::default()
+    };
+    let records = keys.iter().map(record).collect();
+    let set = RecordSet { records, compression: Compression::None, producer: None };
+    let bytes = encoded(keys).into_bytes();
+    [
+        validate_batch(bytes, &settings, &Limits::default(), policy.compacts()).map(drop),
+        record_set(&set, &settings, &ProduceOptions::default()),
+    ]
+}
+
+#[test]
+fn only_a_compacted_topic_requires_keys() {
+    let keys = [Some("a"), None, Some("b")];
+    assert_eq!(check_both(CleanupPolicy::Delete, &keys), [Ok(()), Ok(())]);
+    for result in check_both(CleanupPolicy::Compact, &keys) {
+        let error = result.expect_err("a key is missing");
+        assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_BATCH));
+        assert!(error.detail.contains("cleanup_policy is compact:"), "{error}");
+    }
+}
+
+#[test]
+fn an_empty_key_is_a_key() {
+    assert_eq!(check_both(CleanupPolicy::Compact, &[Some("")]), [Ok(()), Ok(())]);
+}
+
+#[test]
+fn a_sparse_batch_is_rejected() {
+    let (limits, decompressor) = (Limits::default(), &mut Decompressor::default());
+    let kept = encoded(&[Some("a"); 3]).retain(&limits, decompressor, |it| it.offset != 1);
+    let Ok(Retained::Some(sparse)) = kept else { panic!("expected a sparse batch") };
+    let result = validate_batch(sparse.into_bytes(), &Settings::default(), &limits, false);
+    assert_eq!(result.expect_err("the batch is sparse").code, Code::INVALID_BATCH);
+}
