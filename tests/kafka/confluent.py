@@ -56,9 +56,9 @@ def alter(
 # Topics, and their settings.
 done(admin.create_topics([NewTopic("parcels", 3, config={"retention.ms": "86400000"})]))
 refused(KafkaError.TOPIC_ALREADY_EXISTS, admin.create_topics([NewTopic("parcels", 3)]))
-compacted = NewTopic("others", config={"cleanup.policy": "compact"})
-why = refused(KafkaError.INVALID_CONFIG, admin.create_topics([compacted]))
-assert "cleanup.policy=compact is not supported" in why, why
+archived = NewTopic("others", config={"cleanup.policy": "archive"})
+why = refused(KafkaError.INVALID_CONFIG, admin.create_topics([archived]))
+assert "cleanup.policy=archive is not supported" in why, why
 assert settings("topic", "parcels")["retention.ms"] == "86400000"
 done(alter("retention.ms", "3600000"))
 assert settings("topic", "parcels")["retention.ms"] == "3600000"

@@ -36,9 +36,9 @@ topics = {
 admin.create_topics(topics)
 assert {"orders", "letters"} <= set(admin.list_topics())
 refused(errors.TopicAlreadyExistsError, admin.create_topics, ["orders"])
-wrong = {"other": {"configs": {"cleanup.policy": "compact"}}}
+wrong = {"other": {"configs": {"cleanup.policy": "archive"}}}
 why = refused(errors.BrokerResponseError, admin.create_topics, wrong)
-assert "cleanup.policy=compact is not supported" in why, why
+assert "cleanup.policy=archive is not supported" in why, why
 assert settings("orders")["retention.ms"] == "86400000"
 assert settings("letters")["min.insync.replicas"] == "2"
 for name, value, outcome in [

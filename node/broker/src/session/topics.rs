@@ -89,6 +89,14 @@ impl Session {
         call.finish(result)
     }
 
+    /// Whether `topic` exists and its cleanup policy lacks `delete`. Does not check permissions.
+    #[must_use]
+    pub fn is_compact_only(&self, topic: &str) -> bool {
+        self.services.node.catalog.read(|catalog| {
+            catalog.topic_named(topic).is_some_and(|it| !it.settings().cleanup_policy.deletes())
+        })
+    }
+
     /// Returns a page of topics sorted by name, and whether more follow.
     ///
     /// # Errors

@@ -29,12 +29,16 @@ impl Topics {
     ) -> Result<BTreeMap<String, String>, Error> {
         let deadline = self.node.default_deadline();
         let set = settings::parse(&set)?;
-        let reset = settings::parse_names(&reset)?;
+        let mut reset = settings::parse_names(&reset)?;
         let inspect = |topic: &Topic| {
             let is_topic = require_topic(topic, "use AlterQueue (kontiki queue alter)");
             is_topic.map(|()| (topic.topic, topic.overrides.clone()))
         };
         let (id, mut overrides) = self.node.with_current_topic(topic, deadline, inspect).await??;
+        let level = self.node.feature_level();
+        set.check_level(level)?;
+        // Older releases cannot decode the name of a newer setting, and no topic has it set yet.
+        reset.retain(|name| name.level() <= level);
         for name in &reset {
             overrides.reset(*name);
         }

@@ -54,10 +54,12 @@ impl Topics {
         let partitions = create.partitions.max(1);
         let deadline = node.default_deadline();
         let request = RequestId(node.random());
+        let overrides = settings::parse(&create.settings)?;
+        overrides.check_level(node.feature_level())?;
         let command = Command::CreateTopic(CreateTopic {
             name: create.topic.clone(),
             partitions,
-            overrides: settings::parse(&create.settings)?,
+            overrides,
             request: Some(request),
             validate_only: create.validate_only,
             queue: create.queue.clone(),

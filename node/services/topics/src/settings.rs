@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use kontiki_shards::Error;
 use kontiki_shards::options::bounds;
 use kontiki_state::settings::{
-    CleanupPolicy, Compression, CompressionPolicy, Durability, Overrides, SettingName, Settings,
-    TimestampType, UNLIMITED, Unit,
+    CleanupPolicy, Compression, CompressionPolicy, Durability, Overrides, Ratio, SettingName,
+    Settings, TimestampType, UNLIMITED, Unit,
 };
 
 /// Maximum characters of a value or name quoted in an error.
@@ -31,8 +31,11 @@ const COMPRESSION: [(&str, CompressionPolicy); 6] = [
 const TIMESTAMP_TYPE: [(&str, TimestampType); 2] =
     [("create-time", TimestampType::Create), ("log-append-time", TimestampType::Append)];
 
-/// The supported cleanup policies. Compaction is not supported.
-const CLEANUP_POLICY: [(&str, CleanupPolicy); 1] = [("delete", CleanupPolicy::Delete)];
+const CLEANUP_POLICY: [(&str, CleanupPolicy); 3] = [
+    ("delete", CleanupPolicy::Delete),
+    ("compact", CleanupPolicy::Compact),
+    ("compact,delete", CleanupPolicy::CompactAndDelete),
+];
 
 /// A setting of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -150,6 +153,19 @@ fn set(overrides: &mut Overrides, name: SettingName, text: &str) -> Result<(), E
         SettingName::TimestampBehindMsMax => {
             overrides.timestamp_behind_ms_max = Some(number(name, text, UNLIMITED, i64::MAX)?);
         }
+        SettingName::DeleteRetentionMs => {
+            overrides.delete_retention_ms = Some(number(name, text, 0, i64::MAX)?);
+        }
+        SettingName::CompactionLagMsMin => {
+            overrides.compaction_lag_ms_min = Some(number(name, text, 0, i64::MAX)?);
+        }
+        SettingName::CompactionLagMsMax => {
+            overrides.compaction_lag_ms_max = Some(number(name, text, UNLIMITED, i64::MAX)?);
+        }
+        SettingName::DirtyRatioMin => {
+            let invalid = || invalid_value(name, text, "a number from 0 to 1");
+            overrides.dirty_ratio_min = Some(Ratio::parse(text).ok_or_else(invalid)?);
+        }
     }
     Ok(())
 }
@@ -167,6 +183,10 @@ fn show_one(settings: &Settings, name: SettingName) -> String {
         SettingName::ProducersMax => settings.producers_max.to_string(),
         SettingName::TimestampAheadMsMax => settings.timestamp_ahead_ms_max.to_string(),
         SettingName::TimestampBehindMsMax => settings.timestamp_behind_ms_max.to_string(),
+        SettingName::DeleteRetentionMs => settings.delete_retention_ms.to_string(),
+        SettingName::CompactionLagMsMin => settings.compaction_lag_ms_min.to_string(),
+        SettingName::CompactionLagMsMax => settings.compaction_lag_ms_max.to_string(),
+        SettingName::DirtyRatioMin => settings.dirty_ratio_min.to_string(),
     }
 }
 

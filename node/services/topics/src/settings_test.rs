@@ -9,7 +9,7 @@ fn one(name: &str, value: &str) -> Result<Settings, Error> {
 }
 
 /// For each setting: name, valid values, invalid values, and the expectation in the error message.
-const TABLE: [(&str, &[&str], &[&str], &str); 11] = [
+const TABLE: [(&str, &[&str], &[&str], &str); 15] = [
     (
         "retention_ms",
         &["-1", "0", "9223372036854775807"],
@@ -46,7 +46,21 @@ const TABLE: [(&str, &[&str], &[&str], &str); 11] = [
         &["CreateTime"],
         "create-time or log-append-time",
     ),
-    ("cleanup_policy", &["delete"], &["compact", "compact,delete"], "delete"),
+    (
+        "cleanup_policy",
+        &["delete", "compact", "compact,delete"],
+        &["", "Compact", "compact,"],
+        "delete or compact or compact,delete",
+    ),
+    ("delete_retention_ms", &["0", "9223372036854775807"], &["-1"], "an integer of at least 0"),
+    ("compaction_lag_ms_min", &["0", "9223372036854775807"], &["-1"], "an integer of at least 0"),
+    (
+        "compaction_lag_ms_max",
+        &["-1", "0", "1000"],
+        &["-2"],
+        "an integer of at least 0, or -1 for no limit",
+    ),
+    ("dirty_ratio_min", &["0", "0.01", "1"], &["-0.1", "1.1", "NaN", ""], "a number from 0 to 1"),
     (
         "producer_expiry_ms",
         &["60000", "9223372036854775807"],
@@ -116,7 +130,7 @@ fn the_bounds_match_the_state_machine() {
         settings.validate().is_ok()
     };
     type Row = (&'static str, fn(&mut Settings, i64), &'static [i64]);
-    let rows: [Row; 7] = [
+    let rows: [Row; 10] = [
         ("retention_ms", |s, v| s.retention_ms = v, &[-2, -1, 0, i64::MAX]),
         ("retention_bytes", |s, v| s.retention_bytes = v, &[-2, -1, 0, i64::MAX]),
         (
@@ -132,6 +146,9 @@ fn the_bounds_match_the_state_machine() {
         ),
         ("timestamp_ahead_ms_max", |s, v| s.timestamp_ahead_ms_max = v, &[-2, -1, i64::MAX]),
         ("timestamp_behind_ms_max", |s, v| s.timestamp_behind_ms_max = v, &[-2, -1, i64::MAX]),
+        ("delete_retention_ms", |s, v| s.delete_retention_ms = v, &[-2, -1, 0, i64::MAX]),
+        ("compaction_lag_ms_min", |s, v| s.compaction_lag_ms_min = v, &[-2, -1, 0, i64::MAX]),
+        ("compaction_lag_ms_max", |s, v| s.compaction_lag_ms_max = v, &[-2, -1, 0, i64::MAX]),
     ];
     for (name, change, values) in rows {
         for value in values {
@@ -150,11 +167,15 @@ fn all_settings_round_trip_through_text() {
         durability: Some(Durability::Leader),
         compression: Some(CompressionPolicy::Only(Compression::Lz4)),
         timestamp_type: Some(TimestampType::Append),
-        cleanup_policy: Some(CleanupPolicy::Delete),
+        cleanup_policy: Some(CleanupPolicy::CompactAndDelete),
         producer_expiry_ms: Some(60_001),
         producers_max: Some(7),
         timestamp_ahead_ms_max: Some(8),
         timestamp_behind_ms_max: Some(9),
+        delete_retention_ms: Some(10),
+        compaction_lag_ms_min: Some(11),
+        compaction_lag_ms_max: Some(12),
+        dirty_ratio_min: Some(Ratio(13)),
     };
     for name in SettingName::ALL {
         assert!(overrides.is_set(name), "{name} is not overridden");

@@ -67,6 +67,8 @@ impl FeatureLevel {
     /// The feature level from which a consumer group member's topic pattern matches only topics
     /// that its user may read.
     pub const PATTERN_READER: Self = Self(8);
+    /// The feature level that introduces log compaction and its topic settings.
+    pub const COMPACTION: Self = Self(8);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(8);
 }

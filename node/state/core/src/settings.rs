@@ -5,7 +5,9 @@
 
 mod bounds;
 mod choices;
+mod delete_retention;
 mod quantity;
+mod ratio;
 
 use minicbor::{Decode, Encode};
 
@@ -14,6 +16,8 @@ pub use self::choices::{
     CleanupPolicy, Compression, CompressionPolicy, Durability, SettingName, TimestampType,
 };
 pub use self::quantity::Unit;
+pub use self::ratio::Ratio;
+use crate::level::FeatureLevel;
 use crate::rejection::Rejection;
 
 /// The value that disables a limit, in settings that allow it.
@@ -59,6 +63,20 @@ pub struct Settings {
     /// -1 = unlimited.
     #[n(10)]
     pub timestamp_behind_ms_max: i64,
+    /// Minimum time for which a tombstone (a record with a null value) stays readable after
+    /// compaction first passed it, in milliseconds.
+    #[cbor(n(11), with = "delete_retention", has_nil)]
+    pub delete_retention_ms: i64,
+    /// Minimum time between appending a batch and compacting it, in milliseconds.
+    #[cbor(n(12), with = "crate::codec::unset", has_nil)]
+    pub compaction_lag_ms_min: i64,
+    /// Time after an append at which compaction starts even below `dirty_ratio_min`, in
+    /// milliseconds; -1 = unlimited.
+    #[cbor(n(13), with = "crate::codec::unlimited", has_nil)]
+    pub compaction_lag_ms_max: i64,
+    /// Compaction starts when this fraction of a partition's bytes has not been compacted yet.
+    #[cbor(n(14), with = "crate::codec::unset", has_nil)]
+    pub dirty_ratio_min: Ratio,
 }
 
 impl Default for Settings {
@@ -75,6 +93,10 @@ impl Default for Settings {
             producers_max: 5_000,
             timestamp_ahead_ms_max: 3_600_000,
             timestamp_behind_ms_max: UNLIMITED,
+            delete_retention_ms: delete_retention::DEFAULT_MS,
+            compaction_lag_ms_min: 0,
+            compaction_lag_ms_max: UNLIMITED,
+            dirty_ratio_min: Ratio::default(),
         }
     }
 }
@@ -84,7 +106,7 @@ impl Settings {
     ///
     /// # Errors
     /// [`Rejection::InvalidSetting`] for the first setting out of range, or
-    /// [`Rejection::UnsupportedSetting`] for a value that this release does not support.
+    /// [`Rejection::InvalidArgument`] if the maximum compaction lag is below the minimum.
     pub fn validate(&self) -> Result<(), Rejection> {
         bounds::validate(self)
     }
@@ -126,6 +148,18 @@ pub struct Overrides {
     /// See [`Settings::timestamp_behind_ms_max`].
     #[n(10)]
     pub timestamp_behind_ms_max: Option<i64>,
+    /// See [`Settings::delete_retention_ms`].
+    #[n(11)]
+    pub delete_retention_ms: Option<i64>,
+    /// See [`Settings::compaction_lag_ms_min`].
+    #[n(12)]
+    pub compaction_lag_ms_min: Option<i64>,
+    /// See [`Settings::compaction_lag_ms_max`].
+    #[n(13)]
+    pub compaction_lag_ms_max: Option<i64>,
+    /// See [`Settings::dirty_ratio_min`].
+    #[n(14)]
+    pub dirty_ratio_min: Option<Ratio>,
 }
 
 /// Passes the list of all settings to the macro `$apply`, so that the list exists in only one
@@ -143,7 +177,11 @@ macro_rules! each_setting {
             (producer_expiry_ms, ProducerExpiryMs),
             (producers_max, ProducersMax),
             (timestamp_ahead_ms_max, TimestampAheadMsMax),
-            (timestamp_behind_ms_max, TimestampBehindMsMax)
+            (timestamp_behind_ms_max, TimestampBehindMsMax),
+            (delete_retention_ms, DeleteRetentionMs),
+            (compaction_lag_ms_min, CompactionLagMsMin),
+            (compaction_lag_ms_max, CompactionLagMsMax),
+            (dirty_ratio_min, DirtyRatioMin)
         )
     };
 }
@@ -188,6 +226,24 @@ impl Overrides {
             };
         }
         each_setting!(is_set)
+    }
+
+    /// Checks that a cluster at `level` can have a topic with these settings. Call it before
+    /// proposing a command too: older releases would apply the command without the newer settings.
+    ///
+    /// # Errors
+    /// [`Rejection::InvalidArgument`] for the first setting that needs a higher level.
+    pub fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
+        let compacts = self.cleanup_policy.is_some_and(CleanupPolicy::compacts);
+        let policy = compacts.then_some((SettingName::CleanupPolicy, FeatureLevel::COMPACTION));
+        let set = SettingName::ALL.into_iter().filter(|name| self.is_set(*name));
+        let mut all = policy.into_iter().chain(set.map(|name| (name, name.level())));
+        let Some((name, needed)) = all.find(|(_, needed)| level < *needed) else { return Ok(()) };
+        let expected = format!(
+            "at least {needed} for this value of {name}: upgrade all nodes and raise the feature \
+             level"
+        );
+        Err(Rejection::invalid("the cluster's feature level", level, &expected))
     }
 }
 

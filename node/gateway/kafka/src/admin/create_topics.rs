@@ -9,6 +9,7 @@ use kafka_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
 };
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
+use kontiki_broker::FeatureLevel;
 use kontiki_broker::topics::{NewTopic, settings};
 
 use super::configs::changes::{ConfigChange, SettingChanges};
@@ -75,7 +76,10 @@ async fn create(
         })?;
         requested.push((config.name.as_str(), ConfigChange::Set(value)));
     }
-    let changes = SettingChanges::of_topic(requested, placement.quorum())?;
+    let mut changes = SettingChanges::of_topic(requested, "", placement.quorum())?;
+    if !call.session.has_feature_level(FeatureLevel::COMPACTION) {
+        changes.exclude_compaction()?;
+    }
     let settings =
         settings::resolve(&changes.set).map_err(|error| changes.to_admin_error(&error))?;
     let create = NewTopic {

@@ -23,37 +23,54 @@ impl Api for DeleteRecords {
     type Response = DeleteRecordsResponse;
 
     async fn handle(call: RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
-        let targets: Vec<DeleteTarget> = request.topics.iter().flat_map(targets).collect();
+        let compact_only: Vec<bool> =
+            request.topics.iter().map(|topic| call.session.is_compact_only(&topic.name)).collect();
+        let topics = request.topics.iter().zip(&compact_only);
+        let targets: Vec<DeleteTarget> =
+            topics.flat_map(|(topic, is_compact_only)| targets(topic, *is_compact_only)).collect();
         let mut outcomes = Vec::with_capacity(targets.len());
         for chunk in targets.chunks(bounds::PARTITIONS_MAX) {
             outcomes.extend(delete(&call.session, chunk).await);
         }
         let mut outcomes = outcomes.into_iter();
-        let topics = request.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|partition| {
-                let result = DeleteRecordsPartitionResult::default()
-                    .with_partition_index(partition.partition_index);
-                match outcomes.next().expect("each partition has an outcome") {
-                    _ if partition.offset < -1 => {
-                        result.with_error_code(ResponseError::OffsetOutOfRange.code())
+        let topics =
+            request.topics.into_iter().zip(compact_only).map(|(topic, is_compact_only)| {
+                let partitions = topic.partitions.iter().map(|partition| {
+                    let result = DeleteRecordsPartitionResult::default()
+                        .with_partition_index(partition.partition_index);
+                    match outcomes.next().expect("each partition has an outcome") {
+                        Ok(_) if is_compact_only => {
+                            result.with_error_code(ResponseError::PolicyViolation.code())
+                        }
+                        _ if partition.offset < -1 => {
+                            result.with_error_code(ResponseError::OffsetOutOfRange.code())
+                        }
+                        Ok(start) => result.with_low_watermark(start.cast_signed()),
+                        Err(error) => {
+                            result.with_error_code(code(&error, ResourceKind::Topic).code())
+                        }
                     }
-                    Ok(start) => result.with_low_watermark(start.cast_signed()),
-                    Err(error) => result.with_error_code(code(&error, ResourceKind::Topic).code()),
-                }
+                });
+                let partitions = partitions.collect();
+                DeleteRecordsTopicResult::default()
+                    .with_name(topic.name)
+                    .with_partitions(partitions)
             });
-            let partitions = partitions.collect();
-            DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions)
-        });
         let topics = topics.collect();
         DeleteRecordsResponse::default().with_throttle_time_ms(call.throttle_ms).with_topics(topics)
     }
 }
 
-fn targets(topic: &DeleteRecordsTopic) -> impl Iterator<Item = DeleteTarget> {
-    topic.partitions.iter().map(|partition| DeleteTarget {
+fn targets(
+    topic: &DeleteRecordsTopic,
+    is_compact_only: bool,
+) -> impl Iterator<Item = DeleteTarget> {
+    topic.partitions.iter().map(move |partition| DeleteTarget {
         topic: topic.name.to_string(),
         partition: partition.partition_index.cast_unsigned(),
         before: match partition.offset {
+            // Delete nothing, but still check the permission and that the partition exists.
+            _ if is_compact_only => Some(0),
             // Delete all records.
             -1 => None,
             // An invalid negative offset deletes nothing.

@@ -49,7 +49,7 @@ pub(super) async fn create(
     client.call(version, &request).await.topics
 }
 
-fn config(name: &str, value: &str) -> CreatableTopicConfig {
+pub(super) fn config(name: &str, value: &str) -> CreatableTopicConfig {
     CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
 }
 
@@ -107,7 +107,8 @@ async fn invalid_topics_are_rejected_with_specific_codes() {
         (new_topic("a").with_num_partitions(0), 37),
         (new_topic("a").with_replication_factor(2), 38),
         (assigned(2), 39),
-        (new_topic("a").with_configs(vec![config("cleanup.policy", "compact")]), 40),
+        (new_topic("a").with_configs(vec![config("cleanup.policy", "archive")]), 40),
+        (new_topic("a").with_configs(vec![config("min.cleanable.dirty.ratio", "1.5")]), 40),
         (new_topic("a").with_configs(vec![config("retention.ms", "-5")]), 40),
         (new_topic("a").with_configs(vec![config("nothing", "1")]), 40),
         (assigned(1), 0),
@@ -161,6 +162,25 @@ async fn records_are_deleted_up_to_an_offset() {
         let partitions = &client.call(version, &request).await.topics[0].partitions;
         let codes: Vec<i16> = partitions.iter().map(|one| one.error_code).collect();
         assert_eq!((codes, partitions[0].low_watermark), (vec![0, 1, 1, 3], 0));
+    }
+}
+
+#[tokio::test]
+async fn records_are_deleted_only_if_the_cleanup_policy_includes_delete() {
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    for (name, policy, code) in [("prices", "compact", 44), ("windows", "compact,delete", 0)] {
+        let requested = new_topic(name).with_configs(vec![config("cleanup.policy", policy)]);
+        assert_eq!(create(&mut client, 7, vec![requested]).await[0].error_code, 0);
+        let partition =
+            |number| DeleteRecordsPartition::default().with_partition_index(number).with_offset(-1);
+        let requested = DeleteRecordsTopic::default()
+            .with_name(topic(name))
+            .with_partitions(vec![partition(0), partition(1)]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![requested]);
+        let partitions = &client.call(2, &request).await.topics[0].partitions;
+        let codes: Vec<i16> = partitions.iter().map(|one| one.error_code).collect();
+        assert_eq!(codes, [code, 3], "{policy}");
     }
 }
 

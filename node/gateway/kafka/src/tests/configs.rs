@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request, txn_offset_commit_request,
 };
 
-use super::admin::{create, new_topic, topic};
+use super::admin::{config, create, new_topic, topic};
 use super::node::{Client, TestNode};
 use crate::Options;
 use crate::groups::text;
@@ -72,6 +72,10 @@ async fn topic_configs_are_described_and_altered_in_every_version() {
         let configs = describe(&mut client, version, TOPIC, "orders").await;
         for (name, expected) in [
             ("cleanup.policy", "delete"),
+            ("delete.retention.ms", "86400000"),
+            ("min.compaction.lag.ms", "0"),
+            ("max.compaction.lag.ms", "9223372036854775807"),
+            ("min.cleanable.dirty.ratio", "0.5"),
             ("retention.ms", "604800000"),
             ("min.insync.replicas", "1"),
             ("max.message.bytes", "1048588"),
@@ -89,7 +93,7 @@ async fn topic_configs_are_described_and_altered_in_every_version() {
         let alter_version = version.min(2) - 1;
         assert_eq!(set(&mut client, alter_version, "retention.ms", 0, "9000").await, 0);
         assert_eq!(set(&mut client, alter_version, "retention.ms", 0, "soon").await, 40);
-        assert_eq!(set(&mut client, alter_version, "cleanup.policy", 2, "compact").await, 40);
+        assert_eq!(set(&mut client, alter_version, "cleanup.policy", 2, "archive").await, 40);
         assert_eq!(set(&mut client, alter_version, "segment.bytes", 0, "1000000").await, 0);
         let configs = describe(&mut client, version, TOPIC, "orders").await;
         let sources = vec![("retention.ms", 1), ("log.retention.ms", 5)];
@@ -115,6 +119,53 @@ async fn topic_configs_are_described_and_altered_in_every_version() {
         assert_eq!(set(&mut client, alter_version, "compression.type", 1, "").await, 0);
         let nothing = all.with_resources(vec![resource.with_resource_name(text("nothing"))]);
         assert_eq!(client.call(0, &nothing).await.responses[0].error_code, 3);
+    }
+}
+
+#[tokio::test]
+async fn compacted_topics_are_created_altered_and_copied() {
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    let configs = [
+        ("cleanup.policy", "delete,compact"),
+        ("delete.retention.ms", "100"),
+        ("min.compaction.lag.ms", "1000"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+        ("message.timestamp.type", "CreateTime"),
+        ("min.insync.replicas", "1"),
+        ("segment.bytes", "52428800"),
+        ("segment.ms", "100"),
+    ];
+    let configs = configs.map(|(name, value)| config(name, value)).to_vec();
+    let created = create(&mut client, 7, vec![new_topic("orders").with_configs(configs)]).await;
+    assert_eq!(created[0].error_code, 0, "{created:?}");
+    assert_eq!(set(&mut client, 1, "max.compaction.lag.ms", 0, "999").await, 40);
+    assert_eq!(set(&mut client, 1, "max.compaction.lag.ms", 0, "1000").await, 0);
+    for (operation, item, code, policy) in [
+        (2, "compact", 0, "compact,delete"),
+        (3, "delete", 0, "compact"),
+        (3, "compact", 40, "compact"),
+        (1, "", 0, "delete"),
+        (2, "compact", 0, "compact,delete"),
+    ] {
+        assert_eq!(set(&mut client, 1, "cleanup.policy", operation, item).await, code);
+        let configs = describe(&mut client, 4, TOPIC, "orders").await;
+        assert_eq!(value(&configs, "cleanup.policy").0, policy);
+    }
+
+    // Stream processors create a changelog topic with the described configs of its source.
+    let source = describe(&mut client, 4, TOPIC, "orders").await;
+    let all = source.iter().map(|one| config(&one.name, value(&source, &one.name).0)).collect();
+    let created = create(&mut client, 7, vec![new_topic("copy").with_configs(all)]).await;
+    assert_eq!(created[0].error_code, 0, "{created:?}");
+    let copy = describe(&mut client, 4, TOPIC, "copy").await;
+    for (name, expected) in [
+        ("delete.retention.ms", "100"),
+        ("min.compaction.lag.ms", "1000"),
+        ("max.compaction.lag.ms", "1000"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+    ] {
+        assert_eq!(value(&copy, name).0, expected, "{name}");
     }
 }
 

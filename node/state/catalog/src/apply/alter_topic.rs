@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kontiki_storage::batch::WriteBatch;
 
-use super::create_topic::check_labels;
+use super::create_topic::{check_labels, check_overrides};
 use crate::command::AlterTopic;
 use crate::rejection::Rejection;
 use crate::{Catalog, Reply, Topic};
@@ -25,7 +25,7 @@ pub(super) fn apply(
         overrides.reset(*name);
     }
     overrides.set(&alter.set);
-    overrides.effective().validate()?;
+    check_overrides(&overrides, existing.queue.is_some(), level)?;
     let queue = match (&existing.queue, &alter.queue) {
         (Some(current), Some(changed)) => {
             current.validate_change(changed)?;

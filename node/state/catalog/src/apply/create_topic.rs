@@ -10,6 +10,7 @@ use kontiki_storage::id::{Offset, PartitionId, ShardId, TopicId};
 use crate::command::CreateTopic;
 use crate::era::EraStarts;
 use crate::rejection::Rejection;
+use crate::settings::Overrides;
 use crate::stamp::Stamp;
 use crate::{
     Catalog, FeatureLevel, PartitionPlacement, Reply, Topic, TopicState, validate_name,
@@ -46,7 +47,7 @@ pub(super) fn create(
         let (name, other) = (create.name.clone(), other.name.clone());
         return Err(Rejection::TopicNameCollision { name, other });
     }
-    create.overrides.effective().validate()?;
+    check_overrides(&create.overrides, create.queue.is_some(), level)?;
     if create.partitions == 0 {
         return Err(Rejection::invalid("partitions", 0, "at least 1"));
     }
@@ -81,6 +82,25 @@ pub(super) fn create(
     super::suspend::resume_all(catalog, &topic, batch);
     catalog.put_topic(topic, batch);
     Ok(reply)
+}
+
+/// Checks the topic settings of a topic or queue against their bounds and the feature level.
+pub(super) fn check_overrides(
+    overrides: &Overrides,
+    is_queue: bool,
+    level: FeatureLevel,
+) -> Result<(), Rejection> {
+    let settings = overrides.effective();
+    if is_queue && settings.cleanup_policy.compacts() {
+        let expected = "delete: a queue cannot be compacted";
+        return Err(Rejection::invalid(
+            "setting cleanup_policy",
+            settings.cleanup_policy,
+            expected,
+        ));
+    }
+    overrides.check_level(level)?;
+    settings.validate()
 }
 
 fn created_reply(topic: &Topic, existed: bool) -> Reply {

@@ -6,6 +6,7 @@ use kontiki_state_fixtures::{ScriptLine, format_rejection};
 use kontiki_storage::id::{NodeId, PartitionId, ReplicaId, ShardId, TopicId};
 
 use super::Shard;
+use crate::queue_settings::QueueSettings;
 use crate::settings::SettingName;
 use crate::{
     AlterTopic, Catalog, Command, CreateTopic, DiskId, FeatureLevel, FeatureRange, InitCluster,
@@ -87,7 +88,7 @@ pub(super) fn step(shard: &mut Shard, words: &ScriptLine<'_>) -> Vec<String> {
             request: words.number("request").map(|byte| RequestId([byte; 16])),
             validate_only,
             overrides: words.settings(),
-            queue: None,
+            queue: words.has("queue").then(QueueSettings::default),
         }),
         "alter" => {
             let reset: Vec<String> = words.list("reset");

@@ -1,6 +1,6 @@
 //! The bounds of each setting.
 
-use super::{CleanupPolicy, SettingName, Settings, UNLIMITED};
+use super::{Ratio, SettingName, Settings, UNLIMITED};
 use crate::rejection::Rejection;
 
 /// Lower bound of `message_bytes_max`: a batch header plus a reasonably sized record.
@@ -43,16 +43,17 @@ pub(super) fn validate(settings: &Settings) -> Result<(), Rejection> {
     check_range(SettingName::TimestampAheadMsMax, ahead, UNLIMITED, limit)?;
     let behind = settings.timestamp_behind_ms_max;
     check_range(SettingName::TimestampBehindMsMax, behind, UNLIMITED, limit)?;
-    match settings.cleanup_policy {
-        CleanupPolicy::Delete => Ok(()),
-        policy @ (CleanupPolicy::Compact | CleanupPolicy::CompactAndDelete) => {
-            Err(Rejection::UnsupportedSetting {
-                name: SettingName::CleanupPolicy,
-                value: policy.to_string(),
-                supported: CleanupPolicy::Delete.to_string(),
-            })
-        }
+    check_range(SettingName::DeleteRetentionMs, settings.delete_retention_ms, 0, limit)?;
+    let ratio = i64::from(settings.dirty_ratio_min.0);
+    check_range(SettingName::DirtyRatioMin, ratio, 0, i64::from(Ratio::ONE.0))?;
+    let (lag_min, lag_max) = (settings.compaction_lag_ms_min, settings.compaction_lag_ms_max);
+    check_range(SettingName::CompactionLagMsMin, lag_min, 0, limit)?;
+    check_range(SettingName::CompactionLagMsMax, lag_max, UNLIMITED, limit)?;
+    if (0..lag_min).contains(&lag_max) {
+        let expected = format!("at least the value of setting compaction_lag_ms_min ({lag_min})");
+        return Err(Rejection::invalid("setting compaction_lag_ms_max", lag_max, &expected));
     }
+    Ok(())
 }
 
 fn check_range(name: SettingName, value: i64, min: i64, max: i64) -> Result<(), Rejection> {

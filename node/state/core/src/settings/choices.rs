@@ -4,6 +4,8 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
+use crate::level::FeatureLevel;
+
 /// The condition for acknowledging a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
@@ -72,12 +74,24 @@ pub enum CleanupPolicy {
     /// Delete by age and size.
     #[n(0)]
     Delete,
-    /// Keep only the newest record per key. Recognized, but not supported yet.
+    /// Keep only the newest record per key.
     #[n(1)]
     Compact,
-    /// Delete by age and size, and compact by key. Recognized, but not supported yet.
+    /// Delete by age and size, and compact by key.
     #[n(2)]
     CompactAndDelete,
+}
+
+impl CleanupPolicy {
+    /// Whether records are removed once a newer record has the same key.
+    pub fn compacts(self) -> bool {
+        matches!(self, Self::Compact | Self::CompactAndDelete)
+    }
+
+    /// Whether records are removed by age and size.
+    pub fn deletes(self) -> bool {
+        matches!(self, Self::Delete | Self::CompactAndDelete)
+    }
 }
 
 /// The names of the settings.
@@ -117,11 +131,23 @@ pub enum SettingName {
     /// `timestamp_behind_ms_max`
     #[n(10)]
     TimestampBehindMsMax,
+    /// `delete_retention_ms`
+    #[n(11)]
+    DeleteRetentionMs,
+    /// `compaction_lag_ms_min`
+    #[n(12)]
+    CompactionLagMsMin,
+    /// `compaction_lag_ms_max`
+    #[n(13)]
+    CompactionLagMsMax,
+    /// `dirty_ratio_min`
+    #[n(14)]
+    DirtyRatioMin,
 }
 
 impl SettingName {
     /// All setting names, in numeric order.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 15] = [
         Self::RetentionMs,
         Self::RetentionBytes,
         Self::MessageBytesMax,
@@ -133,7 +159,17 @@ impl SettingName {
         Self::ProducersMax,
         Self::TimestampAheadMsMax,
         Self::TimestampBehindMsMax,
+        Self::DeleteRetentionMs,
+        Self::CompactionLagMsMin,
+        Self::CompactionLagMsMax,
+        Self::DirtyRatioMin,
     ];
+
+    /// Returns the feature level that introduces the setting. Releases that do not support that
+    /// level cannot decode the name.
+    pub fn level(self) -> FeatureLevel {
+        if self < Self::DeleteRetentionMs { FeatureLevel::OLDEST } else { FeatureLevel::COMPACTION }
+    }
 
     /// Returns the name used in configuration and messages.
     pub fn as_str(self) -> &'static str {
@@ -149,6 +185,10 @@ impl SettingName {
             Self::ProducersMax => "producers_max",
             Self::TimestampAheadMsMax => "timestamp_ahead_ms_max",
             Self::TimestampBehindMsMax => "timestamp_behind_ms_max",
+            Self::DeleteRetentionMs => "delete_retention_ms",
+            Self::CompactionLagMsMin => "compaction_lag_ms_min",
+            Self::CompactionLagMsMax => "compaction_lag_ms_max",
+            Self::DirtyRatioMin => "dirty_ratio_min",
         }
     }
 }

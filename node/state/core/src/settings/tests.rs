@@ -43,6 +43,22 @@ fn rejections_name_the_setting_that_is_out_of_range() {
             SettingName::TimestampAheadMsMax,
             Settings { timestamp_ahead_ms_max: -2, ..Settings::default() },
         ),
+        (
+            SettingName::DeleteRetentionMs,
+            Settings { delete_retention_ms: -1, ..Settings::default() },
+        ),
+        (
+            SettingName::CompactionLagMsMin,
+            Settings { compaction_lag_ms_min: -1, ..Settings::default() },
+        ),
+        (
+            SettingName::CompactionLagMsMax,
+            Settings { compaction_lag_ms_max: -2, ..Settings::default() },
+        ),
+        (
+            SettingName::DirtyRatioMin,
+            Settings { dirty_ratio_min: Ratio(1_000_001), ..Settings::default() },
+        ),
     ];
     for (expected, settings) in invalid {
         let result = settings.validate();
@@ -50,5 +66,35 @@ fn rejections_name_the_setting_that_is_out_of_range() {
             matches!(result, Err(Rejection::InvalidSetting { name, .. }) if name == expected),
             "{result:?}"
         );
+    }
+}
+
+#[test]
+fn the_maximum_compaction_lag_is_at_least_the_minimum() {
+    for (lag_max, is_valid) in [(UNLIMITED, true), (0, false), (9, false), (10, true)] {
+        let settings = Settings {
+            compaction_lag_ms_min: 10,
+            compaction_lag_ms_max: lag_max,
+            ..Settings::default()
+        };
+        assert_eq!(settings.validate().is_ok(), is_valid, "{lag_max}");
+    }
+}
+
+#[test]
+fn compaction_settings_are_stored_only_if_they_differ_from_the_defaults() {
+    let defaults = Overrides::default();
+    for (fields, overrides) in [
+        (11, Overrides { cleanup_policy: Some(CleanupPolicy::Compact), ..defaults }),
+        (12, Overrides { delete_retention_ms: Some(0), ..defaults }),
+        (13, Overrides { compaction_lag_ms_min: Some(1), ..defaults }),
+        (14, Overrides { compaction_lag_ms_max: Some(0), ..defaults }),
+        (15, Overrides { dirty_ratio_min: Some(Ratio(0)), ..defaults }),
+        (11, defaults),
+    ] {
+        let settings = overrides.effective();
+        let bytes = minicbor::to_vec(&settings).unwrap();
+        assert_eq!(minicbor::Decoder::new(&bytes).array().unwrap(), Some(fields));
+        assert_eq!(minicbor::decode::<Settings>(&bytes).unwrap(), settings);
     }
 }

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse, ApiKey};
+use kontiki_broker::FeatureLevel;
 use kontiki_broker::access::{Kind, Right};
 
 use super::changes::{ConfigChange, SettingChanges};
+use super::table::CLEANUP_POLICY;
 use super::{node, resource};
 use crate::admin::placement::Placement;
 use crate::admin::{AdminError, error_fields};
@@ -91,8 +93,20 @@ impl ConfigAlteration<'_> {
         call: &RequestContext,
         requested: BTreeMap<&str, ConfigChange<'_>>,
     ) -> Result<(), AdminError> {
-        let mut changes =
-            SettingChanges::of_topic(requested, Placement::of(&call.session)?.quorum())?;
+        let mut policy = String::new();
+        if matches!(
+            requested.get("cleanup.policy"),
+            Some(ConfigChange::Append(_) | ConfigChange::Subtract(_))
+        ) {
+            // Not atomic: a concurrent change of the policy may be overwritten.
+            let all = call.session.topic_settings(self.name).await.map_err(AdminError::of_topic)?;
+            policy.extend(all.into_iter().find(|it| it.name == CLEANUP_POLICY).map(|it| it.value));
+        }
+        let quorum = Placement::of(&call.session)?.quorum();
+        let mut changes = SettingChanges::of_topic(requested, &policy, quorum)?;
+        if !call.session.has_feature_level(FeatureLevel::COMPACTION) {
+            changes.exclude_compaction()?;
+        }
         if self.unlisted == UnlistedConfigs::Reset {
             changes.reset_unlisted();
         }

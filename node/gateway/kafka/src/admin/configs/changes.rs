@@ -3,10 +3,16 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
-use kontiki_broker::{Code, Error, Kind};
+use kontiki_broker::{Code, Error, FeatureLevel, Kind};
 
-use super::table::{self, ConfigDefinition, ConfigMapping, ConfigType};
+use super::table::{self, CLEANUP_POLICY, ConfigDefinition, ConfigMapping, ConfigType};
 use crate::admin::AdminError;
+
+/// The items of `cleanup.policy`, in the order in which Kontiki's setting lists them.
+const POLICIES: [&str; 2] = ["compact", "delete"];
+/// The Kontiki settings that have an effect only on compacted topics.
+const COMPACTION_SETTINGS: [&str; 4] =
+    ["delete_retention_ms", "compaction_lag_ms_min", "compaction_lag_ms_max", "dirty_ratio_min"];
 
 /// An operation on one config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,9 +35,11 @@ pub(in crate::admin) struct SettingChanges {
 
 impl SettingChanges {
     /// Translates changes that use Kafka's config names. Values that are already in effect are
-    /// ignored; unsupported values are rejected.
+    /// ignored; unsupported values are rejected. `policy` is the current cleanup policy, which only
+    /// `Append` and `Subtract` use.
     pub(in crate::admin) fn of_topic<'a>(
         requested: impl IntoIterator<Item = (&'a str, ConfigChange<'a>)>,
+        policy: &str,
         quorum: u32,
     ) -> Result<Self, AdminError> {
         let mut changes = Self::default();
@@ -41,9 +49,27 @@ impl SettingChanges {
                     "unknown topic config {name}: DescribeConfigs lists the valid names"
                 ))
             })?;
-            changes.add(row, change, quorum)?;
+            if matches!(row.mapping, ConfigMapping::Native(CLEANUP_POLICY, _)) {
+                changes.add_policy(policy, change)?;
+            } else {
+                changes.add(row, change, quorum)?;
+            }
         }
         Ok(changes)
+    }
+
+    /// Adapts the changes to a cluster whose feature level is too low for compaction: rejects a
+    /// compacting policy, and ignores the compaction settings, as the older nodes do.
+    pub(in crate::admin) fn exclude_compaction(&mut self) -> Result<(), AdminError> {
+        if let Some(policy) = self.set.get(CLEANUP_POLICY).filter(|policy| *policy != "delete") {
+            return Err(invalid_config(format!(
+                "cleanup.policy={policy} requires feature level {}: upgrade all nodes and raise \
+                 the feature level",
+                FeatureLevel::COMPACTION
+            )));
+        }
+        self.set.retain(|name, _| !COMPACTION_SETTINGS.contains(&name.as_str()));
+        Ok(())
     }
 
     /// Resets to its default every topic setting that the request does not set.
@@ -53,6 +79,32 @@ impl SettingChanges {
             ConfigMapping::Fixed(..) | ConfigMapping::Ignored(_) | ConfigMapping::Quorum => None,
         });
         self.reset = native_name.filter(|name| !self.set.contains_key(name)).collect();
+    }
+
+    /// Adds a change of `cleanup.policy`, whose items may be repeated and in any order.
+    fn add_policy(&mut self, current: &str, change: ConfigChange<'_>) -> Result<(), AdminError> {
+        let list: Vec<&str> = match change {
+            ConfigChange::Reset => {
+                self.reset.push(CLEANUP_POLICY.to_owned());
+                return Ok(());
+            }
+            ConfigChange::Set(value) => items(value).collect(),
+            ConfigChange::Append(value) => items(current).chain(items(value)).collect(),
+            ConfigChange::Subtract(value) => {
+                items(current).filter(|item| items(value).all(|other| other != *item)).collect()
+            }
+        };
+        if let Some(item) = list.iter().find(|item| !POLICIES.contains(item)) {
+            return Err(invalid_config(format!(
+                "cleanup.policy={item} is not supported (supported values: compact, delete)"
+            )));
+        }
+        if list.is_empty() {
+            return Err(invalid_config("config cleanup.policy must not be empty".to_owned()));
+        }
+        let sorted: Vec<&str> = POLICIES.into_iter().filter(|item| list.contains(item)).collect();
+        self.set.insert(CLEANUP_POLICY.to_owned(), sorted.join(","));
+        Ok(())
     }
 
     fn add(
@@ -75,8 +127,8 @@ impl SettingChanges {
                     row.name
                 )));
             }
-            // Each list-valued config accepts only one value, so appending can change nothing. Just
-            // check the value.
+            // Lists other than `cleanup.policy` accept only one value, so appending can change
+            // nothing. Just check the value.
             ConfigChange::Append(value) => return check_item(row, value),
             ConfigChange::Subtract(value)
                 if check_item(row, value).is_err() || value.is_empty() =>
@@ -126,6 +178,11 @@ impl SettingChanges {
     }
 }
 
+/// Returns the items of a comma-separated list.
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
 /// Translates a Kafka config value into the value of the Kontiki setting.
 fn translate_value(
     row: &ConfigDefinition,
@@ -172,7 +229,7 @@ mod tests {
     use super::*;
 
     fn read(name: &str, change: ConfigChange<'_>) -> Result<SettingChanges, String> {
-        SettingChanges::of_topic([(name, change)], 2).map_err(|rejection| {
+        SettingChanges::of_topic([(name, change)], "delete", 2).map_err(|rejection| {
             assert_eq!(rejection.code, ResponseError::InvalidConfig);
             rejection.message
         })
@@ -192,6 +249,10 @@ mod tests {
             ),
             ("message.timestamp.after.max.ms", "5", "timestamp_ahead_ms_max", "5"),
             ("kontiki.durability", "leader", "durability", "leader"),
+            ("cleanup.policy", "delete, compact", "cleanup_policy", "compact,delete"),
+            ("cleanup.policy", "compact,compact", "cleanup_policy", "compact"),
+            ("max.compaction.lag.ms", "9223372036854775807", "compaction_lag_ms_max", "-1"),
+            ("min.cleanable.dirty.ratio", "0.01", "dirty_ratio_min", "0.01"),
         ];
         for (name, value, native_name, translated) in rows {
             let changes = read(name, ConfigChange::Set(value)).expect("the change is valid");
@@ -218,11 +279,39 @@ mod tests {
                 "{name}={value}"
             );
         }
-        for change in [ConfigChange::Append("delete"), ConfigChange::Subtract("compact")] {
-            assert_eq!(read("cleanup.policy", change), Ok(SettingChanges::default()));
-        }
         let throttled = "leader.replication.throttled.replicas";
         assert_eq!(read(throttled, ConfigChange::Subtract("0:1")), Ok(SettingChanges::default()));
+    }
+
+    #[test]
+    fn policies_are_appended_to_and_subtracted_from_the_current_list() {
+        for (current, change, expected) in [
+            ("delete", ConfigChange::Append("delete"), "delete"),
+            ("delete", ConfigChange::Append("compact"), "compact,delete"),
+            ("compact", ConfigChange::Append("delete,compact"), "compact,delete"),
+            ("delete", ConfigChange::Subtract("compact"), "delete"),
+            ("compact,delete", ConfigChange::Subtract("delete, archive"), "compact"),
+        ] {
+            let changes = SettingChanges::of_topic([("cleanup.policy", change)], current, 2);
+            let policy = changes.ok().and_then(|mut changes| changes.set.remove(CLEANUP_POLICY));
+            assert_eq!(policy.as_deref(), Some(expected), "{current}, {change:?}");
+        }
+    }
+
+    #[test]
+    fn below_the_feature_level_compaction_is_rejected_and_its_settings_are_ignored() {
+        for (name, value, settings_left) in [
+            ("cleanup.policy", "compact", None),
+            ("cleanup.policy", "delete", Some(1)),
+            ("delete.retention.ms", "1", Some(0)),
+            ("min.compaction.lag.ms", "1", Some(0)),
+            ("max.compaction.lag.ms", "1", Some(0)),
+            ("min.cleanable.dirty.ratio", "1", Some(0)),
+        ] {
+            let mut changes = read(name, ConfigChange::Set(value)).expect("the change is valid");
+            let left = changes.exclude_compaction().ok().map(|()| changes.set.len());
+            assert_eq!(left, settings_left, "{name}={value}");
+        }
     }
 
     #[test]
@@ -230,15 +319,16 @@ mod tests {
         for (name, change, reason) in [
             (
                 "cleanup.policy",
-                ConfigChange::Set("compact"),
-                "is not supported (supported values: delete)",
+                ConfigChange::Set("compact,archive"),
+                "archive is not supported (supported values: compact, delete)",
             ),
             (
                 "cleanup.policy",
-                ConfigChange::Append("compact"),
-                "is not supported (supported values: delete)",
+                ConfigChange::Append("archive"),
+                "archive is not supported (supported values: compact, delete)",
             ),
             ("cleanup.policy", ConfigChange::Subtract("delete"), "must not be empty"),
+            ("cleanup.policy", ConfigChange::Set(""), "must not be empty"),
             ("min.insync.replicas", ConfigChange::Set("3"), "once stored on 2 replicas"),
             ("unclean.leader.election.enable", ConfigChange::Set("true"), "never elected leader"),
             ("leader.replication.throttled.replicas", ConfigChange::Append("0:1"), "not throttled"),

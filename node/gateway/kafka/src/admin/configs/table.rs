@@ -66,10 +66,12 @@ const fn row(
     ConfigDefinition { name, default, kind, mapping, documentation }
 }
 
+/// The Kontiki name of `cleanup.policy`, the only setting whose value is a list.
+pub(super) const CLEANUP_POLICY: &str = "cleanup_policy";
+
 /// Kafka uses `Long.MAX_VALUE` for "unlimited".
 const NO_LIMIT: &str = "9223372036854775807";
 const LIMITS: &[ValueMapping] = &[(NO_LIMIT, "-1")];
-const POLICIES: &[ValueMapping] = &[("delete", "delete")];
 const COMPRESSIONS: &[ValueMapping] = &[
     ("producer", "producer"),
     ("uncompressed", "none"),
@@ -85,7 +87,6 @@ const NO_SEGMENT_FILES: &str =
     "No effect: record batches are deleted individually, not by segment file.";
 const NO_FLUSH: &str = "No effect: kontiki.durability determines when a write is acknowledged.";
 const NO_COMPRESSION_LEVEL: &str = "No effect: only producers compress records.";
-const NO_COMPACTION: &str = "No effect: topics are not compacted.";
 const NO_TIERED_STORAGE: &str = "No effect: tiered storage is not supported.";
 const UNTHROTTLED: &str = "replication is not throttled per topic";
 
@@ -98,8 +99,8 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         "cleanup.policy",
         "log.cleanup.policy",
         List,
-        Native("cleanup_policy", POLICIES),
-        "Records are deleted by age and size. Compaction is not supported.",
+        Native(CLEANUP_POLICY, &[]),
+        "`delete` removes records by age and size; `compact` keeps the newest record of each key.",
     ),
     row(
         "compression.gzip.level",
@@ -127,8 +128,8 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         "delete.retention.ms",
         "log.cleaner.delete.retention.ms",
         Long,
-        Ignored("86400000"),
-        NO_COMPACTION,
+        Native("delete_retention_ms", &[]),
+        "The time in milliseconds for which a compacted topic retains tombstones.",
     ),
     row(
         "file.delete.delay.ms",
@@ -154,8 +155,8 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         "max.compaction.lag.ms",
         "log.cleaner.max.compaction.lag.ms",
         Long,
-        Ignored(NO_LIMIT),
-        NO_COMPACTION,
+        Native("compaction_lag_ms_max", LIMITS),
+        "The age in milliseconds of an uncompacted record at which compaction starts.",
     ),
     row(
         "max.message.bytes",
@@ -190,15 +191,15 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         "min.cleanable.dirty.ratio",
         "log.cleaner.min.cleanable.ratio",
         Double,
-        Ignored("0.5"),
-        NO_COMPACTION,
+        Native("dirty_ratio_min", &[]),
+        "The uncompacted fraction of a partition at which compaction starts.",
     ),
     row(
         "min.compaction.lag.ms",
         "log.cleaner.min.compaction.lag.ms",
         Long,
-        Ignored("0"),
-        NO_COMPACTION,
+        Native("compaction_lag_ms_min", &[]),
+        "The minimum time in milliseconds for which a record remains uncompacted.",
     ),
     row(
         "min.insync.replicas",
