@@ -34,11 +34,11 @@ pub struct RowProducer {
 /// The row of a record batch. Its key contains the partition and the first offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchRow {
-    /// The batch as it was produced.
+    /// The batch as it was produced, or as log compaction rewrote it.
     pub payload: PayloadRef,
-    /// Offset of the last record minus the offset of the first.
+    /// Offset of the last record minus the batch's base offset.
     pub last_offset_delta: u32,
-    /// Number of records in the batch.
+    /// Number of records in the batch. After log compaction, their offsets can have gaps.
     pub record_count: u32,
     /// Highest timestamp in the batch, in milliseconds since 1970; -1 if there is none.
     pub max_timestamp: i64,

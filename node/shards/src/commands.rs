@@ -253,6 +253,8 @@ fn retry_safety(command: &partition::Command) -> Retries {
         | Command::DeletePositions(_)
         | Command::RemoveMarkers { .. }
         | Command::RemoveOrigins(_)
+        | Command::Rewrite { .. }
+        | Command::FinishSweep { .. }
         | Command::RaiseLevel { .. } => Retries::Safe,
         // Committing an offset is idempotent, because offsets only increase. Resetting one is
         // idempotent only with a nonzero `generation`, by which the shard detects a retry.

@@ -9,6 +9,7 @@ use kontiki_storage::id::{Offset, PartitionId, SubscriptionId, TopicId};
 use kontiki_storage::key::{Space, queue as keys};
 use minicbor::{Decode, Encode};
 
+use crate::compaction::BatchChange;
 use crate::level::FeatureLevel;
 use crate::queue_settings::QueueSettings;
 use crate::settings::Settings;
@@ -161,6 +162,37 @@ pub enum Command {
     /// [`DELETED_CLEANUP`](FeatureLevel::DELETED_CLEANUP).
     #[n(12)]
     RemoveOrigins(#[n(0)] Vec<OriginRow>),
+    /// Removes batches of a compacted log, or replaces them with some of their records. Changes
+    /// nothing unless the cleanup policy compacts, every batch still has the expected record count,
+    /// and the log's last record stays. Requires the feature level
+    /// [`COMPACTION`](FeatureLevel::COMPACTION).
+    #[n(14)]
+    Rewrite {
+        /// The partition to compact.
+        #[cbor(n(0), with = "crate::codec::id")]
+        partition: PartitionId,
+        /// At most [`CHANGES_MAX`](crate::CHANGES_MAX) changes, in ascending offset order.
+        #[n(1)]
+        changes: Vec<BatchChange>,
+    },
+    /// Records that a compaction sweep has applied all its [`Command::Rewrite`]s. Changes nothing
+    /// if the cleanup policy does not compact, or an earlier sweep ended at a higher offset.
+    /// Requires the feature level [`COMPACTION`](FeatureLevel::COMPACTION).
+    #[n(15)]
+    FinishSweep {
+        /// The compacted partition.
+        #[cbor(n(0), with = "crate::codec::id")]
+        partition: PartitionId,
+        /// The offset up to which the sweep compacted the log. It must not be inside a batch.
+        #[cbor(n(1), with = "crate::codec::id")]
+        end: Offset,
+        /// Total payload size of the batches that remain below `end`.
+        #[n(2)]
+        clean_bytes: u64,
+        /// The oldest tombstone that remains below `end`.
+        #[cbor(n(3), with = "crate::codec::id")]
+        first_tombstone: Option<Offset>,
+    },
 }
 
 /// Identifies the row with which a queue deduplicates the messages moved to it from one source

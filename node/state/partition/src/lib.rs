@@ -1,4 +1,5 @@
-//! The partitions of a data shard: logs of record batches with dense offsets.
+//! The partitions of a data shard: logs of record batches with dense offsets, except where log
+//! compaction has removed records.
 //!
 //! [`Partitions`] is the state machine. It holds every partition's metadata in memory, but no
 //! batches and only a bounded cache of producer sequences. Readers use [`read`], which works
@@ -6,6 +7,7 @@
 
 mod apply;
 mod command;
+mod compaction;
 mod hooks;
 mod kind;
 mod machine;
@@ -23,6 +25,9 @@ use kontiki_state_core::{
 
 pub use self::apply::append::{self, AppendCheck, AppendSource};
 pub use self::command::{Append, Command, CommitPosition, OriginRow, POSITIONS_MAX, PositionKey};
+pub use self::compaction::{
+    BatchChange, CHANGES_MAX, CompactionState, Replacement, SWEEPS_KEPT, SweepEnd,
+};
 pub use self::hooks::QueueHooks;
 pub use self::kind::PartitionKind;
 pub use self::machine::{DELETION_MARKER_TTL_MS, Partitions};

@@ -71,6 +71,13 @@ pub enum Reply {
     /// queues, such as dead letters.
     #[n(9)]
     Draining,
+    /// The reply to `Rewrite` and `FinishSweep`.
+    #[n(10)]
+    Compacted {
+        /// Whether the command took effect. A stale or invalid command changes nothing.
+        #[n(0)]
+        applied: bool,
+    },
 }
 
 /// The offset and time at which a batch was appended.

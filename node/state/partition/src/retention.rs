@@ -22,6 +22,9 @@ pub(super) fn is_removable(state: &PartitionState, oldest: &Batch, now_ms: i64) 
         return true;
     }
     let settings = &state.settings;
+    if !settings.cleanup_policy.deletes() {
+        return false;
+    }
     let newest = if row.max_timestamp >= 0 { row.max_timestamp } else { row.append_time };
     if settings.retention_ms != UNLIMITED && newest < now_ms.saturating_sub(settings.retention_ms) {
         return true;
@@ -45,6 +48,8 @@ pub(super) struct RemovalTotals {
     pub bytes: u64,
     /// Whether more batches are ready to be removed.
     pub more: bool,
+    /// The offset after the last removed batch; 0 if none was removed.
+    pub end: Offset,
 }
 
 /// Removes up to `limit` of a partition's oldest batches, while `should_remove` returns true. The
@@ -58,36 +63,47 @@ pub(super) fn remove_head(
     should_remove: impl Fn(&PartitionState, &Batch) -> bool,
 ) -> Result<RemovalTotals, Error> {
     let mut removed = RemovalTotals::default();
-    while state.batches > 0 {
-        let range = key::batches(space, id, state.first_base_offset, state.log_end_offset);
-        let page = overlay::scan(view, batch, range, SCAN_ROWS)?;
-        if page.is_empty() {
-            return Err(Error::corrupt_row(
-                space.shard,
-                "batch",
-                format!("partition {id} is missing batches"),
-            ));
-        }
-        for stored in page {
+    'scan: while state.batches > 0 {
+        for stored in oldest_rows(view, batch, (space, id), state)? {
             let oldest = decode(space.shard, &stored)?;
-            // A gap between batches is corruption in a topic, but normal in a queue, which removes
-            // settled batches in any order.
+            // A gap between batches is normal in a queue, which removes settled batches in any
+            // order. In a topic, it is corruption unless compaction made it.
             if oldest.base_offset != state.first_base_offset && !state.kind.is_queue() {
-                let detail =
-                    format!("partition {id} has a gap at offset {}", state.first_base_offset);
-                return Err(Error::corrupt_row(space.shard, "batch", detail));
+                if !state.allows_gap_before(oldest.base_offset) {
+                    let detail =
+                        format!("partition {id} has a gap at offset {}", state.first_base_offset);
+                    return Err(Error::corrupt_row(space.shard, "batch", detail));
+                }
+                state.first_base_offset = oldest.base_offset;
             }
             if !should_remove(state, &oldest) {
-                return Ok(removed);
+                break 'scan;
             }
             if removed.batches == limit {
                 removed.more = true;
-                return Ok(removed);
+                break 'scan;
             }
             remove(batch, state, &oldest, stored, &mut removed);
         }
     }
+    state.bound_compaction();
     Ok(removed)
+}
+
+/// Returns at least one row of the oldest batches of a partition that is not empty.
+pub(super) fn oldest_rows(
+    view: &dyn View,
+    batch: &WriteBatch,
+    (space, id): (Space, PartitionId),
+    state: &PartitionState,
+) -> Result<Vec<Row>, Error> {
+    let range = key::batches(space, id, state.first_base_offset, state.log_end_offset);
+    let rows = overlay::scan(view, batch, range, SCAN_ROWS)?;
+    if rows.is_empty() {
+        let detail = format!("partition {id} is missing batches");
+        return Err(Error::corrupt_row(space.shard, "batch", detail));
+    }
+    Ok(rows)
 }
 
 fn remove(
@@ -105,6 +121,7 @@ fn remove(
     let bytes = payload_len(&oldest.row);
     assert!(bytes <= state.bytes, "a batch is larger than its partition's byte count");
     state.bytes -= bytes;
+    state.resize_clean(oldest.base_offset, bytes, 0);
     state.batches -= 1;
     state.first_base_offset = oldest.next_offset();
     assert!(state.first_base_offset <= state.log_end_offset, "a batch extends past the log end");
@@ -115,6 +132,7 @@ fn remove(
     }
     removed.batches += 1;
     removed.bytes += bytes;
+    removed.end = oldest.next_offset();
 }
 
 /// Decodes the row of a record batch.

@@ -6,6 +6,7 @@ use kontiki_storage::id::{Offset, PartitionId, ShardId, TopicId};
 use minicbor::{Decode, Encode};
 
 use crate::codec;
+use crate::compaction::CompactionState;
 use crate::kind::PartitionKind;
 use crate::rejection::Rejection;
 use crate::settings::Settings;
@@ -88,7 +89,8 @@ pub struct PartitionState {
     #[cbor(n(4), with = "crate::codec::id")]
     pub log_end_offset: Offset,
     /// The first offset of the oldest stored batch, or `log_end_offset` if there is none. It can be
-    /// below the log start offset, because deleted records are removed from storage later.
+    /// below the log start offset, because deleted records are removed from storage later, or
+    /// above it, because compaction does not move the log start.
     #[cbor(n(5), with = "crate::codec::id")]
     pub first_base_offset: Offset,
     /// Total payload size of all stored batches.
@@ -112,6 +114,9 @@ pub struct PartitionState {
     /// Whether the partition is a log or a queue.
     #[n(12)]
     pub kind: PartitionKind,
+    /// The progress of log compaction; `None` if the partition was never compacted.
+    #[n(13)]
+    pub compaction: Option<Box<CompactionState>>,
 }
 
 impl PartitionState {
@@ -130,6 +135,7 @@ impl PartitionState {
             settings,
             settings_version: version,
             kind: PartitionKind::Log,
+            compaction: None,
         }
     }
 
@@ -150,7 +156,8 @@ impl PartitionState {
         }
     }
 
-    /// Returns the number of readable records.
+    /// Returns the number of offsets between the log start and the log end. This is an upper bound
+    /// on the number of readable records, and exact unless the log was compacted.
     pub fn records(&self) -> u64 {
         self.log_end_offset.0 - self.log_start_offset.0
     }
@@ -232,6 +239,7 @@ impl PartitionState {
             && (!empty || self.bytes == 0)
             && self.epochs.len() <= EPOCHS_KEPT
             && self.epochs.is_sorted_by(|a, b| a.term < b.term && a.start <= b.start)
+            && self.compaction.as_ref().is_none_or(|compaction| compaction.is_consistent(self))
     }
 
     fn assert_consistent(&self) {

@@ -114,6 +114,7 @@ fn format_outcome(outcome: shard::Outcome) -> Vec<String> {
         | Reply::Expired { .. }
         | Reply::Positions { .. }
         | Reply::Draining
+        | Reply::Compacted { .. }
         | Reply::LevelRaised { .. } => format!("{reply:?}"),
     }]
 }

@@ -81,6 +81,7 @@ pub(super) fn apply(
     if remaining == 0 {
         state.phase = Phase::Deleted { since_ms: now_ms };
         state.epochs.clear();
+        state.compaction = None;
         machine.producers.uncache(partition);
         if partition < machine.floor {
             machine.rows.remove(&partition);

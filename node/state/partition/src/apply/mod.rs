@@ -3,6 +3,7 @@
 
 pub mod append;
 mod cleanup;
+mod compact;
 mod create;
 mod delete;
 mod expire;
@@ -92,6 +93,12 @@ impl Partitions {
             }
             Command::RemoveOrigins(rows) => Ok(cleanup::remove_origins(self, context, rows)),
             Command::RaiseLevel { level } => feature_level::apply(self, queues, context, *level),
+            Command::Rewrite { partition, changes } => {
+                compact::rewrite(self, context, *partition, changes)
+            }
+            &Command::FinishSweep { partition, end, clean_bytes, first_tombstone } => {
+                compact::finish_sweep(self, context, partition, end, clean_bytes, first_tombstone)
+            }
         }
     }
 }

@@ -24,7 +24,8 @@ pub(super) fn retain(
         retention::is_removable(state, oldest, now_ms)
     })?;
     if removed.batches > 0 {
-        state.log_start_offset = state.log_start_offset.max(state.first_base_offset);
+        // The log start stays before a compaction gap, so that offsets in the gap remain valid.
+        state.log_start_offset = start.max(removed.end);
         machine.put(partition, batch);
     }
     Ok(Reply::Retained(finish(machine, context.effects, partition, start, removed)))
@@ -75,6 +76,6 @@ fn finish(
     if log_start_offset != previous_start {
         effects.push(Effect::LogStartMoved { partition, log_start_offset });
     }
-    let RemovalTotals { batches, bytes, more } = removed;
+    let RemovalTotals { batches, bytes, more, .. } = removed;
     TrimReply { log_start_offset, batches, bytes, more }
 }

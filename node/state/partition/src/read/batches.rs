@@ -24,8 +24,9 @@ pub struct FetchLimit {
 /// The batches that a fetch returns, or the reason why its offset is out of range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BatchReadPlan {
-    /// The batches to return; the first contains the requested offset. Empty if that offset is the
-    /// log end.
+    /// The batches to return; the first is the oldest that ends at or after the requested offset.
+    /// Empty if that offset is the log end, or if compaction has removed all batches up to an
+    /// outdated log end.
     Batches(Vec<Batch>),
     /// The offset is below the log start.
     BelowStart,
@@ -34,10 +35,11 @@ pub enum BatchReadPlan {
 }
 
 /// Returns the batches from offset `from` up to the log end in `state`. Read `state` no later than
-/// `view`. Batches that retention removed in between count as below the log start.
+/// `view`. Batches that retention removed in between count as below the log start. Gaps that
+/// compaction made are skipped.
 ///
 /// # Errors
-/// Fails on a storage error. A batch missing from the middle of the log is reported as corruption.
+/// Fails on a storage error. Any other gap in the log is reported as corruption.
 pub fn batches_from(
     view: &dyn View,
     space: Space,
@@ -57,43 +59,41 @@ pub fn batches_from(
     }
     let mut selection = Selection { batches: Vec::new(), bytes: 0, limit };
     let mut next = from;
-    while next < state.log_end_offset {
-        let step = rows_to_scan(state, &selection);
-        let range = key::batches(space, id, next, state.log_end_offset);
-        let step = ScanLimit { rows: step, bytes: SCAN_BYTES_MAX };
+    'scan: while next < state.log_end_offset {
+        let step = ScanLimit { rows: rows_to_scan(state, &selection), bytes: SCAN_BYTES_MAX };
+        let begin = next.max(state.first_base_offset);
+        let range = key::batches(space, id, begin, state.log_end_offset);
         let rows = view.scan(Family::State, range, Order::Forward, step)?;
         let mut found = rows.iter().map(|row| retention::decode(space.shard, row)).peekable();
         // If no batch starts exactly at the requested offset, look for an earlier batch that
         // contains it.
-        let is_at_boundary = matches!(found.peek(), Some(Ok(batch)) if batch.base_offset == next);
-        if !is_at_boundary {
-            let containing = (selection.batches.is_empty())
-                .then(|| batch_before(view, space, id, next))
-                .transpose()?
-                .flatten()
-                .filter(|batch| batch.next_offset() > next);
-            let Some(first) = containing else {
-                return missing_batch(view, space, id, next);
-            };
+        let is_at_boundary = matches!(found.peek(), Some(Ok(batch)) if batch.base_offset == begin);
+        if !is_at_boundary
+            && selection.batches.is_empty()
+            && let Some(first) = batch_before(view, space, id, next)?
+            && first.next_offset() > next
+        {
             next = first.next_offset();
             if !selection.try_add(first) {
                 break;
             }
         }
-        let mut full = false;
+        let mut gaps = GapCheck { view, space, id, current: None };
+        if rows.is_empty() {
+            if gaps.is_deleted(next, state.log_end_offset)? {
+                return Ok(BatchReadPlan::BelowStart);
+            }
+            break;
+        }
         for batch in found {
             let batch = batch?;
-            if batch.base_offset != next {
-                return missing_batch(view, space, id, next);
+            if gaps.is_deleted(next, batch.base_offset)? {
+                return Ok(BatchReadPlan::BelowStart);
             }
             next = batch.next_offset();
             if !selection.try_add(batch) {
-                full = true;
-                break;
+                break 'scan;
             }
-        }
-        if full {
-            break;
         }
     }
     Ok(BatchReadPlan::Batches(selection.batches))
@@ -126,20 +126,36 @@ fn rows_to_scan(state: &PartitionState, selection: &Selection) -> usize {
     usize::try_from(batches_left.saturating_add(2)).unwrap_or(usize::MAX).min(rows_left)
 }
 
-/// Handles a fetch offset that is in no stored batch. Either the batch was just deleted, or the log
-/// is corrupt.
-fn missing_batch(
-    view: &dyn View,
+/// Finds the cause of gaps between the rows of one scan.
+struct GapCheck<'a> {
+    view: &'a dyn View,
     space: Space,
     id: PartitionId,
-    offset: Offset,
-) -> Result<BatchReadPlan, Error> {
-    let now = partition(view, space, id)?;
-    match now {
-        Some(state) if offset >= state.log_start_offset && state.is_live() => {
-            let detail = format!("partition {id} has no batch containing offset {offset}");
-            Err(Error::corrupt_row(space.shard, "batch", detail))
+    /// The partition's state, read at the first gap. Unlike the caller's state, it is at least as
+    /// new as the scanned rows.
+    current: Option<PartitionState>,
+}
+
+impl GapCheck<'_> {
+    /// Whether the missing offsets `from..to` begin below the log start, or their partition is
+    /// deleted. Returns false if the range is empty or was compacted, and otherwise reports
+    /// corruption.
+    fn is_deleted(&mut self, from: Offset, to: Offset) -> Result<bool, Error> {
+        if from == to {
+            return Ok(false);
         }
-        Some(_) | None => Ok(BatchReadPlan::BelowStart),
+        if self.current.is_none() {
+            self.current = partition(self.view, self.space, self.id)?;
+        }
+        match &self.current {
+            Some(state) if from >= state.log_start_offset && state.is_live() => {
+                if from < to && state.allows_gap_before(to) {
+                    return Ok(false);
+                }
+                let detail = format!("partition {} has no batch containing offset {from}", self.id);
+                Err(Error::corrupt_row(self.space.shard, "batch", detail))
+            }
+            Some(_) | None => Ok(true),
+        }
     }
 }

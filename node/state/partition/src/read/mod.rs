@@ -27,7 +27,7 @@ const FLOOR_VERSION: u8 = 1;
 /// A record batch of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
-    /// The offset of the batch's first record.
+    /// The offset of the batch's first record, which compaction may have removed.
     pub base_offset: Offset,
     /// The batch's stored row.
     pub row: BatchRow,
@@ -254,10 +254,11 @@ pub fn retained_from(
     // Run retention on a copy of the state and discard its writes.
     let (mut state, mut discarded) = (state.clone(), WriteBatch::new());
     let at = (space, partition);
-    retention::remove_head(view, &mut discarded, at, &mut state, limit, |state, oldest| {
-        retention::is_removable(state, oldest, now_ms)
-    })?;
-    Ok(state.first_base_offset)
+    let removed =
+        retention::remove_head(view, &mut discarded, at, &mut state, limit, |state, oldest| {
+            retention::is_removable(state, oldest, now_ms)
+        })?;
+    Ok(removed.end.max(state.first_base_offset.min(state.log_start_offset)))
 }
 
 /// Returns the first batch whose base offset is in `from..to`.
@@ -283,4 +284,16 @@ fn batch_before(
     let range = key::batches(space, partition, Offset(0), Offset(offset.0 + 1));
     let rows = view.scan(Family::State, range, Order::Reverse, ScanLimit::rows(1))?;
     rows.first().map(|row| retention::decode(space.shard, row)).transpose()
+}
+
+/// Returns the base offset of the batch that contains `offset`, or `offset` if there is none.
+pub(crate) fn base_offset_of(
+    view: &dyn View,
+    space: Space,
+    id: PartitionId,
+    offset: Offset,
+) -> Result<Offset, Error> {
+    let batch = batch_before(view, space, id, offset)?;
+    let batch = batch.filter(|batch| batch.next_offset() > offset);
+    Ok(batch.map_or(offset, |batch| batch.base_offset))
 }

@@ -1,7 +1,7 @@
 //! Finds batches by timestamp.
 //!
 //! Each batch stores the highest timestamp of all batches up to itself. This running maximum allows
-//! a binary search. It may stem from a batch that has been deleted, so the search ends with a
+//! a binary search. It may stem from a deleted or compacted record, so the search ends with a
 //! linear scan.
 
 use kontiki_storage::engine::{Order, ScanLimit};
@@ -9,7 +9,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View};
 
-use super::{Batch, batch_before};
+use super::{Batch, base_offset_of, batch_before, first_batch};
 use crate::retention;
 use crate::state::PartitionState;
 
@@ -74,8 +74,8 @@ pub fn batch_at_timestamp(
 }
 
 /// Returns the first batch that has the log's highest timestamp, or `None` if no batch has a
-/// timestamp. If the highest timestamp ever written has been deleted, searches only the last
-/// `rows_max` batches (at least one).
+/// timestamp. If the highest timestamp ever written has been deleted or compacted away, searches
+/// only the last `rows_max` batches (at least one).
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -91,7 +91,8 @@ pub fn batch_of_max_timestamp(
     }
     let newest = state.running_max_timestamp;
     let begin = bisect(view, space, id, state, newest)?;
-    if let Some(batch) = batch_before(view, space, id, begin)?
+    let begin = base_offset_of(view, space, id, begin)?;
+    if let Some(batch) = first_batch(view, space, id, begin, state.log_end_offset)?
         && batch.row.max_timestamp == newest
     {
         return Ok(Some(batch));
@@ -118,7 +119,7 @@ pub fn batch_of_max_timestamp(
 }
 
 /// Binary-searches for the first batch at which the log's running maximum timestamp reaches
-/// `timestamp`. Returns an offset in that batch.
+/// `timestamp`. Returns an offset in that batch, or in the compaction gap before it.
 fn bisect(
     view: &dyn View,
     space: Space,
@@ -140,16 +141,4 @@ fn bisect(
         }
     }
     Ok(Offset(high))
-}
-
-/// Returns the base offset of the batch that contains `offset`, or `offset` if there is none.
-fn base_offset_of(
-    view: &dyn View,
-    space: Space,
-    id: PartitionId,
-    offset: Offset,
-) -> Result<Offset, Error> {
-    let batch = batch_before(view, space, id, offset)?;
-    let batch = batch.filter(|batch| batch.next_offset() > offset);
-    Ok(batch.map_or(offset, |batch| batch.base_offset))
 }

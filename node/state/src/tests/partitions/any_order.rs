@@ -189,7 +189,7 @@ fn shrink_producer_cache(shard: &mut Shard) {
 }
 
 /// Checks that every partition is readable from start to end and that no payload is lost or leaked.
-fn check_rows(shard: &Shard) {
+pub(super) fn check_rows(shard: &Shard) {
     let mut stored = 0;
     for (id, state) in read::partitions(&shard.rows, shard.space, None, 100).unwrap() {
         let limit = FetchLimit { bytes_max: u64::MAX, rows_max: 1_000 };

@@ -2,6 +2,8 @@
 //! with the expected output.
 
 mod any_order;
+mod compaction;
+mod compaction_model;
 mod reads;
 
 use crate::tests::{Shard, script};
