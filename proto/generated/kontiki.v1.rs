@@ -1631,7 +1631,9 @@ pub mod log_client {
     /// Produces and fetches records, and looks up offsets.
     ///
     /// A topic has partitions 0..n-1. A partition is an ordered log of records with consecutive offsets,
-    /// starting at 0. Any node can handle any call: it forwards the request to the partition's leader,
+    /// starting at 0; compaction leaves gaps.
+    ///
+    /// Any node can handle any call: it forwards the request to the partition's leader,
     /// unless the request sets `routing = ROUTING_LEADER_ONLY`, in which case it returns NOT_LEADER with
     /// the leader's address.
     #[derive(Debug, Clone)]
@@ -2016,7 +2018,9 @@ pub mod log_server {
     /// Produces and fetches records, and looks up offsets.
     ///
     /// A topic has partitions 0..n-1. A partition is an ordered log of records with consecutive offsets,
-    /// starting at 0. Any node can handle any call: it forwards the request to the partition's leader,
+    /// starting at 0; compaction leaves gaps.
+    ///
+    /// Any node can handle any call: it forwards the request to the partition's leader,
     /// unless the request sets `routing = ROUTING_LEADER_ONLY`, in which case it returns NOT_LEADER with
     /// the leader's address.
     #[derive(Debug)]
@@ -8832,7 +8836,18 @@ pub mod requests_server {
 /// 1,048,588 (1 MiB plus overhead).
 /// durability          quorum-fsync (the default) | quorum-memory | leader.
 /// timestamp_type      create-time (the default) | log-append-time.
-/// cleanup_policy      delete (the only supported value).
+/// cleanup_policy      delete (by age and size; the default) | compact (keep the newest record of
+/// each key; every record needs a key) | compact,delete (both).
+/// delete_retention_ms Keep a tombstone (a record with a null value) for this long after
+/// compaction first passed it. Default 86,400,000 (1 day).
+/// compaction_lag_ms_min
+/// Do not compact records that were appended less than this long ago.
+/// Default 0.
+/// compaction_lag_ms_max
+/// Compact once an uncompacted record was appended this long ago; at least
+/// compaction_lag_ms_min, or -1: unlimited (the default).
+/// dirty_ratio_min     Compact once this fraction of a partition's bytes is uncompacted, 0 to 1.
+/// Default 0.5.
 /// producer_expiry_ms  Expire an idempotent producer's state after this long without a write; at
 /// least 60,000. Default 604,800,000.
 /// producers_max       Maximum number of idempotent producers tracked per partition, 1 to 50,000;
