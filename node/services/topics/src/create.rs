@@ -55,7 +55,11 @@ impl Topics {
         let deadline = node.default_deadline();
         let request = RequestId(node.random());
         let overrides = settings::parse(&create.settings)?;
-        overrides.check_level(node.feature_level())?;
+        if overrides.check_level(node.feature_level()).is_err() {
+            // This node's copy of the catalog may be outdated.
+            node.catalog_barrier(deadline).await?;
+            overrides.check_level(node.feature_level())?;
+        }
         let command = Command::CreateTopic(CreateTopic {
             name: create.topic.clone(),
             partitions,

@@ -13,7 +13,7 @@ impl Ratio {
     /// The largest valid ratio.
     pub const ONE: Self = Self(1_000_000);
 
-    /// Parses a decimal number and rounds it to millionths. Returns `None` unless it is from 0 to 1.
+    /// Parses a decimal number, rounded to millionths. Returns `None` unless it is from 0 to 1.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let value = text.parse::<f64>().ok().filter(|value| (0.0..=1.0).contains(value))?;
