@@ -6,10 +6,12 @@
 use serde::{Deserialize, Serialize};
 
 pub mod bounds;
+mod compaction;
 mod groups;
 mod memory;
 mod subscribe;
 
+pub use self::compaction::CompactionOptions;
 pub use self::groups::GroupOptions;
 pub use self::memory::MemoryOptions;
 pub use self::subscribe::SubscribeOptions;
@@ -26,6 +28,8 @@ pub struct Options {
     pub route: RouteOptions,
     /// Background maintenance on shard leaders.
     pub timers: TimerOptions,
+    /// Log compaction.
+    pub compaction: CompactionOptions,
     /// Topic administration.
     pub topics: TopicOptions,
     /// Subscriptions.
@@ -336,7 +340,7 @@ impl Options {
         const ANY: u64 = u64::MAX;
         const MIB: u64 = 1 << 20;
         let Self { produce, fetch, route, timers, topics, subscribe, groups, .. } = self;
-        let Self { requests, queues, memory, .. } = self;
+        let Self { requests, queues, memory, compaction, .. } = self;
         let message_min = 64 * MIB + 65_536;
         let rows: &[(&'static str, u64, u64, u64)] = &[
             ("produce.in_flight_bytes_max", produce.in_flight_bytes_max as u64, MIB, ANY),
@@ -394,7 +398,9 @@ impl Options {
             ("queues.receive_bytes_max", queues.receive_bytes_max as u64, 4096, 32 * MIB),
         ];
         let others = subscribe.ranges().into_iter().chain(groups.ranges()).chain(memory.ranges());
-        for (field, value, low, high) in rows.iter().copied().chain(others) {
+        for (field, value, low, high) in
+            rows.iter().copied().chain(others).chain(compaction.ranges())
+        {
             if value < low || value > high {
                 return Err(InvalidOption { field, value, low, high });
             }

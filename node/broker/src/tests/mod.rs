@@ -14,6 +14,7 @@ mod between_exchanges;
 mod cc_keys;
 mod clock_steps;
 mod cluster;
+mod compaction;
 mod consumers;
 mod credentials;
 mod draining;

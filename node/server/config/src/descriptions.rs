@@ -42,6 +42,7 @@ pub const SECTIONS: &[Section] = &[
     section!("broker.fetch", "../../../shards/src/options.rs", "FetchOptions"),
     section!("broker.route", "../../../shards/src/options.rs", "RouteOptions"),
     section!("broker.timers", "../../../shards/src/options.rs", "TimerOptions"),
+    section!("broker.compaction", "../../../shards/src/options/compaction.rs", "CompactionOptions"),
     section!("broker.subscribe", "../../../shards/src/options/subscribe.rs", "SubscribeOptions"),
     section!("broker.requests", "../../../shards/src/options.rs", "RequestOptions"),
     section!("broker.queues", "../../../shards/src/options.rs", "QueueOptions"),

@@ -3,9 +3,11 @@
 //! * [`produce`], [`fetch`], [`offsets`], [`records`]: the data path
 //! * [`subscriptions`]: filtered records of all topics that match a pattern
 //! * `producers`: ids for idempotent producers; `producer_state`: their state in a partition
+//! * `compaction`: removes overwritten records from compacted topics
 //! * `traffic`: record and byte counters per topic
 //! * `serve`: handles these requests on the shard leader
 
+mod compaction;
 pub mod fetch;
 mod metrics;
 pub mod offsets;
@@ -71,13 +73,14 @@ impl Log {
         })
     }
 
-    /// Runs the background tasks: subscription maintenance, lag collection and cleanup of topic
-    /// counters. Never returns.
+    /// Runs the background tasks: subscription maintenance, lag collection, cleanup of topic
+    /// counters and log compaction. Never returns.
     pub async fn run(self: &Arc<Self>) {
         tokio::join!(
             subscriptions::maintenance::run(self),
             lags::run(self),
-            self.traffic.run(&self.node)
+            self.traffic.run(&self.node),
+            compaction::run(&self.node, &self.metrics.compaction)
         );
     }
 

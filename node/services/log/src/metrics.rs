@@ -5,7 +5,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-/// Produce, fetch and subscription metrics of one node.
+/// Produce, fetch, subscription and compaction metrics of one node.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
     pub(crate) produce_seconds: Histogram,
@@ -18,6 +18,29 @@ pub(crate) struct Metrics {
     pub(crate) fetched_bytes: Counter,
     pub(crate) fetch_failures: Counter,
     pub(crate) subscriptions: SubscriptionMetrics,
+    pub(crate) compaction: CompactionMetrics,
+}
+
+/// Totals of log compaction in the partitions that one node leads.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CompactionMetrics {
+    pub(crate) sweeps: Counter,
+    pub(crate) failures: Counter,
+    pub(crate) records: Counter,
+    pub(crate) bytes: Counter,
+}
+
+impl CompactionMetrics {
+    fn register(&self, broker: &mut Registry) {
+        let help = "Compaction sweeps that this node finished";
+        broker.register("compaction_sweeps", help, self.sweeps.clone());
+        let help = "Compaction sweeps that failed on this node and will be retried";
+        broker.register("compaction_failures", help, self.failures.clone());
+        let help = "Records removed by compaction in the shards that this node leads";
+        broker.register("compacted_records", help, self.records.clone());
+        let help = "Bytes removed by compaction in the shards that this node leads";
+        broker.register("compacted_bytes", help, self.bytes.clone());
+    }
 }
 
 /// Totals over all current and past subscriptions on one node.
@@ -76,6 +99,7 @@ impl Default for Metrics {
             fetched_bytes: Counter::default(),
             fetch_failures: Counter::default(),
             subscriptions: SubscriptionMetrics::default(),
+            compaction: CompactionMetrics::default(),
         }
     }
 }
@@ -102,5 +126,6 @@ impl Metrics {
         let help = "Partitions of fetch requests that were rejected or failed";
         broker.register("fetch_failures", help, self.fetch_failures.clone());
         self.subscriptions.register(broker);
+        self.compaction.register(broker);
     }
 }

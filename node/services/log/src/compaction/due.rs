@@ -1,0 +1,82 @@
+//! Decides whether a partition needs a sweep, from at most three row lookups.
+
+use kontiki_shards::Error;
+use kontiki_state::partition::{PartitionState, read};
+use kontiki_state::settings::{Ratio, Settings, UNLIMITED};
+use kontiki_storage::id::Offset;
+
+use super::replica::Replica;
+
+/// Returns the partition's state if a sweep is due.
+pub(super) async fn due_state(
+    replica: &Replica,
+    now_ms: i64,
+) -> Result<Option<PartitionState>, Error> {
+    let Some(state) = replica.state().await? else { return Ok(None) };
+    let is_due = state.tombstones_due(now_ms) || is_dirty(replica, &state, now_ms).await?;
+    Ok(is_due.then_some(state))
+}
+
+/// Whether a batch is older than the minimum lag.
+pub(super) fn is_sweepable(batch: &read::Batch, settings: &Settings, now_ms: i64) -> bool {
+    // Without a minimum lag, ignore the time: an append time can be ahead of `now_ms`.
+    settings.compaction_lag_ms_min <= 0 || age_ms(batch, now_ms) >= settings.compaction_lag_ms_min
+}
+
+fn age_ms(batch: &read::Batch, now_ms: i64) -> i64 {
+    now_ms.saturating_sub(batch.row.append_time)
+}
+
+/// Whether the dirty batches that are older than the minimum lag reach the dirty ratio or the
+/// maximum lag.
+async fn is_dirty(replica: &Replica, state: &PartitionState, now_ms: i64) -> Result<bool, Error> {
+    let (settings, from, end) = (&state.settings, state.dirty_from(), state.log_end_offset);
+    let has_ratio = settings.dirty_ratio_min.is_reached(state.dirty_bytes(), state.bytes);
+    let has_lag_max = settings.compaction_lag_ms_max != UNLIMITED;
+    if from >= end || !(has_ratio || has_lag_max) {
+        return Ok(false);
+    }
+    let Some(oldest) = replica.batch_from(from).await? else { return Ok(false) };
+    if !is_sweepable(&oldest, settings, now_ms) {
+        return Ok(false);
+    }
+    if has_lag_max && age_ms(&oldest, now_ms) >= settings.compaction_lag_ms_max {
+        return Ok(true);
+    }
+    if !has_ratio || settings.compaction_lag_ms_min <= 0 {
+        return Ok(has_ratio);
+    }
+    // Batches within the minimum lag do not count toward the ratio. Otherwise they could keep it
+    // reached, and every check would start a sweep of the whole log for a few new batches.
+    let clean_bytes = state.bytes.saturating_sub(state.dirty_bytes());
+    let records = records_for_ratio(
+        settings.dirty_ratio_min,
+        clean_bytes,
+        state.dirty_bytes(),
+        end.0 - from.0,
+    );
+    let needed = replica.batch_from(Offset(from.0 + records - 1)).await?;
+    Ok(needed.is_some_and(|batch| is_sweepable(&batch, settings, now_ms)))
+}
+
+/// Estimates how many of the `records` dirty records reach `ratio`, assuming equal sizes. Returns 1
+/// ..= `records`.
+fn records_for_ratio(ratio: Ratio, clean_bytes: u64, dirty_bytes: u64, records: u64) -> u64 {
+    let clean_millionths = 1_000_000_u32.saturating_sub(ratio.0).max(1);
+    let bytes = u128::from(clean_bytes) * u128::from(ratio.0) / u128::from(clean_millionths);
+    let needed = bytes.saturating_mul(records.into()) / u128::from(dirty_bytes.max(1));
+    u64::try_from(needed).unwrap_or(u64::MAX).min(records).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_records_that_reach_a_ratio_grow_with_the_clean_bytes() {
+        assert_eq!(records_for_ratio(Ratio(500_000), 0, 4_000, 40), 1);
+        assert_eq!(records_for_ratio(Ratio(500_000), 1_000, 4_000, 40), 10);
+        assert_eq!(records_for_ratio(Ratio(750_000), 1_000, 4_000, 40), 30);
+        assert_eq!(records_for_ratio(Ratio(1_000_000), 1_000, 4_000, 40), 40);
+    }
+}

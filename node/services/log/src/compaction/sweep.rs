@@ -1,0 +1,222 @@
+//! One sweep of a partition: maps the keys of the dirty batches, rewrites the log up to the end of
+//! the map, and records that end in the partition's state.
+
+use std::mem;
+
+use kontiki_records::{Batch, Decompressor, RecordRef, Retained};
+use kontiki_shards::Error;
+use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_state::mutant::{self, Mutant};
+use kontiki_state::partition::{Command, PartitionState, read};
+use kontiki_storage::id::Offset;
+
+use super::due;
+use super::key_map::KeyMap;
+use super::replica::Replica;
+use super::rewrite::{Change, PendingChanges};
+use super::throttle::Throttle;
+use crate::metrics::CompactionMetrics;
+
+/// Sweeps a partition, if a sweep is still due.
+pub(super) async fn run(
+    replica: &Replica,
+    metrics: &CompactionMetrics,
+    mut throttle: Throttle,
+) -> Result<(), Error> {
+    let now_ms = replica.now_ms();
+    let Some(state) = due::due_state(replica, now_ms).await? else { return Ok(()) };
+    throttle.restart();
+    let mut sweep = Sweep { replica, metrics, throttle, decompressor: Decompressor::default() };
+    let plan = sweep.map(&state, now_ms).await?;
+    let (end, kept) = (plan.end, sweep.rewrite(plan).await?);
+    sweep.finish(end, &kept).await?;
+    metrics.sweeps.inc();
+    Ok(())
+}
+
+/// The result of mapping, which decides for each record whether it stays.
+struct Plan {
+    keys: KeyMap,
+    /// The offsets in `keys`, in ascending order.
+    newest: Vec<Offset>,
+    /// From this offset up to `end`, every record has a key that is in `keys`.
+    keyed_from: Offset,
+    /// The end of the mapped batches.
+    end: Offset,
+    /// Tombstones below this offset are removed.
+    horizon: Offset,
+    /// The log end offset when the sweep started.
+    log_end: Offset,
+}
+
+impl Plan {
+    fn keeps(&self, offset: Offset, record: &RecordRef<'_>) -> bool {
+        let Some(key) = record.key else { return true };
+        if offset.0 + 1 == self.log_end.0 {
+            return true;
+        }
+        if mutant::is(Mutant::CompactionDropsLatest) && offset.0 % 5 == 2 {
+            return false;
+        }
+        let is_expired = offset < self.horizon || mutant::is(Mutant::TombstoneGoesFirst);
+        !((record.value.is_none() && is_expired) || self.keys.has_newer(key, offset))
+    }
+
+    /// Whether all records of a batch are known to be superseded, without reading them.
+    fn is_superseded(&self, batch: &read::Batch) -> bool {
+        let (from, to) = (batch.base_offset, batch.next_offset());
+        let next = self.newest.get(self.newest.partition_point(|offset| *offset < from));
+        from >= self.keyed_from && next.is_some_and(|offset| *offset >= to)
+    }
+}
+
+/// Statistics of the batches that a sweep kept.
+#[derive(Default)]
+struct Kept {
+    first_base_offset: Option<Offset>,
+    bytes: u64,
+    first_tombstone: Option<Offset>,
+}
+
+struct Sweep<'a> {
+    replica: &'a Replica,
+    metrics: &'a CompactionMetrics,
+    throttle: Throttle,
+    decompressor: Decompressor,
+}
+
+/// Returns a record's offset in the log. The base offset in a stored header is arbitrary.
+fn offset_of(stored: &read::Batch, batch: &Batch, record: &RecordRef<'_>) -> Offset {
+    Offset(stored.base_offset.0 + record.offset.abs_diff(batch.header().base_offset))
+}
+
+impl Sweep<'_> {
+    /// Maps the dirty batches, up to the minimum lag or until the map is full.
+    async fn map(&mut self, state: &PartitionState, now_ms: i64) -> Result<Plan, Error> {
+        let replica = self.replica;
+        let mut plan = Plan {
+            keys: KeyMap::new(replica.node.options.compaction.map_bytes_max),
+            newest: Vec::new(),
+            keyed_from: state.dirty_from(),
+            end: state.dirty_from(),
+            horizon: state.tombstone_horizon(now_ms),
+            log_end: state.log_end_offset,
+        };
+        'pages: while let Some(page) = replica.page(plan.end, plan.log_end, |_| true).await? {
+            for (stored, batch) in &page.batches {
+                let is_mapped = due::is_sweepable(stored, &state.settings, now_ms)
+                    && plan.keys.has_capacity(stored.row.record_count);
+                let Some(batch) = batch.as_ref().filter(|_| is_mapped) else { break 'pages };
+                self.map_batch(&mut plan, stored, batch)?;
+                self.throttle.pause_if_due().await;
+            }
+            self.throttle.pause().await;
+        }
+        plan.newest = plan.keys.sorted_offsets();
+        Ok(plan)
+    }
+
+    fn map_batch(
+        &mut self,
+        plan: &mut Plan,
+        stored: &read::Batch,
+        batch: &Batch,
+    ) -> Result<(), Error> {
+        let bytes = batch.decompressed(&STORED_LIMITS, &mut self.decompressor)?;
+        for record in batch.record_refs(&bytes, &STORED_LIMITS) {
+            let record = record?;
+            match record.key {
+                Some(_) if record.value.is_none() && mutant::is(Mutant::TombstoneGoesFirst) => {}
+                Some(key) => plan.keys.insert(key, offset_of(stored, batch, &record)),
+                None => plan.keyed_from = stored.next_offset(),
+            }
+        }
+        plan.end = stored.next_offset();
+        Ok(())
+    }
+
+    /// Removes the records that the plan does not keep, in offset order.
+    async fn rewrite(&mut self, plan: Plan) -> Result<Kept, Error> {
+        let replica = self.replica;
+        let (mut kept, mut pending) = (Kept::default(), PendingChanges::default());
+        let needs_records = |stored: &read::Batch| !plan.is_superseded(stored);
+        let mut from = Offset(0);
+        while let Some(page) = replica.page(from, plan.end, needs_records).await? {
+            for (stored, batch) in &page.batches {
+                from = stored.next_offset();
+                let change = match batch {
+                    Some(batch) => self.filter(&plan, stored, batch, &mut kept)?,
+                    None => Some(Change::new(stored, None)),
+                };
+                let bytes = change.as_ref().map_or(stored.row.payload.len(), Change::new_bytes);
+                if bytes > 0 {
+                    kept.first_base_offset.get_or_insert(stored.base_offset);
+                    kept.bytes += bytes as u64;
+                }
+                if let Some(change) = change {
+                    if !pending.has_capacity(&change) {
+                        self.propose(mem::take(&mut pending)).await?;
+                    }
+                    pending.push(replica, change);
+                }
+                self.throttle.pause_if_due().await;
+            }
+            self.throttle.pause().await;
+        }
+        self.propose(pending).await?;
+        Ok(kept)
+    }
+
+    /// Returns the change to a batch; `None` if all its records stay.
+    fn filter(
+        &mut self,
+        plan: &Plan,
+        stored: &read::Batch,
+        batch: &Batch,
+        kept: &mut Kept,
+    ) -> Result<Option<Change>, Error> {
+        let retained = batch.retain(&STORED_LIMITS, &mut self.decompressor, |record| {
+            let offset = offset_of(stored, batch, record);
+            let keeps = plan.keeps(offset, record);
+            if keeps && record.key.is_some() && record.value.is_none() {
+                kept.first_tombstone.get_or_insert(offset);
+            }
+            keeps
+        })?;
+        Ok(match retained {
+            Retained::All => None,
+            Retained::None => Some(Change::new(stored, None)),
+            Retained::Some(survivors) => Some(Change::new(stored, Some(survivors))),
+        })
+    }
+
+    async fn propose(&mut self, pending: PendingChanges) -> Result<(), Error> {
+        self.throttle.pause().await;
+        pending.propose(self.replica, self.metrics).await?;
+        self.throttle.restart();
+        Ok(())
+    }
+
+    /// Marks the log below `end` as clean.
+    async fn finish(&mut self, end: Offset, kept: &Kept) -> Result<(), Error> {
+        let replica = self.replica;
+        let state = replica.require_state().await?;
+        let end = end.max(state.first_base_offset);
+        let mut clean_bytes = kept.bytes;
+        if kept.first_base_offset.is_some_and(|first| first != state.first_base_offset) {
+            // Retention has removed batches that the sweep counted, so count from the other end.
+            let mut from = end;
+            clean_bytes = state.bytes;
+            while let Some(page) = replica.page(from, state.log_end_offset, |_| false).await? {
+                for (stored, _) in &page.batches {
+                    from = stored.next_offset();
+                    clean_bytes = clean_bytes.saturating_sub(stored.row.payload.len() as u64);
+                }
+                self.throttle.pause().await;
+            }
+        }
+        let (partition, first_tombstone) = (replica.partition, kept.first_tombstone);
+        let command = Command::FinishSweep { partition, end, clean_bytes, first_tombstone };
+        replica.propose(command, Vec::new()).await
+    }
+}
