@@ -26,6 +26,8 @@ pub(crate) trait Api: 'static {
     const KEY: ApiKey;
     /// The minimum and maximum advertised versions.
     const VERSIONS: (i16, i16);
+    /// The oldest version that `kafka-protocol` decodes, if older requests have the same fields.
+    const DECODED_VERSION_MIN: i16 = 0;
     /// Whether requests run serially or concurrently.
     const SCHEDULING: Scheduling = Scheduling::Serial;
     /// The request type.
@@ -130,7 +132,8 @@ impl ApiEntry {
 
 fn dispatch<A: Api>(call: RequestContext, bytes: &Bytes) -> Result<ResponseFuture, String> {
     let (version, correlation_id) = (call.version, call.correlation_id);
-    let request = decode::message(bytes, version, A::KEY.request_header_version(version) >= 2)?;
+    let is_flexible = A::KEY.request_header_version(version) >= 2;
+    let request = decode::message(bytes, version.max(A::DECODED_VERSION_MIN), is_flexible)?;
     let response = A::handle(call, request);
     Ok(Box::pin(async move {
         let response = response.await;

@@ -16,7 +16,8 @@ use super::configs::changes::{ConfigChange, SettingChanges};
 use super::configs::entry::{self, ConfigEntry};
 use super::placement::Placement;
 use super::{AdminError, error_fields};
-use crate::api::{Api, RequestContext};
+use crate::api::{Api, RequestContext, WriteResponse};
+use crate::frame::Frame;
 use crate::groups::text;
 
 /// Maximum number of topics that one request creates concurrently.
@@ -31,13 +32,31 @@ struct CreatedTopic {
     settings: Vec<ConfigEntry>,
 }
 
+/// A response that can also be encoded in version 1, which `kafka-protocol` does not support.
+pub(crate) struct VersionedResponse(CreateTopicsResponse);
+
+impl WriteResponse for VersionedResponse {
+    fn write(self, version: i16, frame: &mut Frame) -> Result<bool, String> {
+        let start = frame.fields().len();
+        self.0.write(version.max(2), frame)?;
+        if version == 1 {
+            // Version 1 is version 2 without its first field, `throttle_time_ms`.
+            let body = frame.fields().split_off(start);
+            frame.fields().extend_from_slice(&body[size_of::<i32>()..]);
+        }
+        Ok(true)
+    }
+}
+
 impl Api for CreateTopics {
     const KEY: ApiKey = ApiKey::CreateTopics;
-    const VERSIONS: (i16, i16) = (2, 7);
+    /// Kafka 4 has removed version 1, but Faust sends it regardless of the advertised versions.
+    const VERSIONS: (i16, i16) = (1, 7);
+    const DECODED_VERSION_MIN: i16 = 2;
     type Request = CreateTopicsRequest;
-    type Response = CreateTopicsResponse;
+    type Response = VersionedResponse;
 
-    async fn handle(call: RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
+    async fn handle(call: RequestContext, request: CreateTopicsRequest) -> VersionedResponse {
         let placement = &Placement::of(&call.session);
         let mut name_counts = BTreeMap::new();
         for topic in &request.topics {
@@ -55,9 +74,8 @@ impl Api for CreateTopics {
             };
             topic_result(call.version, placement.as_ref().ok(), topic, created)
         });
-        CreateTopicsResponse::default()
-            .with_throttle_time_ms(call.throttle_ms)
-            .with_topics(topics.buffered(CONCURRENCY_MAX).collect().await)
+        let response = CreateTopicsResponse::default().with_throttle_time_ms(call.throttle_ms);
+        VersionedResponse(response.with_topics(topics.buffered(CONCURRENCY_MAX).collect().await))
     }
 }
 

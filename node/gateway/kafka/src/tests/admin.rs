@@ -54,6 +54,21 @@ pub(super) fn config(name: &str, value: &str) -> CreatableTopicConfig {
 }
 
 #[tokio::test]
+async fn create_topics_version_1_has_no_throttle_time() {
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    // API key 19, version 1, correlation id 7, no client id.
+    let header = b"\0\x13\0\x01\0\0\0\x07\xff\xff";
+    // Topic "t": one partition, the default replication factor, no assignments and no configs.
+    let topics = b"\0\0\0\x01\0\x01t\0\0\0\x01\xff\xff\0\0\0\0\0\0\0\0";
+    let timeout_and_validate_only = b"\0\0\x03\xe8\0";
+    client.write(&[&header[..], topics, timeout_and_validate_only].concat()).await;
+    let response = client.read().await.expect("the connection is open");
+    assert_eq!(&response[..13], b"\0\0\0\x07\0\0\0\x01\0\x01t\0\0");
+    assert_eq!(create(&mut client, 2, vec![new_topic("t")]).await[0].error_code, 36);
+}
+
+#[tokio::test]
 async fn topics_are_created_and_deleted_in_every_version() {
     let node = TestNode::start(Options { partitions: 3, ..Options::default() }).await;
     let mut client = node.connect().await;
