@@ -50,14 +50,14 @@ enum Node {
 /// caller looks up the queue by the routing key.
 ///
 /// ```
-/// use kontiki_routing::{Binding, Declaration, Kind, QueueId, Routed, Table};
+/// use kontiki_routing::{Binding, Declaration, Kind, QueueId, RouteOutput, Table};
 ///
 /// let mut table = Table::new(7);
 /// table.declare_exchange("orders", Declaration::new(Kind::Topic))?;
 /// table.bind(&Binding::to_queue("orders", QueueId(1), "eu.#"))?;
 /// table.bind(&Binding::to_queue("orders", QueueId(2), "*.paid"))?;
 ///
-/// let mut routed = Routed::new();
+/// let mut routed = RouteOutput::new();
 /// assert!(table.route("orders", "eu.sent", &(), &mut routed)?);
 /// assert_eq!(routed.queues(), [QueueId(1)]);
 /// # Ok::<(), kontiki_routing::Error>(())

@@ -398,9 +398,8 @@ impl Options {
             ("queues.receive_bytes_max", queues.receive_bytes_max as u64, 4096, 32 * MIB),
         ];
         let others = subscribe.ranges().into_iter().chain(groups.ranges()).chain(memory.ranges());
-        for (field, value, low, high) in
-            rows.iter().copied().chain(others).chain(compaction.ranges())
-        {
+        let all = rows.iter().copied().chain(others).chain(compaction.ranges());
+        for (field, value, low, high) in all {
             if value < low || value > high {
                 return Err(InvalidOption { field, value, low, high });
             }

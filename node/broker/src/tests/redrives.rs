@@ -131,7 +131,7 @@ async fn a_redrive_is_rate_limited_exclusive_and_cancelable() {
     assert_eq!(node.bodies("jobs", 1).await, ["0"]);
     let error = node.session.start_redrive(redrive()).await.unwrap_err();
     assert_eq!((error.kind, error.code), (Kind::Conflict, Code(155)));
-    assert!(error.detail.contains("redrive 1 of queue"), "{error}");
+    assert!(error.detail.contains("queue dead: redrive 1 is still running"), "{error}");
     let status = node.session.cancel_redrive("dead", number).await.expect("the redrive exists");
     assert_eq!(status, Status::Cancelling);
     let task = node.wait_redrive(number).await;

@@ -64,6 +64,8 @@ pub async fn leader_with_full_disk_is_replaced() {
     let config = Some(SMALL_DISK.to_owned());
     let launch = LaunchConfig { config, disk_bytes: Some(DISK_BYTES), ..LaunchConfig::default() };
     let mut fixture = Fixture::launch("one-full", launch).await;
+    // Let the bootstrap finish: a full node cannot store catalog changes, and is then not ready.
+    fixture.cluster.wait_until_stable(3).await;
     fixture.wait_for_progress().await;
     let (_, full) = fixture.cluster.leader(TOPIC, 0).await;
     let node = fixture.cluster.node(full);
