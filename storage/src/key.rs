@@ -36,8 +36,12 @@
 //!   24 group       [name] a consumer group; see [`group`]
 //!   25 group state [name] a group's members and their assignments
 //!   26 committed   [length of name u8][name][topic u64][partition u32] a committed offset
+//!   27 pending     [length of name u8][name][topic u64][partition u32][transaction] an offset
+//!                  that an unfinished transaction will commit
+//!   28 aborted     [partition u64][marker offset u64] the range of an aborted transaction
 //!   31 floor       [] no partition with a lower id can be created any more
 //!   32 to 48: message state of a queue, see [`queue`]; each [partition u64]...
+//!   52 to 59: transactions, their parts and idempotency keys, see [`transaction`]
 //!   shard u32::MAX, generation 0: node-local rows
 //!   64 identity    [] this node's identity
 //!   65 replica     [shard u32] id of the shard's local replica
@@ -55,6 +59,7 @@ mod log;
 pub mod parameter;
 mod partition;
 pub mod queue;
+pub mod transaction;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -105,6 +110,8 @@ const RESTORED: u8 = 23;
 const GROUP: u8 = 24;
 const GROUP_STATE: u8 = 25;
 const COMMITTED: u8 = 26;
+const PENDING: u8 = 27;
+const ABORTED: u8 = 28;
 const FLOOR: u8 = 31;
 
 const IDENTITY: u8 = 64;

@@ -69,6 +69,8 @@ impl FeatureLevel {
     pub const PATTERN_READER: Self = Self(8);
     /// The feature level that introduces log compaction and its topic settings.
     pub const COMPACTION: Self = Self(8);
+    /// The feature level that introduces Kafka transactions and units of work.
+    pub const TRANSACTIONS: Self = Self(8);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(8);
 }

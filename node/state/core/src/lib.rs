@@ -34,3 +34,4 @@ pub mod rejection;
 pub mod restore;
 pub mod settings;
 pub mod stamp;
+pub mod transaction;

@@ -1,7 +1,7 @@
-//! Mutants: deliberate bugs in queues, exchanges, subscriptions, groups and log compaction, which
-//! prove that the simulation's checks can fail. They are compiled only with the feature `mutants`,
-//! which no release build has, and each is inactive until enabled. All replicas have the same bug,
-//! so only client-visible behavior can reveal it.
+//! Mutants: deliberate bugs in queues, exchanges, subscriptions, groups, log compaction and
+//! transactions, which prove that the simulation's checks can fail. They are compiled only with the
+//! feature `mutants`, which no release build has, and each is inactive until enabled. All replicas
+//! have the same bug, so only client-visible behavior can reveal it.
 
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +64,22 @@ pub enum Mutant {
     CompactionDropsLatest,
     /// A compaction sweep removes a tombstone but keeps the older values of its key.
     TombstoneGoesFirst,
+    /// A committed unit of work occasionally loses one of its staged writes.
+    CommitDropsWrite,
+    /// An aborted unit of work performs its staged writes.
+    AbortPerformsWrites,
+    /// A lease that a unit of work has pinned still expires, and the unit still commits.
+    PinnedLeaseExpires,
+    /// A committed idempotency key does not stop a second unit of work.
+    KeyIgnored,
+    /// An aborted Kafka transaction leaves no aborted range, so consumers read its records.
+    AbortedRangeMissing,
+    /// The last stable offset ignores open transactions.
+    StableOffsetIgnoresOpen,
+    /// A stable offset fetch does not wait for the offsets of unfinished transactions.
+    PendingOffsetsIgnored,
+    /// An overdue transaction is never aborted.
+    TimeoutNeverAborts,
 }
 
 /// Whether this deliberate bug is enabled in this process.
@@ -79,7 +95,7 @@ pub use self::armed::{arm, is};
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 36] = [
         Self::DeliverEarly,
         Self::AcknowledgedComesBack,
         Self::LeaseEndsEarly,
@@ -108,6 +124,14 @@ impl Mutant {
         Self::RestoreReusesIds,
         Self::CompactionDropsLatest,
         Self::TombstoneGoesFirst,
+        Self::CommitDropsWrite,
+        Self::AbortPerformsWrites,
+        Self::PinnedLeaseExpires,
+        Self::KeyIgnored,
+        Self::AbortedRangeMissing,
+        Self::StableOffsetIgnoresOpen,
+        Self::PendingOffsetsIgnored,
+        Self::TimeoutNeverAborts,
     ];
 
     /// Returns the mutant's command-line name.
@@ -142,6 +166,14 @@ impl Mutant {
             Self::RestoreReusesIds => "restore-reuses-ids",
             Self::CompactionDropsLatest => "compaction-drops-latest",
             Self::TombstoneGoesFirst => "compaction-tombstone-goes-first",
+            Self::CommitDropsWrite => "transaction-commit-drops-write",
+            Self::AbortPerformsWrites => "transaction-abort-performs-writes",
+            Self::PinnedLeaseExpires => "transaction-pinned-lease-expires",
+            Self::KeyIgnored => "transaction-key-ignored",
+            Self::AbortedRangeMissing => "transaction-aborted-range-missing",
+            Self::StableOffsetIgnoresOpen => "transaction-stable-offset-ignores-open",
+            Self::PendingOffsetsIgnored => "transaction-pending-offsets-ignored",
+            Self::TimeoutNeverAborts => "transaction-timeout-never-aborts",
         }
     }
 }

@@ -62,6 +62,7 @@ impl Rejection {
             Self::Access(rejection) => rejection.code(),
             Self::Restoring(_) => 290,
             Self::NotRestorable(_) => 291,
+            Self::Transaction(rejection) => rejection.code(),
         }
     }
 }

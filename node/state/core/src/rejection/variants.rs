@@ -542,4 +542,8 @@ pub enum Rejection {
     #[error("{0}")]
     #[n(291)]
     NotRestorable(#[n(0)] String),
+    /// A step or write of a transaction was rejected.
+    #[error("{0}")]
+    #[n(300)]
+    Transaction(#[n(0)] super::TransactionRejection),
 }

@@ -1,0 +1,115 @@
+//! A unit of work as a client submits it, and its result.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_groups::coordinator::Committer;
+use kontiki_groups::offsets::Offset;
+use kontiki_log::produce::Data;
+use kontiki_queues::exchanges::{Publication, PublishOutcome};
+use kontiki_queues::{NewMessage, SendOutcome, Settle};
+use kontiki_state::transaction::TransactionId;
+
+/// Maximum size of a unit of work, in bytes. Each copy of a published message counts.
+pub const UNIT_BYTES_MAX: usize = 32 << 20;
+/// Maximum length of an idempotency key or a transactional id, in bytes.
+pub const NAME_BYTES_MAX: usize = 255;
+/// Maximum size of an idempotency key's result, in bytes.
+pub const RESULT_BYTES_MAX: usize = 4 << 10;
+/// Maximum size of an idempotency key's fingerprint, in bytes.
+pub const FINGERPRINT_BYTES_MAX: usize = 64;
+/// The timeout of a unit of work that sets none.
+pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+
+/// Writes that take effect together or not at all.
+#[derive(Debug, Clone, Default)]
+pub struct Unit {
+    /// The writes. Outputs to the same partition or queue are stored in this order.
+    pub writes: Vec<UnitWrite>,
+    /// If set, a later unit with the same key does nothing.
+    pub key: Option<IdempotencyKey>,
+    /// The time within which the unit must be committed or prepared; `None` for the default.
+    pub timeout: Option<Duration>,
+}
+
+/// One write of a [`Unit`].
+#[derive(Debug, Clone)]
+pub enum UnitWrite {
+    /// Appends records to a topic's partition.
+    Produce {
+        /// Topic name.
+        topic: String,
+        /// Partition number.
+        partition: u32,
+        /// The records, which must not name a producer.
+        data: Data,
+    },
+    /// Sends messages to a queue.
+    Send {
+        /// Queue name.
+        queue: String,
+        /// The messages.
+        messages: Vec<NewMessage>,
+    },
+    /// Publishes messages to an exchange. They are routed before the unit is staged.
+    Publish {
+        /// Exchange name.
+        exchange: String,
+        /// The messages.
+        messages: Vec<Publication>,
+    },
+    /// Acknowledges, releases or rejects leased messages.
+    Settle {
+        /// Queue name.
+        queue: String,
+        /// The receipts and their actions.
+        settlements: Vec<Settle>,
+    },
+    /// Commits offsets of a consumer group.
+    Offsets {
+        /// Group name.
+        group: String,
+        /// The committing member; the default for a client that is not a member.
+        by: Committer,
+        /// The offsets, each with a condition on the currently committed offset.
+        offsets: Vec<(Offset, kontiki_state::group::Expected)>,
+    },
+}
+
+/// Makes a unit of work safe to repeat.
+#[derive(Debug, Clone, Default)]
+pub struct IdempotencyKey {
+    /// The key: 1 to [`NAME_BYTES_MAX`] bytes.
+    pub name: String,
+    /// A digest of the request. A repeat with a different one is an error.
+    pub fingerprint: Bytes,
+    /// The value that a repeat gets.
+    pub result: Bytes,
+    /// How long the key is kept; `None` for the node's default.
+    pub retention: Option<Duration>,
+}
+
+/// The result of committing or preparing a [`Unit`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnitOutcome {
+    /// The unit's id; for a duplicate, the id of the unit that committed the key.
+    pub id: TransactionId,
+    /// Set if an earlier unit committed the same key, to the result that it stored. Nothing was
+    /// written then.
+    pub duplicate: Option<Bytes>,
+    /// One entry for each write, in order. Empty for a duplicate and for a prepared unit.
+    pub writes: Vec<WriteOutcome>,
+}
+
+/// The result of one [`UnitWrite`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WriteOutcome {
+    /// The offset of the first record.
+    Produced(u64),
+    /// One entry for each message.
+    Sent(Vec<SendOutcome>),
+    /// One entry for each message; it has no copies if the message was unroutable.
+    Published(Vec<PublishOutcome>),
+    /// The write has no result: it is a settlement or an offset, or its target was deleted.
+    Done,
+}

@@ -1,0 +1,1 @@
+//! Keys of transactions, their parts, transactional ids and idempotency keys.
