@@ -28,6 +28,7 @@
 //!   13 parameter   [component u8][virtual host][0][name]
 //!   16 partition   [partition u64]
 //!   17 batch       [partition u64][base offset u64]             refers to a payload
+//!                  partition 0 holds the batches that units of work have staged
 //!   18 producer    [partition u64][producer u64]
 //!   20 position    [partition u64][subscription u64]
 //!   21 level       [] the feature level that the shard has reached
@@ -73,8 +74,9 @@ pub use self::local::{
 };
 pub use self::log::{raft_entries, raft_entry, raft_purged, raft_reverted, raft_rows, raft_vote};
 pub use self::partition::{
-    all_positions, all_producers, batch, batch_offset, batches, is_producer_key, partition,
-    partition_of, partitions, position, position_of, positions, producer, producer_of, producers,
+    aborted, aborted_from, aborted_offset, all_positions, all_producers, batch, batch_offset,
+    batches, is_aborted_key, is_producer_key, partition, partition_of, partitions, position,
+    position_of, positions, producer, producer_of, producers,
 };
 use crate::engine::KeyRange;
 use crate::error::Error;

@@ -1,8 +1,8 @@
-//! Keys of partitions: their state, batches, producers and subscription positions.
+//! Keys of partitions: their state, batches, producers, aborted ranges and subscription positions.
 
 use bytes::{BufMut as _, Bytes};
 
-use super::{BATCH, PARTITION, POSITION, PRODUCER, SPACE_BYTES, Space, state_key};
+use super::{ABORTED, BATCH, PARTITION, POSITION, PRODUCER, SPACE_BYTES, Space, state_key};
 use crate::engine::KeyRange;
 use crate::id::{Offset, PartitionId, ProducerId, SubscriptionId};
 
@@ -83,6 +83,33 @@ pub fn producer_of(key: &[u8]) -> Option<(PartitionId, ProducerId)> {
 #[must_use]
 pub fn is_producer_key(key: &[u8]) -> bool {
     key.get(SPACE_BYTES) == Some(&PRODUCER)
+}
+
+/// Key of the range of an aborted transaction, by the offset of its marker.
+#[must_use]
+pub fn aborted(space: Space, partition: PartitionId, marker: Offset) -> Bytes {
+    let mut key = state_key(space, ABORTED, 16);
+    key.put_u64(partition.0);
+    key.put_u64(marker.0);
+    key.freeze()
+}
+
+/// Key range of a partition's aborted ranges whose markers are at or after `from`.
+#[must_use]
+pub fn aborted_from(space: Space, id: PartitionId, from: Offset) -> KeyRange {
+    KeyRange { start: aborted(space, id, from), end: aborted(space, id, Offset(u64::MAX)) }
+}
+
+/// Returns the marker's offset in an [`aborted`] key.
+#[must_use]
+pub fn aborted_offset(key: &[u8]) -> Option<Offset> {
+    batch_offset(key)
+}
+
+/// Whether `key` is an [`aborted`] key.
+#[must_use]
+pub fn is_aborted_key(key: &[u8]) -> bool {
+    key.get(SPACE_BYTES) == Some(&ABORTED)
 }
 
 /// Key of a durable subscription's position in a partition.

@@ -163,9 +163,10 @@ pub enum Command {
     #[n(12)]
     RemoveOrigins(#[n(0)] Vec<OriginRow>),
     /// Removes batches of a compacted log, or replaces them with some of their records. Changes
-    /// nothing unless the cleanup policy compacts, every batch still has the expected record count,
-    /// and the log's last record stays. Requires the feature level
-    /// [`COMPACTION`](FeatureLevel::COMPACTION).
+    /// nothing unless the cleanup policy compacts, every batch still has the expected record count
+    /// and is below the last stable offset, and the log's last record stays. Removing an abort
+    /// marker removes its aborted range, so the proposer must remove the transaction's batches
+    /// first. Requires the feature level [`COMPACTION`](FeatureLevel::COMPACTION).
     #[n(14)]
     Rewrite {
         /// The partition to compact.
@@ -183,7 +184,8 @@ pub enum Command {
         /// The compacted partition.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The offset up to which the sweep compacted the log. It must not be inside a batch.
+        /// The offset up to which the sweep compacted the log. It must not be inside a batch, or
+        /// above the last stable offset.
         #[cbor(n(1), with = "crate::codec::id")]
         end: Offset,
         /// Total payload size of the batches that remain below `end`.

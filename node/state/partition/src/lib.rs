@@ -3,7 +3,8 @@
 //!
 //! [`Partitions`] is the state machine. It holds every partition's metadata in memory, but no
 //! batches and only a bounded cache of producer sequences. Readers use [`read`], which works
-//! directly on rows and never waits for the state machine.
+//! directly on rows and never waits for the state machine. The transaction state machine writes to
+//! partitions through [`transaction`].
 
 mod apply;
 mod command;
@@ -18,6 +19,7 @@ mod reply;
 mod retention;
 mod sequence;
 mod state;
+pub mod transaction;
 
 use kontiki_state_core::{
     codec, effect, level, overlay, queue_settings, rejection, settings, stamp,

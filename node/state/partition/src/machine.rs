@@ -1,6 +1,7 @@
 //! The in-memory state of a data shard's partitions.
 //!
-//! Memory: about 400 bytes per partition, plus the state in [`super::producers`].
+//! Memory: about 400 bytes per partition and 48 per open transaction, plus the state in
+//! [`super::producers`].
 
 use std::collections::BTreeMap;
 
@@ -80,13 +81,15 @@ impl Partitions {
         Ok(loaded)
     }
 
-    /// Checks that a stored producer state or feature level can be decoded. Accepts all other kinds
-    /// of rows without checking.
+    /// Checks that a stored producer state, aborted range or feature level can be decoded. Accepts
+    /// all other kinds of rows without checking.
     pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
         if key::is_producer_key(row_key) {
             let short = || Error::corrupt_row(space.shard, "producer", "its key is too short");
             key::producer_of(row_key).ok_or_else(short)?;
             ProducerState::decode(space.shard, value).map(drop)
+        } else if key::is_aborted_key(row_key) {
+            read::AbortedRow::decode(space.shard, row_key, value).map(drop)
         } else if row_key == key::level(space) {
             read::decode_level(space.shard, value).map(drop)
         } else {
@@ -133,7 +136,7 @@ impl Partitions {
         now_ms: i64,
     ) -> bool {
         match state.phase {
-            Phase::Live => self.producers.oldest(id).is_some_and(|(last_ms, _)| {
+            Phase::Live => self.producers.oldest(id, state).is_some_and(|(last_ms, _)| {
                 last_ms.saturating_add(state.settings.producer_expiry_ms) <= now_ms
             }),
             Phase::Draining { .. } | Phase::Deleting { .. } => false,
@@ -146,6 +149,12 @@ impl Partitions {
     /// Returns a partition that clients may use.
     pub fn live(&self, partition: PartitionId) -> Result<&PartitionState, Rejection> {
         live(&self.rows, partition)
+    }
+
+    /// Returns a topic's partition that clients may use. Rejects a queue.
+    pub(crate) fn live_log(&self, partition: PartitionId) -> Result<&PartitionState, Rejection> {
+        let state = self.live(partition)?;
+        if state.kind.is_queue() { Err(Rejection::IsAQueue(partition)) } else { Ok(state) }
     }
 
     /// Returns a partition that is live, or a deleted queue that is still [moving

@@ -14,6 +14,7 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::overlay;
 use super::sequence::ProducerState;
+use super::state::PartitionState;
 
 /// Maximum number of producer states cached per shard.
 const CACHED_MAX: usize = 16_384;
@@ -107,11 +108,15 @@ impl Producers {
         self.by_last_append.get(&partition).map_or(0, BTreeSet::len)
     }
 
-    /// Returns the last append time and id of a partition's least recently active producer.
-    pub(super) fn oldest(&self, partition: PartitionId) -> Option<(i64, ProducerId)> {
-        self.by_last_append
-            .get(&partition)
-            .and_then(|by_last_append| by_last_append.first().copied())
+    /// Returns the last append time and id of a partition's least recently active producer. Skips
+    /// producers with an open transaction, which would have to abort without their sequences.
+    pub(super) fn oldest(
+        &self,
+        partition: PartitionId,
+        state: &PartitionState,
+    ) -> Option<(i64, ProducerId)> {
+        let mut all = self.by_last_append.get(&partition)?.iter().copied();
+        all.find(|(_, producer)| state.open_transaction_of(*producer).is_none())
     }
 
     /// Returns a producer's state, including unwritten changes.
@@ -155,12 +160,18 @@ impl Producers {
         self.cache_state(id, Some(state));
     }
 
-    /// Removes a partition's least recently active producer.
-    pub(super) fn remove_oldest(&mut self, batch: &mut WriteBatch, partition: PartitionId) {
-        let oldest = self.oldest(partition).expect("the caller checked that there is a producer");
+    /// Removes a partition's [oldest](Self::oldest) producer. Returns false if there is none.
+    pub(super) fn remove_oldest(
+        &mut self,
+        batch: &mut WriteBatch,
+        partition: PartitionId,
+        state: &PartitionState,
+    ) -> bool {
+        let Some(oldest) = self.oldest(partition, state) else { return false };
         self.unindex(partition, oldest);
         batch.delete(Family::State, key::producer(self.space, partition, oldest.1));
         self.cache_state((partition, oldest.1), None);
+        true
     }
 
     /// Frees the cache entries of a deleted partition, which no command reads again.

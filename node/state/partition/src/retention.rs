@@ -11,6 +11,7 @@ use super::overlay;
 use super::read::Batch;
 use super::state::PartitionState;
 use crate::settings::UNLIMITED;
+use crate::transaction::marker;
 
 /// Maximum number of rows that one storage scan reads.
 const SCAN_ROWS: usize = 256;
@@ -83,6 +84,7 @@ pub(super) fn remove_head(
                 removed.more = true;
                 break 'scan;
             }
+            marker::delete_range_of(batch, (space, id), &oldest);
             remove(batch, state, &oldest, stored, &mut removed);
         }
     }

@@ -10,6 +10,7 @@ use crate::compaction::CompactionState;
 use crate::kind::PartitionKind;
 use crate::rejection::Rejection;
 use crate::settings::Settings;
+use crate::transaction::TransactionState;
 
 const VERSION: u8 = 1;
 
@@ -85,7 +86,7 @@ pub struct PartitionState {
     #[cbor(n(3), with = "crate::codec::id")]
     pub log_start_offset: Offset,
     /// The next offset to be written. Only committed data is applied, so this is also the high
-    /// watermark and the last stable offset.
+    /// watermark.
     #[cbor(n(4), with = "crate::codec::id")]
     pub log_end_offset: Offset,
     /// The first offset of the oldest stored batch, or `log_end_offset` if there is none. It can be
@@ -117,6 +118,9 @@ pub struct PartitionState {
     /// The progress of log compaction; `None` if the partition was never compacted.
     #[n(13)]
     pub compaction: Option<Box<CompactionState>>,
+    /// The Kafka transactions; `None` if the partition never took part in one.
+    #[n(14)]
+    pub transactions: Option<Box<TransactionState>>,
 }
 
 impl PartitionState {
@@ -136,6 +140,7 @@ impl PartitionState {
             settings_version: version,
             kind: PartitionKind::Log,
             compaction: None,
+            transactions: None,
         }
     }
 
@@ -240,6 +245,7 @@ impl PartitionState {
             && self.epochs.len() <= EPOCHS_KEPT
             && self.epochs.is_sorted_by(|a, b| a.term < b.term && a.start <= b.start)
             && self.compaction.as_ref().is_none_or(|compaction| compaction.is_consistent(self))
+            && self.transactions.as_ref().is_none_or(|all| all.is_consistent(self.log_end_offset))
     }
 
     fn assert_consistent(&self) {

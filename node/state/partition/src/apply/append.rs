@@ -1,13 +1,15 @@
 //! Appends a record batch to a partition and deduplicates retries of idempotent producers.
 
-use kontiki_storage::Family;
+use bytes::Bytes;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key;
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::{BatchRow, RowProducer, Sizes};
+use kontiki_storage::{Family, WriteBatch};
 
 use super::{ApplyError, Context};
 use crate::effect::Effect;
+use crate::level::FeatureLevel;
 use crate::machine::live;
 use crate::rejection::{BatchFault, Policy, Rejection};
 use crate::sequence::{self, ProducerBatch, ProducerState, SequenceCheck};
@@ -15,6 +17,7 @@ use crate::settings::{CompressionPolicy, TRANSFER_BYTES_MAX, TimestampType, UNLI
 use crate::stamp::Stamp;
 use crate::{
     Append, BatchAppendReply, BatchHeader, PartitionState, Partitions, ProducerStamp, Reply,
+    transaction,
 };
 
 /// The highest offset. Kafka's offsets are signed 64-bit integers.
@@ -31,9 +34,7 @@ pub(super) fn apply(
     source: AppendSource,
 ) -> Result<Reply, ApplyError> {
     let partition = append.partition;
-    if live(&machine.rows, partition)?.kind.is_queue() {
-        return Err(Rejection::IsAQueue(partition).into());
-    }
+    machine.live_log(partition)?;
     let new = match check(machine, &mut context, append, source)? {
         AppendCheck::Duplicate(original) => {
             return Ok(duplicate_reply(machine.live(partition)?, original));
@@ -77,6 +78,21 @@ pub struct ValidAppend<'a> {
     pub sizes: Sizes,
 }
 
+impl<'a> ValidAppend<'a> {
+    /// Returns the append of a batch without a producer that was validated when it was staged.
+    /// `timestamp_ms` must be at least the command's time. Returns `None` if the partition has no
+    /// offsets left.
+    pub fn staged(
+        state: &PartitionState,
+        header: &BatchHeader,
+        payload: &'a PayloadRef,
+        timestamp_ms: i64,
+    ) -> Option<Self> {
+        let next_offset = advance(state.log_end_offset, header.record_count)?;
+        Some(Self { payload, next_offset, producer: None, timestamp_ms, sizes: Sizes::default() })
+    }
+}
+
 /// Validates an append and detects duplicates, without changing any state.
 pub fn check<'a>(
     machine: &mut Partitions,
@@ -94,19 +110,25 @@ pub fn check<'a>(
     let payload = check_payload(context.payloads, *payload, header)
         .map_err(|fault| Rejection::InvalidRecord { partition, fault })?;
     check_header(header).map_err(|fault| Rejection::InvalidRecord { partition, fault })?;
-    if header.attributes.transactional {
-        return Err(Rejection::TransactionsUnsupported(partition).into());
+    let is_transactional = header.attributes.transactional;
+    if is_transactional {
+        check_transactional(machine, partition, header)?;
     }
 
     let mut known = None;
     if let Some(producer) = header.producer {
         known = machine.producers.get(context.view, context.batch, partition, producer.id)?;
-        // Detect duplicates before checking the settings, which may have changed since the original
-        // append.
-        match sequence::check(partition, known.as_ref(), producer, header.record_count)? {
-            SequenceCheck::First | SequenceCheck::Next => {}
-            SequenceCheck::Duplicate(original) => return Ok(AppendCheck::Duplicate(original)),
+        // Detect duplicates before checking the transaction and the settings, which may have
+        // changed since the original append.
+        let sequence = sequence::check(partition, known.as_ref(), producer, header.record_count);
+        match sequence {
+            Ok(SequenceCheck::Duplicate(original)) => return Ok(AppendCheck::Duplicate(original)),
+            Err(fenced @ Rejection::ProducerFenced { .. }) => return Err(fenced.into()),
+            Ok(SequenceCheck::First | SequenceCheck::Next) | Err(_) => {}
         }
+        // A missing transaction is reported first, because it also explains a sequence gap.
+        transaction::check_batch(partition, state, producer, is_transactional)?;
+        sequence?;
     }
     let wall_ms =
         if let AppendSource::ProducerAt(wall_ms) = source { wall_ms } else { stamp.time_ms };
@@ -182,6 +204,21 @@ fn check_header(header: &BatchHeader) -> Result<(), BatchFault> {
     }
 }
 
+fn check_transactional(
+    machine: &Partitions,
+    partition: PartitionId,
+    header: &BatchHeader,
+) -> Result<(), Rejection> {
+    if machine.level < FeatureLevel::TRANSACTIONS {
+        return Err(Rejection::TransactionsUnsupported(partition));
+    }
+    machine.live_log(partition)?;
+    if header.producer.is_none() {
+        return Err(Rejection::InvalidRecord { partition, fault: BatchFault::ProducerField });
+    }
+    Ok(())
+}
+
 fn check_size(
     partition: PartitionId,
     header: &BatchHeader,
@@ -251,15 +288,16 @@ fn update_producer(
     stamp: ProducerStamp,
     record_count: u32,
 ) {
-    let state = machine.row_mut(partition);
+    let state = &machine.rows[&partition];
     let base_offset = state.log_end_offset;
     let limit = usize::try_from(state.settings.producers_max).unwrap_or(usize::MAX);
     if known.is_none() {
         for _ in 0..EVICTIONS_PER_APPEND_MAX {
-            if machine.producers.count_in(partition) < limit {
+            if machine.producers.count_in(partition) < limit
+                || !machine.producers.remove_oldest(context.batch, partition, state)
+            {
                 break;
             }
-            machine.producers.remove_oldest(context.batch, partition);
         }
     }
     let previous_ms = known.as_ref().map(ProducerState::last_append_ms);
@@ -273,7 +311,8 @@ fn update_producer(
     machine.producers.put(context.batch, (partition, stamp.id), previous_ms, producer);
 }
 
-fn store(
+/// Stores a batch without updating its producer's sequence state.
+pub(crate) fn store(
     machine: &mut Partitions,
     context: Context<'_>,
     partition: PartitionId,
@@ -286,9 +325,15 @@ fn store(
     let state = machine.row_mut(partition);
     let base_offset = state.log_end_offset;
     let max_timestamp = match state.settings.timestamp_type {
+        // A marker is not a record, so its time must not affect searches by timestamp. Retention
+        // uses its append time.
+        TimestampType::Create | TimestampType::Append if header.attributes.control => -1,
         TimestampType::Create => header.max_timestamp,
         TimestampType::Append => timestamp_ms,
     };
+    if let Some(producer) = header.producer.filter(|_| header.attributes.transactional) {
+        state.enter_transaction(producer.id);
+    }
     state.enter_epoch(stamp.term);
     state.running_max_timestamp = state.running_max_timestamp.max(max_timestamp);
     state.log_end_offset = next_offset;
@@ -317,12 +362,16 @@ fn store(
         duplicate: false,
         timestamp_type: state.settings.timestamp_type,
     };
-    let row_key = key::batch(space, partition, base_offset);
-    match payload {
-        PayloadRef::Stored(location) => batch.acquire(*location, row_key.clone()),
+    put_row(batch, key::batch(space, partition, base_offset), &row);
+    effects.push(Effect::Appended { partition, next_offset });
+    reply
+}
+
+/// Writes a batch's row, and makes it the owner of its payload.
+pub(crate) fn put_row(batch: &mut WriteBatch, row_key: Bytes, row: &BatchRow) {
+    match row.payload {
+        PayloadRef::Stored(location) => batch.acquire(location, row_key.clone()),
         PayloadRef::Inline(_) => {}
     }
     batch.put(Family::State, row_key, row.encode());
-    effects.push(Effect::Appended { partition, next_offset });
-    reply
 }

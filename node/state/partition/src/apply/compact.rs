@@ -9,9 +9,10 @@ use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-use super::{ApplyError, Context};
+use super::{ApplyError, Context, append};
 use crate::read::{self, Batch};
 use crate::retention::{self, payload_len};
+use crate::transaction::marker;
 use crate::{BatchChange, CHANGES_MAX, PartitionState, Partitions, Reply, SweepEnd};
 
 const NOT_APPLIED: Reply = Reply::Compacted { applied: false };
@@ -90,6 +91,9 @@ fn check_change(
     if old.row.record_count != change.record_count {
         return None;
     }
+    if old.next_offset() > state.last_stable_offset() {
+        return None;
+    }
     let is_last = old.next_offset() == state.log_end_offset;
     let Some(new) = change.replacement else { return (!is_last).then_some((old, None)) };
     let payload = payloads.get(usize::from(new.payload))?;
@@ -126,11 +130,9 @@ fn perform(
         batch.release(location);
     }
     if let Some(row) = new {
-        if let PayloadRef::Stored(location) = row.payload {
-            batch.acquire(location, row_key.clone());
-        }
-        batch.put(Family::State, row_key, row.encode());
+        append::put_row(batch, row_key, &row);
     } else {
+        marker::delete_range_of(batch, (space, id), &old);
         batch.delete(Family::State, row_key);
         state.batches -= 1;
     }
@@ -146,7 +148,7 @@ pub(super) fn finish_sweep(
 ) -> Result<Reply, ApplyError> {
     let state = machine.live(partition)?;
     let is_valid = compacts(state)
-        && end <= state.log_end_offset
+        && end <= state.last_stable_offset()
         && state.compaction.as_ref().is_none_or(|compaction| compaction.dirty_from <= end)
         && first_tombstone.is_none_or(|first| first < end);
     if !is_valid {

@@ -60,6 +60,7 @@ pub(super) fn apply(
         Phase::Deleting { .. } => {}
         Phase::Live | Phase::Draining { .. } => {
             state.phase = Phase::Deleting { since_ms: now_ms };
+            state.transactions = None;
             queues.clear(view, batch, key::positions(machine.space, partition))?;
             if queues.delete(view, batch, partition, state.log_end_offset)? {
                 effects.push(Effect::QueueChanged { queue: partition });
@@ -72,8 +73,7 @@ pub(super) fn apply(
     let removed = retention::remove_head(view, batch, at, state, limit, |_, _| true)?;
     state.log_start_offset = state.log_start_offset.max(state.first_base_offset);
     let mut left = limit - removed.batches;
-    while left > 0 && machine.producers.oldest(partition).is_some() {
-        machine.producers.remove_oldest(batch, partition);
+    while left > 0 && machine.producers.remove_oldest(batch, partition, state) {
         left -= 1;
     }
     let producers = u64::try_from(machine.producers.count_in(partition));

@@ -23,7 +23,7 @@ pub(super) fn apply(
     let (mut producers, mut partitions) = (0, 0);
     'all: for id in due {
         loop {
-            let known = machine.get(id);
+            let known = machine.rows.get(&id);
             let Some(state) = known.filter(|state| machine.has_expired_state(id, state, now_ms))
             else {
                 break;
@@ -32,7 +32,7 @@ pub(super) fn apply(
                 break 'all;
             }
             if state.is_live() {
-                machine.producers.remove_oldest(context.batch, id);
+                machine.producers.remove_oldest(context.batch, id, state);
                 producers += 1;
             } else {
                 assert_eq!(

@@ -6,7 +6,7 @@ use super::{ApplyError, Context, check_limit};
 use crate::effect::Effect;
 use crate::rejection::Rejection;
 use crate::retention::{self, RemovalTotals};
-use crate::{PartitionState, Partitions, Reply, TrimReply};
+use crate::{Partitions, Reply, TrimReply};
 
 pub(super) fn retain(
     machine: &mut Partitions,
@@ -15,7 +15,7 @@ pub(super) fn retain(
     limit: u32,
 ) -> Result<Reply, ApplyError> {
     check_limit(limit)?;
-    let start = live_log(machine, partition)?.log_start_offset;
+    let start = machine.live_log(partition)?.log_start_offset;
     let now_ms = context.stamp.time_ms;
     let at = (machine.space, partition);
     let state = machine.row_mut(partition);
@@ -39,7 +39,7 @@ pub(super) fn delete_records(
     limit: u32,
 ) -> Result<Reply, ApplyError> {
     check_limit(limit)?;
-    let state = live_log(machine, partition)?;
+    let state = machine.live_log(partition)?;
     let (start, end) = (state.log_start_offset, state.log_end_offset);
     let before = before.unwrap_or(end);
     if before > end {
@@ -54,13 +54,6 @@ pub(super) fn delete_records(
         machine.put(partition, batch);
     }
     Ok(Reply::RecordsDeleted(finish(machine, context.effects, partition, start, removed)))
-}
-
-/// Returns the state of a topic partition. Rejects a queue, because its messages cannot be trimmed
-/// by offset.
-fn live_log(machine: &Partitions, partition: PartitionId) -> Result<&PartitionState, Rejection> {
-    let state = machine.live(partition)?;
-    if state.kind.is_queue() { Err(Rejection::IsAQueue(partition)) } else { Ok(state) }
 }
 
 fn finish(

@@ -1,6 +1,7 @@
 //! Reads partitions directly from rows, through an engine or a snapshot, concurrently with the
 //! state machine. Rows hold only applied, and therefore committed, data.
 
+mod aborted;
 mod batches;
 mod timestamp;
 
@@ -11,6 +12,8 @@ use kontiki_storage::key::{self, Space};
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
+pub(crate) use self::aborted::AbortedRow;
+pub use self::aborted::{AbortedRange, aborted};
 pub use self::batches::{BatchReadPlan, FetchLimit, batches_from};
 pub use self::timestamp::{TimestampSearch, batch_at_timestamp, batch_of_max_timestamp};
 use super::command::{OriginRow, PositionKey};
@@ -20,6 +23,7 @@ use super::sequence::ProducerState;
 use super::state::PartitionState;
 use crate::codec;
 use crate::level::FeatureLevel;
+use crate::transaction::marker;
 
 const LEVEL_VERSION: u8 = 1;
 const FLOOR_VERSION: u8 = 1;
@@ -42,6 +46,11 @@ impl Batch {
     /// The offset after the batch's last record.
     pub fn next_offset(&self) -> Offset {
         retention::next_offset(self.base_offset, self.row.last_offset_delta)
+    }
+
+    /// Whether the batch is the commit or abort marker of a transaction.
+    pub fn is_marker(&self) -> bool {
+        self.row.producer.is_some_and(|producer| producer.base_sequence == marker::SEQUENCE.0)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Each batch stores the highest timestamp of all batches up to itself. This running maximum allows
 //! a binary search. It may stem from a deleted or compacted record, so the search ends with a
-//! linear scan.
+//! linear scan. Transaction markers are never found.
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
@@ -61,7 +61,7 @@ pub fn batch_at_timestamp(
         for row in &rows {
             let batch = retention::decode(space.shard, row)?;
             next = batch.next_offset();
-            if batch.row.max_timestamp >= timestamp {
+            if batch.row.max_timestamp >= timestamp && !batch.is_marker() {
                 return Ok(TimestampSearch::Found(batch));
             }
         }
