@@ -236,7 +236,12 @@ impl Compactor {
                 Ok(true)
             }
             Ok(PayloadLookup::InactiveSpace) => Ok(true),
-            Ok(PayloadLookup::Dangling) => Ok(false),
+            // A commit may have passed the payload from a staged row to another row since the scan.
+            // Its reference is dangling only if it still names the same row.
+            Ok(PayloadLookup::Dangling) => {
+                let current = self.engine.get(Family::State, &key::payload_ref(segment, offset))?;
+                Ok(current.is_some_and(|current| current != owner))
+            }
             Err(error) if error.is_corrupt() => {
                 tracing::error!(shard = %space.shard, %error, "cannot compact corrupt payload");
                 work.corrupt_shards.insert(space.shard);

@@ -248,6 +248,51 @@ fn rows_deleted_during_a_step_are_not_restored() {
     fixture.check(space(), [0, 1, 2, 3, 10]);
 }
 
+/// Returns the changes that pass the payload at `at` from row `from` to row `to`.
+fn change_owner(at: PayloadLocation, from: u64, to: u64) -> WriteBatch {
+    let mut batch = WriteBatch::new();
+    batch.release(at);
+    batch.delete(Family::State, owner(space(), from));
+    batch.acquire(at, owner(space(), to));
+    batch.put(Family::State, owner(space(), to), row(at).encode());
+    batch
+}
+
+#[test]
+fn a_payload_can_get_its_first_and_second_owner_in_one_batch() {
+    let fixture = Fixture::new();
+    let at = fixture.payloads.append(SHARD, &[payload(0)]).unwrap()[0];
+    let mut batch = WriteBatch::new();
+    batch.acquire(at, owner(space(), 99));
+    batch.put(Family::State, owner(space(), 99), row(at).encode());
+    batch.append(change_owner(at, 99, 0));
+    fixture.accounting.write(&*fixture.engine, space(), batch).unwrap();
+    fixture.check(space(), [0]);
+}
+
+#[test]
+fn a_payload_that_changes_its_owner_during_a_step_stays_in_use() {
+    let fixture = Fixture::new();
+    fixture.add(space(), 0..11);
+    fixture.release(space(), 1..10);
+    let at = fixture.location(space(), 0).unwrap();
+    let write = |batch| fixture.accounting.write(&*fixture.engine, space(), batch).unwrap();
+
+    // The owner changes between the scan of the references and the read of the row.
+    write(change_owner(at, 0, 99));
+    let (scanned, mut work) = (owner(space(), 0), StepPlan::default());
+    assert!(fixture.compactor.collect_payload(at.segment, at.offset, scanned, &mut work).unwrap());
+
+    // The owner changes between the copy and the update of the row.
+    let lock = |_: ShardId, change: &mut dyn FnMut()| {
+        write(change_owner(at, 99, 0));
+        change();
+    };
+    assert_eq!(fixture.step_below(None, &lock).unwrap().moved_bytes, 0);
+    assert_eq!(fixture.steps().removed_segments, 1);
+    fixture.check(space(), [0, 10]);
+}
+
 #[test]
 fn segments_needed_by_a_log_or_a_pin_are_kept() {
     let fixture = Fixture::new();
