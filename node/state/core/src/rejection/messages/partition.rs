@@ -31,8 +31,8 @@ messages! {
         "offset {offset} is out of range for partition {partition}: choose an offset from {start} \
          to {end}";
     transactions_unsupported(partition) =
-        "a batch for partition {partition} is transactional, but this release does not support \
-         transactions: use an idempotent producer";
+        "a batch for partition {partition} is transactional, but transactions require feature \
+         level 8: upgrade all nodes, then run `kontiki cluster raise-feature-level`";
     not_a_queue(partition) =
         "partition {partition} belongs to a topic, not a queue: specify a queue, or use topic \
          operations";
