@@ -224,7 +224,7 @@ pub(super) fn check_rows(shard: &Shard) {
     assert_eq!(stored, shard.rows.live.len());
 }
 
-fn config() -> ProptestConfig {
+pub(super) fn config() -> ProptestConfig {
     ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() }
 }
 

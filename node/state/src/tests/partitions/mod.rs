@@ -5,6 +5,9 @@ mod any_order;
 mod compaction;
 mod compaction_model;
 mod reads;
+mod staging;
+mod transactions;
+mod transactions_model;
 
 use crate::tests::{Shard, script};
 

@@ -24,7 +24,8 @@ pub(super) fn check(shard: &Shard, id: PartitionId, state: &PartitionState, all:
     let mut timestamps: Vec<i64> = all.iter().map(|batch| batch.row.max_timestamp).collect();
     timestamps.extend(timestamps.clone().iter().map(|timestamp| timestamp + 1));
     for timestamp in timestamps {
-        let expected = all.iter().find(|batch| batch.row.max_timestamp >= timestamp);
+        let mut records = all.iter().filter(|batch| !batch.is_marker());
+        let expected = records.find(|batch| batch.row.max_timestamp >= timestamp);
         let found = search(shard, id, state, timestamp);
         assert_eq!(found.as_ref(), expected, "at {timestamp}");
     }
