@@ -85,7 +85,7 @@ impl QueueMetrics {
         let (mut extended, mut late) = (0, 0);
         for (action, settled) in actions.iter().zip(settled) {
             let counter = match (settled, action) {
-                (SettleOutcome::LeaseEnded, _) => &mut late,
+                (SettleOutcome::LeaseEnded | SettleOutcome::Pinned, _) => &mut late,
                 (_, Action::Acknowledge | Action::Delete) => &mut acknowledged,
                 (_, Action::Release { failed: false, .. }) => &mut released,
                 (_, Action::Release { failed: true, .. }) => &mut failed,

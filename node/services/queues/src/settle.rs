@@ -8,6 +8,7 @@ use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::queue::{
     self, CLASS_BYTES_MAX, Command, ERROR_BYTES_MAX, FailureReport, Reply, Settlement, is_class,
 };
+use kontiki_state::rejection::{Rejection, TransactionRejection};
 
 use tokio::sync::oneshot;
 
@@ -262,6 +263,10 @@ fn outcome(settled: queue::SettleOutcome) -> Result<SettlementResult, Error> {
             let detail = "lease has ended: the message was already settled, or is redelivered with \
                           a new receipt";
             Err(Error::new(Kind::Conflict, Code::LEASE_ENDED, detail))
+        }
+        queue::SettleOutcome::Pinned => {
+            let contended = TransactionRejection::Contended("the message's lease".to_owned());
+            Err(Rejection::from(contended).into())
         }
     }
 }

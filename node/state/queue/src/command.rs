@@ -50,7 +50,7 @@ pub enum Command {
         limit: u32,
     },
     /// Removes messages that were stored before the purge began. Leased messages stay, unless the
-    /// queue's `purge_scope` includes them.
+    /// queue's `purge_scope` includes them. Pinned ones always stay.
     #[n(4)]
     Purge {
         /// The queue to purge.
@@ -401,6 +401,22 @@ pub struct Settlement {
     /// The action to apply.
     #[n(2)]
     pub action: Action,
+}
+
+/// Settlements that a transaction applies when it commits; see
+/// [`Queues::stage_settle`](crate::Queues::stage_settle).
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct StageSettle {
+    /// The queue that holds the messages.
+    #[cbor(n(0), with = "crate::codec::id")]
+    pub queue: PartitionId,
+    /// The leases, each at most once, and the action for each: [`Action::Acknowledge`],
+    /// [`Action::Release`] or [`Action::Reject`].
+    #[n(1)]
+    pub settlements: Vec<Settlement>,
+    /// Consumers' error reports, as in [`Command::Settle`].
+    #[n(2)]
+    pub reasons: Vec<FailureReport>,
 }
 
 /// A consumer's description of an error. It applies to one or more consecutive failed deliveries in

@@ -7,6 +7,7 @@ use minicbor::{Decode, Encode};
 
 use super::Message;
 use crate::codec;
+use crate::mutant::{self, Mutant};
 
 const VERSION: u8 = 1;
 
@@ -47,14 +48,28 @@ pub(super) struct DeliveryRow {
     /// can be retried.
     #[n(3)]
     pub attempt: Option<(u64, i64)>,
+    /// Whether an unfinished transaction settles this lease. Until that transaction finishes, the
+    /// lease does not expire, and nothing else may end it.
+    #[cbor(n(4), with = "crate::codec::unset", has_nil)]
+    pub is_pinned: bool,
 }
 
 impl DeliveryRow {
+    /// Whether the message is currently leased under the number `lease`.
+    pub(super) fn has_lease(&self, lease: u64) -> bool {
+        match self.state {
+            DeliveryState::Leased { lease: current, .. } => current == lease,
+            DeliveryState::Returned { .. } => false,
+        }
+    }
+
     /// Returns when the message next needs attention: its lease ends, its redelivery is due, or it
     /// expires.
     pub(super) fn deadline_ms(&self) -> Option<i64> {
         match self.state {
-            DeliveryState::Leased { until_ms, .. } => Some(until_ms),
+            DeliveryState::Leased { until_ms, .. } => {
+                (!self.is_pinned || mutant::is(Mutant::PinnedLeaseExpires)).then_some(until_ms)
+            }
             DeliveryState::Returned { due_ms } => match (due_ms, self.message.expires_ms) {
                 (Some(due), Some(expires)) => Some(due.min(expires)),
                 (due, expires) => due.or(expires),

@@ -18,7 +18,7 @@
 //! | scheduled, or now due and without a priority | message, due | - |
 //! | available out of offset order (priority) | message, ready | - |
 //! | head of a FIFO group, skipped by the cursor before it was due | message, group, ready | - |
-//! | leased, or awaiting redelivery | delivery | yes |
+//! | leased (perhaps pinned), or awaiting redelivery | delivery | yes |
 //! | in transit to another queue | message, outbox | - |
 //! | parked: the target queue does not accept it | message, parked (one per target) | - |
 //! | settled ahead of the cursor | message | - |
@@ -31,6 +31,10 @@
 //! A redrive is a background task that moves a queue's messages to other queues. Its row holds its
 //! specification, progress and outcome. Each step moves messages and records its progress in the
 //! same command.
+//!
+//! A transaction stages its writes, and later commits or aborts them. A staged send reserves
+//! capacity ([`Queues::stage_send`]), and a staged settlement pins its lease
+//! ([`Queues::stage_settle`]). The transaction's own rows store the writes.
 //!
 //! A receive ([`Acquire`](Command::Acquire)) takes redeliveries first, then messages that are
 //! available out of offset order, then the next messages in offset order. With weighted priorities,
@@ -66,7 +70,7 @@ use kontiki_state_core::{
 
 pub use self::command::{
     Acquire, Action, Attributes, Command, ConsumerWakeup, DropReason, Enqueue, FailureReport,
-    Origin, Park, ParkedRange, Settlement, Shared, SparseRange, Transfer,
+    Origin, Park, ParkedRange, Settlement, Shared, SparseRange, StageSettle, Transfer,
 };
 pub use self::delivery::DeliveryState;
 pub use self::history::{
@@ -85,7 +89,7 @@ pub use kontiki_state_core::queue_settings::{
     is_class,
 };
 
-pub use self::state::{Counts, Demand, QueueState, Totals};
+pub use self::state::{Counts, Demand, QueueState, Reservation, Totals};
 
 #[cfg(test)]
 mod tests;

@@ -134,4 +134,8 @@ pub enum SettleOutcome {
         #[n(0)]
         until_ms: i64,
     },
+    /// Nothing was changed, because an unfinished transaction settles the message. If that
+    /// transaction aborts, the lease can be settled again.
+    #[n(3)]
+    Pinned,
 }

@@ -122,6 +122,20 @@ pub struct QueueState {
     /// messages do not count toward the queue's limits.
     #[n(31)]
     pub demand: Option<Demand>,
+    /// The capacity that the staged sends of unfinished transactions have reserved. It is not part
+    /// of any other counter.
+    #[cbor(n(32), with = "crate::codec::unset", has_nil)]
+    pub reserved: Reservation,
+}
+
+/// Capacity of a queue that is reserved for staged sends.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Reservation {
+    #[n(0)]
+    pub(crate) messages: u64,
+    /// Total size of the messages, as counted toward `bytes_max`.
+    #[n(1)]
+    pub(crate) bytes: u64,
 }
 
 /// The number of messages that waiting consumers can accept immediately. That many messages do not

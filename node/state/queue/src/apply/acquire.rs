@@ -173,7 +173,8 @@ fn lease(
             message.first_acquired_ms = Some(now_ms);
         }
     }
-    let delivery = |state| DeliveryRow { message, base: current.base, state, attempt };
+    let delivery =
+        |state| DeliveryRow { message, base: current.base, state, attempt, is_pinned: false };
     grant(update, next.offset, lease, request.lease_ms, delivery)
 }
 
@@ -196,7 +197,7 @@ fn grant(
 }
 
 /// Handles a retry of a receive request: returns the same messages and renews their leases.
-/// Messages that were settled or had their lease extended since are left out.
+/// Messages that were settled, pinned or had their lease extended since are left out.
 pub(super) fn reacquire(
     machine: &mut Machine<'_>,
     context: Context<'_>,
@@ -210,7 +211,8 @@ pub(super) fn reacquire(
     let leases = same.filter_map(|(_, offset)| {
         let delivery = queue.deliveries[offset];
         let DeliveryState::Leased { lease, .. } = delivery.state else { return None };
-        delivery.attempt.filter(|(_, until_ms)| *until_ms > now_ms).map(|_| (*offset, lease))
+        let is_retryable = delivery.attempt.is_some_and(|(_, until_ms)| until_ms > now_ms);
+        (is_retryable && !delivery.is_pinned).then_some((*offset, lease))
     });
     let leases: Vec<(Offset, u64)> = leases.take(requests.max as usize).collect();
     let mut grants = Vec::with_capacity(leases.len());

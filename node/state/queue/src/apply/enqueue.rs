@@ -30,6 +30,35 @@ pub(super) fn apply(
     mut context: Context<'_>,
     enqueue: &Enqueue,
 ) -> Result<Reply, ApplyError> {
+    let checked = check(machine, &mut context, enqueue)?;
+    if let Some(origin) = enqueue.origin
+        && is_already_transferred(machine, &mut context, enqueue, origin)?
+    {
+        complete_local_transfer(machine, context.reborrow(), enqueue, origin)?;
+        let reply = enqueued_reply(Offset(0), context.stamp.time_ms, &BTreeMap::new());
+        return Ok(Reply::Enqueued(reply));
+    }
+    let mut duplicates = find_duplicates(machine, &mut context, enqueue)?;
+    let new = match checked {
+        AppendCheck::Duplicate(original) => {
+            // This batch was already stored, so each deduplication id finds the message's own
+            // stored copy. Do not report those matches as duplicates.
+            duplicates
+                .retain(|number, offset| offset.0 != original.base_offset.0 + u64::from(*number));
+            let reply = enqueued_reply(original.base_offset, original.append_time_ms, &duplicates);
+            return Ok(Reply::Enqueued(reply));
+        }
+        AppendCheck::New(new) => new,
+    };
+    store(machine, context, enqueue, new, &duplicates).map(Reply::Enqueued)
+}
+
+/// Validates a batch and its attributes, but not against the queue's length and size limits.
+pub(super) fn check<'a>(
+    machine: &mut Machine<'_>,
+    context: &mut Context<'a>,
+    enqueue: &Enqueue,
+) -> Result<AppendCheck<'a>, ApplyError> {
     let id = enqueue.queue;
     let state = machine.partitions.live(id)?;
     let settings = state.kind.queue().cloned().ok_or(Rejection::NotAQueue(id))?;
@@ -39,33 +68,14 @@ pub(super) fn apply(
         enqueue.origin.is_some() && machine.partitions.level() >= FeatureLevel::QUEUE_SETTINGS;
     check_attributes(&settings, enqueue, context.stamp.time_ms, is_transfer)?;
     sizes::check(machine.partitions.level(), enqueue)?;
-    let append = Append {
-        partition: id,
-        payload: enqueue.payload,
-        header: enqueue.header,
-        leader_term: None,
-    };
     let source =
         if enqueue.origin.is_some() { AppendSource::Queue } else { AppendSource::Producer };
-    let checked = append::check(machine.partitions, &mut context, &append, source)?;
-    if let Some(origin) = enqueue.origin
-        && is_already_transferred(machine, &mut context, enqueue, origin)?
-    {
-        complete_local_transfer(machine, context.reborrow(), enqueue, origin)?;
-        return Ok(enqueued_reply(Offset(0), context.stamp.time_ms, &BTreeMap::new()));
-    }
-    let mut duplicates = find_duplicates(machine, &mut context, enqueue)?;
-    let new = match checked {
-        AppendCheck::Duplicate(original) => {
-            // This batch was already stored, so each deduplication id finds the message's own
-            // stored copy. Do not report those matches as duplicates.
-            duplicates
-                .retain(|number, offset| offset.0 != original.base_offset.0 + u64::from(*number));
-            return Ok(enqueued_reply(original.base_offset, original.append_time_ms, &duplicates));
-        }
-        AppendCheck::New(new) => new,
-    };
-    store(machine, context, enqueue, (&append, new), &duplicates)
+    append::check(machine.partitions, context, &append_of(enqueue), source)
+}
+
+pub(super) fn append_of(enqueue: &Enqueue) -> Append {
+    let Enqueue { queue, payload, header, .. } = *enqueue;
+    Append { partition: queue, payload, header, leader_term: None }
 }
 
 /// Stores a validated new batch if the queue's limits allow it.
@@ -73,9 +83,9 @@ fn store(
     machine: &mut Machine<'_>,
     mut context: Context<'_>,
     enqueue: &Enqueue,
-    (append, mut new): (&Append, append::ValidAppend<'_>),
+    mut new: append::ValidAppend<'_>,
     duplicates: &BTreeMap<u32, Offset>,
-) -> Result<Reply, ApplyError> {
+) -> Result<EnqueueReply, ApplyError> {
     let id = enqueue.queue;
     let settings =
         machine.partitions.live(id)?.kind.queue().cloned().ok_or(Rejection::NotAQueue(id))?;
@@ -106,7 +116,8 @@ fn store(
         limits::check(&QueueUpdate::of(machine, context.reborrow(), id)?, arrivals.clone(), alone)?;
     }
     new.sizes = sizes::stored(machine.partitions.level(), enqueue);
-    let appended = append::perform(machine.partitions, context.reborrow(), append, new);
+    let appended =
+        append::perform(machine.partitions, context.reborrow(), &append_of(enqueue), new);
     let mut update =
         QueueUpdate { appended: true, ..QueueUpdate::of(machine, context.reborrow(), id)? };
     admit(&mut update, arrivals, appended.base_offset)?;
@@ -125,13 +136,13 @@ fn store(
     Ok(enqueued_reply(appended.base_offset, appended.append_time_ms, duplicates))
 }
 
-fn enqueued_reply(
+pub(super) fn enqueued_reply(
     base_offset: Offset,
     append_time_ms: i64,
     duplicates: &BTreeMap<u32, Offset>,
-) -> Reply {
+) -> EnqueueReply {
     let duplicates = duplicates.iter().map(|(number, offset)| (*number, offset.0)).collect();
-    Reply::Enqueued(EnqueueReply { base_offset, append_time_ms, duplicates })
+    EnqueueReply { base_offset, append_time_ms, duplicates }
 }
 
 fn check_attributes(
@@ -266,7 +277,7 @@ fn complete_local_transfer(
 
 /// Finds the messages whose deduplication id has been seen before. Returns a map from each one's
 /// index in the batch to the offset of the original message.
-fn find_duplicates(
+pub(super) fn find_duplicates(
     machine: &mut Machine<'_>,
     context: &mut Context<'_>,
     enqueue: &Enqueue,
@@ -304,7 +315,7 @@ pub(super) struct IncomingMessage {
     pub is_duplicate: bool,
 }
 
-fn incoming_messages<'a>(
+pub(super) fn incoming_messages<'a>(
     enqueue: &'a Enqueue,
     duplicates: &'a BTreeMap<u32, Offset>,
 ) -> impl Iterator<Item = IncomingMessage> + Clone + 'a {
@@ -320,7 +331,7 @@ fn incoming_messages<'a>(
 }
 
 /// Adds the messages of a stored batch to the queue, one at a time.
-fn admit(
+pub(super) fn admit(
     update: &mut QueueUpdate<'_>,
     arrivals: impl Iterator<Item = IncomingMessage>,
     base: Offset,

@@ -6,6 +6,9 @@
 //! retries it in smaller parts. Leased messages are never dropped. Messages being moved to another
 //! queue do not count toward the limits.
 //!
+//! Capacity that transactions have reserved counts when a send may be rejected, but never causes a
+//! message to be dropped, because the transaction may still abort.
+//!
 //! With [`LimitScope::Ready`], messages that waiting consumers are about to receive (see
 //! [`Demand`]) do not count toward the limits. Nothing is dropped until those messages are leased
 //! or the consumers stop waiting.
@@ -92,7 +95,9 @@ pub(super) fn check(
     }
     let (state, settings, queue) = (&update.queue.state, &update.settings, update.ctx.id);
     let evicts = settings.overflow.evicts();
-    let before = Usage::of(update);
+    let mut before = Usage::of(update);
+    before.messages += state.reserved.messages;
+    before.bytes += state.reserved.bytes;
     // A batch is rejected only for messages that must stay in the queue. So do not count those that
     // can be dropped or that a waiting consumer takes at once.
     let (mut usage, mut credit) = (before, 0);

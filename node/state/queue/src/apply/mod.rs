@@ -17,6 +17,8 @@ mod redrive;
 mod settle;
 mod sizes;
 mod spill;
+mod staged_send;
+mod staged_settle;
 mod tick;
 mod transferred;
 mod transition;

@@ -98,7 +98,7 @@ fn sweep_deliveries(
     let waiting =
         update.queue.deliveries.range(range).filter(|(_, delivery)| match delivery.state {
             DeliveryState::Returned { .. } => true,
-            DeliveryState::Leased { .. } => all,
+            DeliveryState::Leased { .. } => all && !delivery.is_pinned,
         });
     let offsets: Vec<Offset> = waiting.map(|(offset, _)| *offset).take(*left as usize).collect();
     for offset in &offsets {

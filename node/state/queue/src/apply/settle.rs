@@ -22,13 +22,32 @@ pub(super) fn apply(
     settlements: &[Settlement],
     reasons: &[FailureReport],
 ) -> Result<Reply, ApplyError> {
+    check(settlements, reasons)?;
+    let update = QueueUpdate::of(machine, context, id)?;
+    Ok(Reply::Settled(perform(update, settlements, reasons, SettleSource::Consumer)?))
+}
+
+/// The source of a settlement, which determines whether it applies to a pinned lease.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SettleSource {
+    /// A plain command, which can only extend a pinned lease.
+    Consumer,
+    /// The commit of the transaction that pinned the lease.
+    Transaction,
+}
+
+/// Validates the arguments of settlements, but not their leases.
+pub(super) fn check(
+    settlements: &[Settlement],
+    reasons: &[FailureReport],
+) -> Result<(), Rejection> {
     for settlement in settlements {
         match settlement.action {
             Action::Extend { lease_ms } if lease_ms < 1 => {
-                return Err(Rejection::invalid("lease_ms", lease_ms, "at least 1").into());
+                return Err(Rejection::invalid("lease_ms", lease_ms, "at least 1"));
             }
             Action::Release { delay_ms: Some(delay), .. } if delay < 0 => {
-                return Err(Rejection::invalid("delay_ms", delay, "at least 0").into());
+                return Err(Rejection::invalid("delay_ms", delay, "at least 0"));
             }
             Action::Extend { .. }
             | Action::Release { .. }
@@ -39,15 +58,24 @@ pub(super) fn apply(
             | Action::Withdraw => {}
         }
     }
-    check_reasons(settlements, reasons)?;
-    let mut update = QueueUpdate::of(machine, context, id)?.buffer_settlements();
+    check_reasons(settlements, reasons)
+}
+
+/// Applies validated settlements, and returns the outcome of each.
+pub(super) fn perform(
+    update: QueueUpdate<'_>,
+    settlements: &[Settlement],
+    reasons: &[FailureReport],
+    source: SettleSource,
+) -> Result<Vec<SettleOutcome>, Error> {
+    let mut update = update.buffer_settlements();
     let mut reasons = reasons.iter().peekable();
     let mut settled = Vec::with_capacity(settlements.len());
     let mut dropped_left = limits::DROPPED_MAX;
     for (number, settlement) in (0..).zip(settlements) {
         while reasons.next_if(|reason| reason.first + reason.count <= number).is_some() {}
         let reason = reasons.peek().copied().filter(|reason| reason.first <= number);
-        settled.push(settle(&mut update, settlement, reason)?);
+        settled.push(settle(&mut update, settlement, reason, source)?);
         if matches!(settlement.action, Action::Release { .. } | Action::Return) {
             // As in RabbitMQ, a requeued message can make the queue overflow.
             limits::trim_ready(&mut update, &mut dropped_left)?;
@@ -55,7 +83,7 @@ pub(super) fn apply(
     }
     update.flush_settlements()?;
     update.finish();
-    Ok(Reply::Settled(settled))
+    Ok(settled)
 }
 
 /// A failed delivery.
@@ -110,24 +138,33 @@ fn settle(
     update: &mut QueueUpdate<'_>,
     settlement: &Settlement,
     reason: Option<&FailureReport>,
+    source: SettleSource,
 ) -> Result<SettleOutcome, Error> {
     let Settlement { offset, lease, action } = *settlement;
+    let delivery = update.queue.deliveries.get(&offset).copied();
+    let is_pinned = source == SettleSource::Consumer && delivery.is_some_and(|it| it.is_pinned);
+    let ignores_lease =
+        action == Action::Withdraw || action == Action::Delete && !update.settings.fifo;
+    if ignores_lease && is_pinned {
+        return Ok(SettleOutcome::Pinned);
+    }
     if action == Action::Withdraw {
         if let Some(next) = divert::detach_unleased(update, offset)? {
             update.discard(next)?;
         }
         return Ok(SettleOutcome::Done);
     }
-    if action == Action::Delete && !update.settings.fifo {
+    if ignores_lease {
         return delete(update, offset);
     }
     // Accept a lease that is past its deadline but not yet expired by the queue's timer: no other
     // consumer has the message yet.
-    let delivery = update.queue.deliveries.get(&offset).filter(|delivery| match delivery.state {
-        DeliveryState::Leased { lease: current, .. } => current == lease,
-        DeliveryState::Returned { .. } => false,
-    });
-    let Some(delivery) = delivery.copied() else { return Ok(SettleOutcome::LeaseEnded) };
+    let Some(delivery) = delivery.filter(|delivery| delivery.has_lease(lease)) else {
+        return Ok(SettleOutcome::LeaseEnded);
+    };
+    if is_pinned && !matches!(action, Action::Extend { .. }) {
+        return Ok(SettleOutcome::Pinned);
+    }
     match action {
         Action::Acknowledge if mutant::is(Mutant::AcknowledgedComesBack) && offset.0 % 5 == 2 => {
             let next = update.detach_delivery(offset)?;
@@ -142,18 +179,7 @@ fn settle(
             let end = if failed { DeliveryEnd::Failed(failure) } else { DeliveryEnd::Released };
             release(update, offset, end, delay_ms)?;
         }
-        Action::Return => {
-            let mut next = update.detach_delivery(offset)?;
-            if !mutant::is(Mutant::ReturnCounts) {
-                next.message.acquired = next.message.acquired.saturating_sub(1);
-            }
-            limits::restore_demand(update, &next)?;
-            update.requeue_or_dispose(next, DeliveryEnd::Undelivered, None)?;
-            // The message never reached a consumer, so do not count this lease as a delivery.
-            let totals = &mut update.queue.state.totals;
-            totals.acquired = totals.acquired.saturating_sub(1);
-            totals.released = totals.released.saturating_sub(1);
-        }
+        Action::Return => return_undelivered(update, offset)?,
         Action::Reject => {
             let mut next = update.detach_delivery(offset)?;
             update.record_failure(&mut next, Failure { kind: FailureKind::Rejected, reason })?;
@@ -162,18 +188,31 @@ fn settle(
         }
         Action::Extend { lease_ms } => {
             let until_ms = update.ctx.stamp.time_ms.saturating_add(lease_ms);
-            let DeliveryRow { message, base, .. } = delivery;
             update.queue.remove_delivery(offset);
             let state = DeliveryState::Leased { lease, until_ms };
             update.queue.add_delivery(
                 &mut update.ctx,
                 offset,
-                DeliveryRow { message, base, state, attempt: None },
+                DeliveryRow { state, attempt: None, ..delivery },
             );
             return Ok(SettleOutcome::Extended { until_ms });
         }
     }
     Ok(SettleOutcome::Done)
+}
+
+fn return_undelivered(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<(), Error> {
+    let mut next = update.detach_delivery(offset)?;
+    if !mutant::is(Mutant::ReturnCounts) {
+        next.message.acquired = next.message.acquired.saturating_sub(1);
+    }
+    limits::restore_demand(update, &next)?;
+    update.requeue_or_dispose(next, DeliveryEnd::Undelivered, None)?;
+    // The message never reached a consumer, so do not count this lease as a delivery.
+    let totals = &mut update.queue.state.totals;
+    totals.acquired = totals.acquired.saturating_sub(1);
+    totals.released = totals.released.saturating_sub(1);
+    Ok(())
 }
 
 fn release(

@@ -303,6 +303,7 @@ fn apply_step(fixture: &mut Fixture, model: &mut Model, step: &Step) {
                     }
                 }
                 SettleOutcome::LeaseEnded => {}
+                SettleOutcome::Pinned => panic!("no transaction has pinned a lease"),
                 SettleOutcome::Extended { until_ms } => {
                     assert!(valid);
                     model.leases.get_mut(&grant.offset).unwrap().until_ms = until_ms;
