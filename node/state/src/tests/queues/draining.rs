@@ -20,7 +20,7 @@ fn new_fixture(settings: QueueSettings) -> Fixture {
 }
 
 impl Fixture {
-    fn drain(&mut self) -> Reply {
+    pub(super) fn drain(&mut self) -> Reply {
         let drain = partition::Command::DrainPartition { partition: QUEUE, limit: 100 };
         let shard::Reply::Partition(reply) = self.shard.apply(drain, &[]).unwrap() else {
             panic!("not a partition reply")
@@ -29,7 +29,7 @@ impl Fixture {
         reply
     }
 
-    fn reject_next(&mut self) {
+    pub(super) fn reject_next(&mut self) {
         let grant = self.receive(1).remove(0);
         self.settle(&grant, Action::Reject);
     }

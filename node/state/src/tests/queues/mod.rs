@@ -14,6 +14,7 @@ mod limits;
 mod model;
 mod overflow;
 mod parking;
+mod pinning;
 mod purges;
 mod redrive;
 mod replay;
@@ -21,6 +22,7 @@ mod restoring;
 mod retention;
 mod rules;
 mod settings_changes;
+mod staging;
 mod transfers;
 mod zero_ttl;
 
