@@ -37,8 +37,8 @@
 //!   24 group       [name] a consumer group; see [`group`]
 //!   25 group state [name] a group's members and their assignments
 //!   26 committed   [length of name u8][name][topic u64][partition u32] a committed offset
-//!   27 pending     [length of name u8][name][topic u64][partition u32][transaction] an offset
-//!                  that an unfinished transaction will commit
+//!   27 pending     [length of name u8][name][topic u64][partition u32] the offsets that
+//!                  unfinished transactions will commit
 //!   28 aborted     [partition u64][marker offset u64] the range of an aborted transaction
 //!   31 floor       [] no partition with a lower id can be created any more
 //!   32 to 48: message state of a queue, see [`queue`]; each [partition u64]...

@@ -1,11 +1,12 @@
 //! Keys of consumer groups, which are stored on the shard that the group name maps to.
 //!
 //! Each group has a small row for listing, a row with its members that is rewritten when they
-//! change, and one row per partition with a committed offset.
+//! change, and one row per partition with a committed offset. Pending offsets have rows like
+//! committed ones.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
-use super::{COMMITTED, GROUP, GROUP_STATE, SPACE_BYTES, Space, state_key};
+use super::{COMMITTED, GROUP, GROUP_STATE, PENDING, SPACE_BYTES, Space, state_key};
 use crate::engine::KeyRange;
 use crate::id::TopicId;
 
@@ -42,10 +43,7 @@ pub fn state(space: Space, name: &str) -> Bytes {
 /// If the name is longer than [`NAME_BYTES_MAX`].
 #[must_use]
 pub fn committed(space: Space, name: &str, topic: TopicId, partition: u32) -> Bytes {
-    let mut key = committed_prefix(space, name, 12);
-    key.put_u64(topic.0);
-    key.put_u32(partition);
-    key.freeze()
+    offset_key(space, COMMITTED, name, topic, partition)
 }
 
 /// Key range of all committed offsets of a group.
@@ -54,10 +52,28 @@ pub fn committed(space: Space, name: &str, topic: TopicId, partition: u32) -> By
 /// If the name is longer than [`NAME_BYTES_MAX`].
 #[must_use]
 pub fn all_committed(space: Space, name: &str) -> KeyRange {
-    KeyRange::prefix(&committed_prefix(space, name, 0))
+    KeyRange::prefix(&offset_prefix(space, COMMITTED, name, 0))
 }
 
-/// Returns the topic and partition number in a [`committed`] key.
+/// Key of the offsets that unfinished transactions will commit for a group in one partition.
+///
+/// # Panics
+/// If the name is longer than [`NAME_BYTES_MAX`].
+#[must_use]
+pub fn pending(space: Space, name: &str, topic: TopicId, partition: u32) -> Bytes {
+    offset_key(space, PENDING, name, topic, partition)
+}
+
+/// Key range of all pending offsets of a group.
+///
+/// # Panics
+/// If the name is longer than [`NAME_BYTES_MAX`].
+#[must_use]
+pub fn all_pending(space: Space, name: &str) -> KeyRange {
+    KeyRange::prefix(&offset_prefix(space, PENDING, name, 0))
+}
+
+/// Returns the topic and partition number in a [`committed`] or [`pending`] key.
 #[must_use]
 pub fn partition_of(key: &[u8]) -> Option<(TopicId, u32)> {
     let (_, end) = key.split_last_chunk::<12>()?;
@@ -75,6 +91,8 @@ pub enum Row {
     State,
     /// The row with a committed offset; see [`committed`].
     Committed,
+    /// The row with the pending offsets in a partition; see [`pending`].
+    Pending,
 }
 
 /// Returns the type of group row that a key belongs to; `None` for other keys.
@@ -84,6 +102,7 @@ pub fn row_of(key: &[u8]) -> Option<Row> {
         GROUP => Some(Row::Group),
         GROUP_STATE => Some(Row::State),
         COMMITTED => Some(Row::Committed),
+        PENDING => Some(Row::Pending),
         _ => None,
     }
 }
@@ -94,9 +113,16 @@ fn named(space: Space, kind: u8, name: &str) -> Bytes {
     key.freeze()
 }
 
-fn committed_prefix(space: Space, name: &str, suffix_bytes: usize) -> BytesMut {
+fn offset_key(space: Space, kind: u8, name: &str, topic: TopicId, partition: u32) -> Bytes {
+    let mut key = offset_prefix(space, kind, name, 12);
+    key.put_u64(topic.0);
+    key.put_u32(partition);
+    key.freeze()
+}
+
+fn offset_prefix(space: Space, kind: u8, name: &str, suffix_bytes: usize) -> BytesMut {
     let length = u8::try_from(name.len()).expect("the group name was validated");
-    let mut key = state_key(space, COMMITTED, 1 + name.len() + suffix_bytes);
+    let mut key = state_key(space, kind, 1 + name.len() + suffix_bytes);
     key.put_u8(length);
     key.put_slice(name.as_bytes());
     key
@@ -137,7 +163,8 @@ mod tests {
     #[test]
     fn backups_include_groups() {
         let space = Space::first(ShardId(1));
-        for key in [group(space, "a"), state(space, "a"), committed(space, "a", TopicId(1), 0)] {
+        let offsets = [committed(space, "a", TopicId(1), 0), pending(space, "a", TopicId(1), 0)];
+        for key in [group(space, "a"), state(space, "a")].into_iter().chain(offsets) {
             assert!(is_backed_up(strip_space(&key)));
             assert!(row_of(&key).is_some());
         }

@@ -27,7 +27,7 @@ pub enum Command {
         #[n(2)]
         offsets: Vec<PartitionCommit>,
     },
-    /// Deletes at most [`OFFSETS_MAX`] committed offsets.
+    /// Deletes the committed and pending offsets of at most [`OFFSETS_MAX`] partitions.
     #[n(2)]
     DeleteOffsets {
         /// The group's name.
@@ -50,6 +50,20 @@ pub enum Command {
         #[n(1)]
         version: u64,
     },
+    /// Deletes an unused group like [`Command::Delete`], unless it has pending offsets or has
+    /// committed since it was found unused. Needs feature level 8.
+    #[n(4)]
+    Expire {
+        /// The group's name.
+        #[n(0)]
+        group: String,
+        /// The version that the group must still have; otherwise it is not deleted.
+        #[n(1)]
+        version: u64,
+        /// The time of the last use that the proposer saw, in milliseconds since 1970.
+        #[n(2)]
+        used_ms: i64,
+    },
 }
 
 impl Command {
@@ -59,7 +73,8 @@ impl Command {
             Self::Save(SaveGroup { group, version, .. })
             | Self::Commit { group, version, .. }
             | Self::DeleteOffsets { group, version, .. }
-            | Self::Delete { group, version } => (group, *version),
+            | Self::Delete { group, version }
+            | Self::Expire { group, version, .. } => (group, *version),
         }
     }
 }
@@ -106,6 +121,11 @@ pub struct PartitionCommit {
     /// Client-defined metadata, stored with the offset.
     #[n(3)]
     pub metadata: String,
+}
+
+impl PartitionCommit {
+    /// A transaction that commits this offset deletes the committed offset.
+    pub const NONE: u64 = u64::MAX;
 }
 
 /// The result of a [`Command`].

@@ -6,14 +6,18 @@
 //! membership as opaque bytes, which are empty (no members) after a restore.
 //!
 //! Nothing is held in memory. A group is stored in rows, with one more row for each partition in
-//! which it has committed an offset.
+//! which it has committed an offset, and one for each in which transactions have pending offsets.
 
 mod apply;
 mod command;
+mod pending;
 pub mod read;
 
 pub use self::apply::apply;
 pub use self::command::{Command, OFFSETS_MAX, PartitionCommit, Reply, SaveGroup};
+pub use self::pending::{
+    Expected, PENDING_MAX, StageOffsets, finish_offsets, restore_pending, stage_offsets,
+};
 
 use bytes::Bytes;
 use kontiki_state_core::{codec, mutant, overlay, rejection};
@@ -122,12 +126,12 @@ pub struct TopicPartition {
     pub partition: u32,
 }
 
-/// Checks that a row with a group's summary or committed offset can be decoded. Other rows are not
-/// checked.
+/// Checks that a row with a group's summary or offsets can be decoded. Other rows are not checked.
 pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
     match keys::row_of(row_key) {
         Some(keys::Row::Group) => GroupSummary::decode(space.shard, value).map(drop),
         Some(keys::Row::Committed) => CommittedOffset::decode(space.shard, value).map(drop),
+        Some(keys::Row::Pending) => pending::PendingRow::decode(space, value).map(drop),
         Some(keys::Row::State) | None => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! Reads consumer groups and committed offsets directly from rows.
+//! Reads consumer groups and their offsets directly from rows.
 
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
@@ -24,6 +24,15 @@ pub fn group(
     let state = view.get(Family::State, &keys::state(space, name))?;
     let missing = || Error::corrupt_row(space.shard, "group", "its membership row is missing");
     Ok(Some((GroupSummary::decode(space.shard, &head)?, state.ok_or_else(missing)?)))
+}
+
+/// Returns a group's [version](GroupSummary::version); 0 if it does not exist.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn version(view: &dyn View, space: Space, name: &str) -> Result<u64, Error> {
+    let row = view.get(Family::State, &keys::group(space, name))?;
+    row.map_or(Ok(0), |row| Ok(GroupSummary::decode(space.shard, &row)?.version))
 }
 
 /// Returns at most `limit` groups with names after `after`, in key order.
@@ -76,18 +85,49 @@ pub fn all_committed(
     space: Space,
     group: &str,
 ) -> Result<Vec<(TopicPartition, CommittedOffset)>, Error> {
-    let mut range: KeyRange = keys::all_committed(space, group);
+    let range = keys::all_committed(space, group);
+    scan_offsets(view, space, range, |at, row| Ok((at, CommittedOffset::decode(space.shard, row)?)))
+}
+
+/// Returns the partitions in which a transaction has a pending offset of a group: those among
+/// `wanted`, or all if it is `None`.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn pending(
+    view: &dyn View,
+    space: Space,
+    group: &str,
+    wanted: Option<&[TopicPartition]>,
+) -> Result<Vec<TopicPartition>, Error> {
+    let Some(wanted) = wanted else {
+        return scan_offsets(view, space, keys::all_pending(space, group), |at, _| Ok(at));
+    };
+    let mut found = Vec::new();
+    for at in wanted {
+        let row_key = keys::pending(space, group, at.topic, at.partition);
+        if view.get(Family::State, &row_key)?.is_some() {
+            found.push(*at);
+        }
+    }
+    Ok(found)
+}
+
+fn scan_offsets<T>(
+    view: &dyn View,
+    space: Space,
+    mut range: KeyRange,
+    decode: impl Fn(TopicPartition, &[u8]) -> Result<T, Error>,
+) -> Result<Vec<T>, Error> {
     let mut found = Vec::new();
     loop {
         let rows = view.scan(Family::State, range.clone(), Order::Forward, SCAN_LIMIT)?;
         let Some((last, _)) = rows.last() else { return Ok(found) };
         range = range.after(last);
         for (row_key, value) in &rows {
-            let no_partition =
-                || Error::corrupt_row(space.shard, "committed offset", "invalid key");
+            let no_partition = || Error::corrupt_row(space.shard, "group offset", "invalid key");
             let (topic, partition) = keys::partition_of(row_key).ok_or_else(no_partition)?;
-            let at = TopicPartition { topic, partition };
-            found.push((at, CommittedOffset::decode(space.shard, value)?));
+            found.push(decode(TopicPartition { topic, partition }, value)?);
         }
     }
 }

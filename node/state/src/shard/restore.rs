@@ -181,6 +181,8 @@ fn convert_row(
             ..committed.map_err(|_| invalid_row("a corrupt offset"))?
         }
         .encode()
+    } else if key::group::row_of(&full_key) == Some(key::group::Row::Pending) {
+        group::restore_pending(space, &value).map_err(|_| invalid_row("a corrupt offset"))?
     } else {
         for check in [Partitions::check_row, group::check_row, Queues::check_row] {
             check(space, &full_key, &value).map_err(|_| invalid_row("corrupt"))?;

@@ -1,5 +1,7 @@
 //! Tests of consumer group state in a data shard.
 
+mod pending;
+
 use kontiki_storage::id::{ShardId, TopicId};
 
 use crate::group::{
