@@ -141,6 +141,29 @@ impl Session {
         call.finish(result)
     }
 
+    /// Like [`committed_offsets`](Self::committed_offsets), and also returns for each position
+    /// whether a transaction has a pending offset there. A consumer must not start at such a
+    /// position (KIP-447).
+    ///
+    /// # Errors
+    /// The coordinator is unavailable.
+    pub async fn fetch_stable_offsets(
+        &self,
+        group: &str,
+        partitions: Option<Vec<(String, u32)>>,
+        routing: Routing,
+    ) -> Result<Vec<(Position, bool)>, Error> {
+        let call = self.caller.start(Verb::FetchOffsets, group)?;
+        let mut result = self.services.groups.committed_stable(group, partitions, routing).await;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
+        for (position, is_pending) in result.iter_mut().flatten() {
+            if !visible.allows(&position.topic) {
+                (position.committed, *is_pending) = (None, false);
+            }
+        }
+        call.finish(result)
+    }
+
     /// Sets the committed offsets of a group that has no members.
     ///
     /// # Errors

@@ -244,6 +244,15 @@ impl ConsumerGroup {
         member.check_commit(by, partitions)
     }
 
+    pub(crate) fn check_transactional(
+        &self,
+        by: &Committer,
+        partitions: &Partitions,
+    ) -> Result<(), GroupRejection> {
+        let member = self.members.get(&by.member).filter(|member| !member.row.is_absent);
+        member.ok_or(GroupRejection::UnknownMember)?.check_transactional(by, partitions)
+    }
+
     pub(crate) fn tick(&mut self, context: &mut Context<'_>) {
         let now = context.now();
         let expired = self.members.iter().filter(|(_, member)| member.has_expired(now));

@@ -157,6 +157,32 @@ impl Coordinator {
         }
     }
 
+    /// Checks whether a transaction may commit offsets for these partitions (KIP-447). Unlike a
+    /// plain commit, it is accepted in any phase of a rebalance, and from a client that names no
+    /// member. It does not renew the member's session, because a producer sends it.
+    ///
+    /// # Errors
+    /// The committer is not a member, or is out of date.
+    pub fn check_transactional(
+        &self,
+        by: &Committer,
+        partitions: &Partitions,
+    ) -> Result<(), GroupRejection> {
+        let names_member = !by.member.is_empty() || by.instance.is_some();
+        if by.epoch.is_none() && (!names_member || self.is_empty()) {
+            return Ok(());
+        }
+        match &self.members {
+            Members::Empty => Err(GroupRejection::UnknownMember),
+            Members::Classic(group) => {
+                group.check_member(&by.member, by.instance.as_deref())?;
+                let is_current = by.epoch == Some(self.epoch);
+                if is_current { Ok(()) } else { Err(GroupRejection::IllegalGeneration) }
+            }
+            Members::Consumer(group) => group.check_transactional(by, partitions),
+        }
+    }
+
     /// Processes timeouts and topic changes. Call it at the time that [`due_ms`](Self::due_ms)
     /// returns.
     pub fn tick(&mut self, env: &Environment<'_>) {

@@ -477,4 +477,7 @@ pub enum GroupRejection {
     /// The operation requires a group without members.
     #[n(12)]
     NotEmpty,
+    /// The member has not owned a partition continuously since the request's epoch.
+    #[n(13)]
+    NotAssigned,
 }

@@ -75,7 +75,9 @@ impl Groups {
                 Ok(
                     GroupResponse::Coordinator(_)
                     | GroupResponse::Committed(_)
-                    | GroupResponse::Done,
+                    | GroupResponse::Done
+                    | GroupResponse::Validated(_)
+                    | GroupResponse::Stable(_),
                 ) => {
                     return Err(Self::unexpected_response());
                 }
@@ -120,7 +122,9 @@ impl Groups {
             GroupResponse::Done => Ok(()),
             GroupResponse::Coordinator(_)
             | GroupResponse::Committed(_)
-            | GroupResponse::Listed(_) => Err(Self::unexpected_response()),
+            | GroupResponse::Listed(_)
+            | GroupResponse::Validated(_)
+            | GroupResponse::Stable(_) => Err(Self::unexpected_response()),
         }
     }
 }

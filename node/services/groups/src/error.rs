@@ -4,6 +4,9 @@ use kontiki_coordinator::GroupRejection;
 use kontiki_shards::{Code, Error, Kind, Node};
 use kontiki_state::catalog::FeatureLevel;
 
+const NOT_ASSIGNED: &str = "a partition is not assigned to this member, or was reassigned after \
+                            the given epoch: commit offsets only for assigned partitions";
+
 /// Converts a coordinator's rejection into the error that the client receives.
 pub(crate) fn rejection_error(group: &str, rejection: GroupRejection) -> Error {
     let (kind, code, reason) = match rejection {
@@ -71,6 +74,7 @@ pub(crate) fn rejection_error(group: &str, rejection: GroupRejection) -> Error {
         GroupRejection::NotEmpty => {
             (Kind::Conflict, Code::GROUP_NOT_EMPTY, "the group has active members: stop them first")
         }
+        GroupRejection::NotAssigned => (Kind::Conflict, Code::GROUP_NOT_ASSIGNED, NOT_ASSIGNED),
     };
     Error::new(kind, code, format!("group {group}: {reason}"))
 }
@@ -81,14 +85,19 @@ pub(crate) fn unknown_group(group: &str) -> Error {
     Error::new(Kind::NotFound, Code::UNKNOWN_GROUP, detail)
 }
 
-/// Fails if the cluster's feature level is too low for consumer groups.
-pub(crate) fn check_feature_level(node: &Node) -> Result<(), Error> {
-    let (needed, current) = (FeatureLevel::GROUPS, node.feature_level());
+/// Fails if the cluster's feature level is below `needed`. `features` names, in the plural, the
+/// features that need it.
+pub(crate) fn check_feature_level(
+    node: &Node,
+    features: &str,
+    needed: FeatureLevel,
+) -> Result<(), Error> {
+    let current = node.feature_level();
     if current >= needed {
         return Ok(());
     }
     let detail = format!(
-        "consumer groups require feature level {needed}, but the cluster is at {current}: upgrade \
+        "{features} require feature level {needed}, but the cluster is at {current}: upgrade \
          all nodes, then run `kontiki cluster raise-feature-level`"
     );
     Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))

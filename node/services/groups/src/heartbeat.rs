@@ -22,6 +22,8 @@ pub(crate) struct MemberAssignment {
     pub(crate) names: BTreeMap<TopicId, String>,
     /// Committed offsets of newly assigned partitions.
     pub(crate) committed: BTreeMap<TopicPartition, Option<CommittedOffset>>,
+    /// The newly assigned partitions in which a transaction has a pending offset.
+    pub(crate) pending: Partitions,
 }
 
 /// Whether to retry a request to the coordinator. A full group is reported at once, because it
@@ -53,26 +55,31 @@ impl Groups {
     }
 
     /// Sends a group member's heartbeat, and returns its assignment with topic names and committed
-    /// offsets. Retries transient errors until the deadline.
+    /// offsets. Offsets are read for the partitions that the client does not have: those that the
+    /// request does not list as owned, and those in `waiting`. Retries transient errors until the
+    /// deadline.
     pub(crate) async fn poll_assignment(
         &self,
         group: &str,
         request: Heartbeat,
+        waiting: &BTreeSet<TopicPartition>,
         deadline: Instant,
     ) -> Result<MemberAssignment, Error> {
-        let owned = request.owned.clone().unwrap_or_default();
+        let mut owned = request.owned.clone().unwrap_or_default();
+        owned.0.retain(|at| !waiting.contains(at));
         let response = self.heartbeat_with_retries(group, request, deadline).await?;
         let names = self.topic_names(&response.assignment).await;
         let new = response.assignment.0.iter().filter(|at| !owned.0.contains(at));
         let mut committed: BTreeMap<_, _> = new.map(|at| (*at, None)).collect();
+        let mut pending = Partitions::default();
         if !committed.is_empty() {
             let wanted: Vec<TopicPartition> = committed.keys().copied().collect();
-            let read = || self.read_committed(group, Some(wanted.clone()), Routing::Forward);
-            for (at, found) in self.retry_until(deadline, read).await? {
-                committed.insert(at, Some(found));
-            }
+            let read = || self.read_stable(group, Some(wanted.clone()), Routing::Forward);
+            let found = self.retry_until(deadline, read).await?;
+            committed.extend(found.committed.into_iter().map(|(at, one)| (at, Some(one))));
+            pending = found.pending;
         }
-        Ok(MemberAssignment { response, names, committed })
+        Ok(MemberAssignment { response, names, committed, pending })
     }
 
     pub(crate) async fn heartbeat_with_retries(

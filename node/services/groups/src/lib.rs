@@ -7,6 +7,7 @@
 //! * `request`: requests to the shard leader and their encoding
 //! * `serve`: handles those requests; `task`: runs one group's coordinator
 //! * `members`: join, heartbeat, leave; [`offsets`]: committed offsets and lag
+//! * `transactional`: validates offsets for transactions, and reads stable offsets
 //! * [`membership`]: a member whose client is connected to this node; `heartbeat`: its heartbeats
 //! * [`admin`]: list, describe, delete; `assignments`: members' partitions by topic name
 //! * `topics`: topic metadata for coordinators
@@ -29,6 +30,7 @@ mod request;
 mod serve;
 mod task;
 mod topics;
+mod transactional;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -105,7 +107,11 @@ impl Groups {
         Ok(self.node.router.leader(self.shard_of(name)?))
     }
 
-    fn shard_of(&self, name: &str) -> Result<ShardId, Error> {
+    /// Returns the shard that stores a group.
+    ///
+    /// # Errors
+    /// The group name is invalid, or the catalog is not available yet.
+    pub fn shard_of(&self, name: &str) -> Result<ShardId, Error> {
         if name.is_empty() || name.len() > bounds::GROUP_NAME_BYTES_MAX {
             let expected = format!("1 to {} bytes", bounds::GROUP_NAME_BYTES_MAX);
             return Err(Error::invalid("the length of the group name", name.len(), &expected));

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::{Error, is_ready_leader};
-use kontiki_state::group::{
-    Command, CommittedOffset, GroupSummary, OFFSETS_MAX, TopicPartition, read,
-};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::group::{Command, CommittedOffset, OFFSETS_MAX, Reply, TopicPartition, read};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
@@ -66,8 +65,15 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
         let is_last = found.len() < PAGE;
         for (name, head) in found {
             let committed = read::all_committed(view.as_ref(), space, &name)?;
-            let command = cleanup_command(groups, name.clone(), &head, &committed);
-            let is_expired = matches!(command, Some(Command::Delete { .. }));
+            let used_ms = used_ms(&head, &committed);
+            let expires_ms = used_ms.saturating_add(groups.node.options.groups.retention_ms);
+            let is_expired = head.members == 0
+                && expires_ms <= groups.node.time_ms()
+                && read::pending(view.as_ref(), space, &name, None)?.is_empty();
+            let command = match is_expired {
+                true => Some(expire_command(groups, name.clone(), head.version, used_ms)),
+                false => cleanup_command(groups, name.clone(), head.version, &committed),
+            };
             if head.members > 0 {
                 // Start the group's coordinator, so that dead members time out even if none of the
                 // members contacts this node.
@@ -75,14 +81,14 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
             } else if is_expired {
                 groups.recent.remove(shard.id(), &name);
             } else {
-                groups.recent.record_use(shard.id(), &name, used_ms(&head, &committed));
+                groups.recent.record_use(shard.id(), &name, used_ms);
             }
             if let Some(command) = command {
                 let deadline = groups.node.default_deadline();
                 // This is safe even if the consumer group has changed since it was read: the
                 // command then does nothing.
-                groups.node.call_group(shard.id(), command, deadline).await?;
-                groups.metrics.expired.inc_by(is_expired.into());
+                let reply = groups.node.call_group(shard.id(), command, deadline).await?;
+                groups.metrics.expired.inc_by((reply == Reply::Done { version: 0 }).into());
             }
             count += usize::from(!is_expired);
             after = name;
@@ -96,19 +102,25 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
     Ok(())
 }
 
+/// Returns the command that deletes a group which was last used at `used_ms`.
+fn expire_command(groups: &Groups, group: String, version: u64, used_ms: i64) -> Command {
+    // A transaction may stage offsets before the command is applied. `Delete` would drop them.
+    if groups.node.feature_level() >= FeatureLevel::TRANSACTIONS {
+        Command::Expire { group, version, used_ms }
+    } else {
+        Command::Delete { group, version }
+    }
+}
+
+/// Returns the command that deletes a group's offsets in deleted topics, if it has any.
 fn cleanup_command(
     groups: &Groups,
     group: String,
-    head: &GroupSummary,
+    version: u64,
     committed: &[(TopicPartition, CommittedOffset)],
 ) -> Option<Command> {
-    let (node, version) = (&groups.node, head.version);
-    let expires_ms = used_ms(head, committed).saturating_add(node.options.groups.retention_ms);
-    if head.members == 0 && expires_ms <= node.time_ms() {
-        return Some(Command::Delete { group, version });
-    }
     let is_deleted = |at: &TopicPartition| {
-        node.catalog.read(|catalog| {
+        groups.node.catalog.read(|catalog| {
             // A topic that is missing from the catalog was deleted only if its id is below
             // `next_topic`. Otherwise it is too new for this node to know.
             let is_known = catalog.topic(at.topic).is_some_and(|topic| topic.is_active());

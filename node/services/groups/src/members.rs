@@ -23,9 +23,11 @@ impl Groups {
     ) -> Result<CoordinatorResponse, Error> {
         match self.call_leader(group, GroupOperation::Coordinator(request), routing).await? {
             GroupResponse::Coordinator(response) => Ok(response),
-            GroupResponse::Committed(_) | GroupResponse::Done | GroupResponse::Listed(_) => {
-                Err(Self::unexpected_response())
-            }
+            GroupResponse::Committed(_)
+            | GroupResponse::Done
+            | GroupResponse::Listed(_)
+            | GroupResponse::Validated(_)
+            | GroupResponse::Stable(_) => Err(Self::unexpected_response()),
         }
     }
 

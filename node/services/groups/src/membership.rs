@@ -29,6 +29,9 @@ const IN_FLIGHT_MAX: usize = 2;
 /// Heartbeat interval while an assigned partition cannot be passed to the client yet, for example
 /// because its topic is unknown.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Heartbeat interval while an assigned partition has pending offsets. It is less than a third of
+/// the shortest session timeout that is allowed by default.
+const PENDING_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A client's request to join a group or to resume its membership.
 #[derive(Debug, Clone, Default)]
@@ -97,6 +100,11 @@ pub struct Membership {
     /// Whether an assigned partition could not be passed to the client yet, for example because its
     /// topic is unknown.
     has_withheld: bool,
+    /// Assigned partitions that the client does not get until their pending offsets are resolved
+    /// (KIP-447). Heartbeats report them as owned, and omit them once they are revoked. The
+    /// coordinator could otherwise not tell that they are released, and would remove the member if
+    /// its rebalance timeout is short.
+    waiting: BTreeSet<TopicPartition>,
     /// Whether the client has released a partition since the last heartbeat.
     released: bool,
     heartbeat: Duration,
@@ -157,6 +165,7 @@ impl Groups {
             // client.
             announced: (-1, BTreeSet::new()),
             has_withheld: false,
+            waiting: BTreeSet::new(),
             released: false,
             heartbeat: Duration::ZERO,
             in_flight: FuturesUnordered::new(),
@@ -260,9 +269,13 @@ impl Membership {
         // Whether the client still holds partitions that it was told to give up. Until it releases
         // them, it gets no new ones.
         let is_revoking = self.owned.len() > self.announced.1.len();
+        let is_waiting = !self.waiting.is_empty();
         let permit = self.groups.reserve_long_poll(&self.join.group);
         let (wait, pause) = match &permit {
             _ if !joined => (Duration::ZERO, Duration::ZERO),
+            // The end of a transaction does not complete a long poll.
+            _ if is_waiting && self.released => (Duration::ZERO, Duration::ZERO),
+            _ if is_waiting => (Duration::ZERO, PENDING_INTERVAL),
             _ if self.released => (interval, Duration::ZERO),
             _ if self.has_withheld => (Duration::ZERO, RECHECK_INTERVAL),
             _ if is_revoking => (Duration::ZERO, interval),
@@ -279,8 +292,9 @@ impl Membership {
         let (groups, group) = (Arc::clone(&self.groups), self.join.group.clone());
         // The initial join is not retried, so that the client gets the error immediately.
         let deadline = now + if joined { self.session } else { Duration::ZERO };
+        let waiting = self.waiting.clone();
         self.in_flight.push(Box::pin(async move {
-            let outcome = groups.poll_assignment(&group, request, deadline).await;
+            let outcome = groups.poll_assignment(&group, request, &waiting, deadline).await;
             drop(permit);
             CompletedHeartbeat { number, outcome }
         }));
@@ -291,7 +305,7 @@ impl Membership {
         let request = Heartbeat {
             member: member.clone(),
             epoch: *epoch,
-            owned: Some(self.owned.values().copied().collect()),
+            owned: Some(self.owned.values().chain(&self.waiting).copied().collect()),
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
             connection: Some(self.connection),
             ..Heartbeat::default()
@@ -330,11 +344,12 @@ impl Membership {
             Err(error) => return Err(error),
         };
         self.last_completed = number;
-        let MemberAssignment { response, names, mut committed } = assignment;
-        self.connection = response.connection;
-        self.join.epoch = response.epoch;
+        let MemberAssignment { response, names, mut committed, pending } = assignment;
+        (self.connection, self.join.epoch) = (response.connection, response.epoch);
         self.heartbeat = Duration::from_millis(response.heartbeat_ms.into());
         self.has_withheld = false;
+        // The client never had a waiting partition, so a revoked one is released at once.
+        self.released |= !std::mem::take(&mut self.waiting).is_subset(&response.assignment.0);
         let (mut partitions, mut announced) = (Vec::new(), BTreeSet::new());
         for at in response.assignment.0 {
             // The topic's name is unknown if it was deleted. Do not pass such a partition to the
@@ -350,6 +365,10 @@ impl Membership {
                 // partition before it gets the new one.
                 Some(_) => {
                     self.has_withheld = true;
+                    continue;
+                }
+                None if pending.0.contains(&at) => {
+                    self.waiting.insert(at);
                     continue;
                 }
                 None => match committed.remove(&at) {

@@ -7,7 +7,7 @@ use kontiki_log::offsets::{OffsetSpec, Query};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind, NameFilter, Routing};
 use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
-use kontiki_storage::id::TopicId;
+use kontiki_storage::id::{ShardId, TopicId};
 
 use crate::Groups;
 use crate::request::{GroupOperation, GroupResponse};
@@ -29,7 +29,19 @@ pub struct Offset {
 
 impl Offset {
     /// Committing this value deletes the offset, as a negative offset does for Kafka clients.
-    pub const NONE: u64 = u64::MAX;
+    pub const NONE: u64 = PartitionCommit::NONE;
+}
+
+/// Offsets that a transaction may stage; see [`Groups::validate_transactional`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ValidatedOffsets {
+    /// The shard that stores the group.
+    pub shard: ShardId,
+    /// The group's stored version under which the committer is valid. Staging is refused once the
+    /// version has changed.
+    pub version: u64,
+    /// One result per offset, in request order.
+    pub offsets: Vec<Result<PartitionCommit, Error>>,
 }
 
 /// A group's committed offset in one partition.
@@ -76,23 +88,9 @@ impl Groups {
         offsets: Vec<Offset>,
         routing: Routing,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        if offsets.len() > OFFSETS_MAX {
-            let expected = format!("at most {OFFSETS_MAX}");
-            return Err(Error::invalid("the number of offsets", offsets.len(), &expected));
-        }
         let mut commits = Vec::with_capacity(offsets.len());
-        let mut outcomes = Vec::with_capacity(offsets.len());
-        for offset in offsets {
-            outcomes.push(self.validate_offset(&offset).map(|at| {
-                let Offset { offset, leader_epoch, metadata, .. } = offset;
-                commits.push(PartitionCommit {
-                    topic_partition: at,
-                    offset,
-                    leader_epoch,
-                    metadata,
-                });
-            }));
-        }
+        let resolved = self.resolve_offsets(offsets)?.into_iter();
+        let outcomes = resolved.map(|one| one.map(|commit| commits.push(commit))).collect();
         match self
             .call_leader(group, GroupOperation::Commit { by, offsets: commits }, routing)
             .await?
@@ -100,12 +98,26 @@ impl Groups {
             GroupResponse::Done => Ok(outcomes),
             GroupResponse::Coordinator(_)
             | GroupResponse::Committed(_)
-            | GroupResponse::Listed(_) => Err(Self::unexpected_response()),
+            | GroupResponse::Listed(_)
+            | GroupResponse::Validated(_)
+            | GroupResponse::Stable(_) => Err(Self::unexpected_response()),
         }
     }
 
-    fn validate_offset(&self, offset: &Offset) -> Result<TopicPartition, Error> {
-        let Offset { topic, partition, metadata, .. } = offset;
+    /// Validates offsets and resolves their topics. Fails as a whole if there are too many.
+    pub(crate) fn resolve_offsets(
+        &self,
+        offsets: Vec<Offset>,
+    ) -> Result<Vec<Result<PartitionCommit, Error>>, Error> {
+        if offsets.len() > OFFSETS_MAX {
+            let expected = format!("at most {OFFSETS_MAX}");
+            return Err(Error::invalid("the number of offsets", offsets.len(), &expected));
+        }
+        Ok(offsets.into_iter().map(|offset| self.resolve_offset(offset)).collect())
+    }
+
+    fn resolve_offset(&self, offset: Offset) -> Result<PartitionCommit, Error> {
+        let Offset { topic, partition, offset, leader_epoch, metadata } = offset;
         let limit = bounds::OFFSET_METADATA_BYTES_MAX;
         if metadata.len() > limit {
             let detail = format!(
@@ -115,8 +127,9 @@ impl Groups {
             );
             return Err(Error::new(Kind::Invalid, Code::OFFSET_METADATA, detail));
         }
-        let location = self.node.catalog.locate(topic, *partition)?;
-        Ok(TopicPartition { topic: location.topic, partition: *partition })
+        let topic = self.node.catalog.locate(&topic, partition)?.topic;
+        let topic_partition = TopicPartition { topic, partition };
+        Ok(PartitionCommit { topic_partition, offset, leader_epoch, metadata })
     }
 
     /// Returns a group's committed offsets for the given partitions, in the same order, or for all
@@ -139,13 +152,7 @@ impl Groups {
             positions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
             return Ok(positions);
         };
-        let resolved: Vec<Option<TopicPartition>> = wanted
-            .iter()
-            .map(|(topic, partition)| {
-                let location = self.node.catalog.locate(topic, *partition).ok()?;
-                Some(TopicPartition { topic: location.topic, partition: *partition })
-            })
-            .collect();
+        let resolved = self.resolve_partitions(&wanted);
         let requested = resolved.iter().flatten().copied().collect();
         let found = self.read_committed(group, Some(requested), routing).await?;
         let found: BTreeMap<TopicPartition, CommittedOffset> = found.into_iter().collect();
@@ -156,6 +163,18 @@ impl Groups {
         Ok(wanted.into_iter().zip(resolved).map(position).collect())
     }
 
+    /// Resolves topic names to ids; `None` for a partition that does not exist.
+    pub(crate) fn resolve_partitions(
+        &self,
+        named: &[(String, u32)],
+    ) -> Vec<Option<TopicPartition>> {
+        let resolve = |(topic, partition): &(String, u32)| {
+            let location = self.node.catalog.locate(topic, *partition).ok()?;
+            Some(TopicPartition { topic: location.topic, partition: *partition })
+        };
+        named.iter().map(resolve).collect()
+    }
+
     pub(crate) async fn read_committed(
         &self,
         group: &str,
@@ -164,9 +183,11 @@ impl Groups {
     ) -> Result<Vec<(TopicPartition, CommittedOffset)>, Error> {
         match self.call_leader(group, GroupOperation::Committed(wanted), routing).await? {
             GroupResponse::Committed(found) => Ok(found),
-            GroupResponse::Coordinator(_) | GroupResponse::Done | GroupResponse::Listed(_) => {
-                Err(Self::unexpected_response())
-            }
+            GroupResponse::Coordinator(_)
+            | GroupResponse::Done
+            | GroupResponse::Listed(_)
+            | GroupResponse::Validated(_)
+            | GroupResponse::Stable(_) => Err(Self::unexpected_response()),
         }
     }
 
@@ -209,7 +230,9 @@ impl Groups {
             GroupResponse::Done => Ok(resolved.into_iter().map(|at| at.map(drop)).collect()),
             GroupResponse::Coordinator(_)
             | GroupResponse::Committed(_)
-            | GroupResponse::Listed(_) => Err(Self::unexpected_response()),
+            | GroupResponse::Listed(_)
+            | GroupResponse::Validated(_)
+            | GroupResponse::Stable(_) => Err(Self::unexpected_response()),
         }
     }
 

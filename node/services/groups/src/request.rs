@@ -1,9 +1,12 @@
 //! Requests to the leader of a group's shard, and their encoding between nodes: one version byte,
 //! then CBOR whose field numbers are only ever appended.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_coordinator::{Committer, CoordinatorRequest, CoordinatorResponse, Heartbeat};
+use kontiki_coordinator::{
+    Committer, CoordinatorRequest, CoordinatorResponse, Heartbeat, Partitions,
+};
 use kontiki_shards::wire::{Request, Response};
 use kontiki_shards::{Error, Routing};
 use kontiki_state::codec;
@@ -52,6 +55,17 @@ pub(crate) enum GroupOperation {
     /// Lists up to this many groups of the shard.
     #[n(5)]
     List(#[n(0)] u32),
+    /// Checks that a transaction may commit offsets for these partitions. Needs feature level 8.
+    #[n(6)]
+    Validate {
+        #[n(0)]
+        by: Committer,
+        #[n(1)]
+        partitions: Partitions,
+    },
+    /// Like `Committed`, and also finds pending offsets. Needs feature level 8.
+    #[n(7)]
+    Stable(#[n(0)] Option<Vec<TopicPartition>>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -64,6 +78,21 @@ pub(crate) enum GroupResponse {
     Done,
     #[n(3)]
     Listed(#[n(0)] Vec<(String, GroupSummary)>),
+    /// The group's stored version under which the committer is valid.
+    #[n(4)]
+    Validated(#[n(0)] u64),
+    #[n(5)]
+    Stable(#[n(0)] StoredOffsets),
+}
+
+/// A group's committed and pending offsets.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct StoredOffsets {
+    #[n(0)]
+    pub(crate) committed: BTreeMap<TopicPartition, CommittedOffset>,
+    /// The partitions in which a transaction has a pending offset.
+    #[n(1)]
+    pub(crate) pending: Partitions,
 }
 
 impl GroupOperation {
@@ -87,7 +116,9 @@ impl GroupOperation {
             | Self::Committed(_)
             | Self::DeleteOffsets(_)
             | Self::Delete
-            | Self::List(_) => Duration::ZERO,
+            | Self::List(_)
+            | Self::Validate { .. }
+            | Self::Stable(_) => Duration::ZERO,
         }
     }
 
@@ -104,7 +135,9 @@ impl GroupOperation {
             | Self::Commit { .. }
             | Self::Committed(_)
             | Self::DeleteOffsets(_)
-            | Self::List(_) => true,
+            | Self::List(_)
+            | Self::Validate { .. }
+            | Self::Stable(_) => true,
             Self::Coordinator(
                 CoordinatorRequest::Join(_)
                 | CoordinatorRequest::Sync(_)

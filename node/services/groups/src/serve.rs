@@ -5,12 +5,13 @@ use std::sync::Arc;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::Response;
 use kontiki_shards::{Error, is_ready_leader};
-use kontiki_state::group::read;
+use kontiki_state::group::{CommittedOffset, TopicPartition, read};
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::View;
 use kontiki_storage::key::Space;
 
 use crate::Groups;
-use crate::request::{GroupOperation, GroupRequest, GroupResponse};
+use crate::request::{GroupOperation, GroupRequest, GroupResponse, StoredOffsets};
 
 impl Groups {
     /// Handles an encoded group request from this node or another one.
@@ -30,20 +31,21 @@ impl Groups {
                 };
                 GroupResponse::Listed(reading.read_confirmed(query).await?)
             }
-            GroupOperation::Committed(Some(partitions)) => {
+            GroupOperation::Committed(wanted) => {
                 let query = |view: &dyn View, space: Space| {
-                    read::committed(view, space, &group, &partitions)
+                    read_committed(view, space, &group, wanted.as_deref())
                 };
-                let found = partitions.iter().copied().zip(reading.read_confirmed(query).await?);
-                GroupResponse::Committed(found.filter_map(|(at, one)| Some((at, one?))).collect())
-            }
-            GroupOperation::Committed(None) => {
-                let query =
-                    |view: &dyn View, space: Space| read::all_committed(view, space, &group);
                 GroupResponse::Committed(reading.read_confirmed(query).await?)
+            }
+            GroupOperation::Stable(wanted) => {
+                let query = |view: &dyn View, space: Space| {
+                    read_stable(view, space, &group, wanted.as_deref())
+                };
+                GroupResponse::Stable(reading.read_confirmed(query).await?)
             }
             operation @ (GroupOperation::Coordinator(_)
             | GroupOperation::Commit { .. }
+            | GroupOperation::Validate { .. }
             | GroupOperation::DeleteOffsets(_)
             | GroupOperation::Delete) => {
                 if !is_ready_leader(reading.replica) {
@@ -55,4 +57,31 @@ impl Groups {
         };
         Ok(Response::from(response).into())
     }
+}
+
+fn read_committed(
+    view: &dyn View,
+    space: Space,
+    group: &str,
+    wanted: Option<&[TopicPartition]>,
+) -> Result<Vec<(TopicPartition, CommittedOffset)>, kontiki_storage::Error> {
+    let Some(wanted) = wanted else { return read::all_committed(view, space, group) };
+    let found = wanted.iter().copied().zip(read::committed(view, space, group, wanted)?);
+    Ok(found.filter_map(|(at, one)| Some((at, one?))).collect())
+}
+
+fn read_stable(
+    view: &dyn View,
+    space: Space,
+    group: &str,
+    wanted: Option<&[TopicPartition]>,
+) -> Result<StoredOffsets, kontiki_storage::Error> {
+    // The view shows the latest rows, so the order matters: a transaction that finishes between the
+    // two reads must be reported as pending, or else have its offset returned.
+    let mut pending = read::pending(view, space, group, wanted)?;
+    if mutant::is(Mutant::PendingOffsetsIgnored) {
+        pending.clear();
+    }
+    let committed = read_committed(view, space, group, wanted)?.into_iter().collect();
+    Ok(StoredOffsets { committed, pending: pending.into_iter().collect() })
 }

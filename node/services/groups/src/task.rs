@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_coordinator::{
-    Coordinator, CoordinatorRequest, CoordinatorResponse, Environment, GroupRejection, Limits,
-    Step, StoredGroup, Token,
+    Committer, Coordinator, CoordinatorRequest, CoordinatorResponse, Environment, GroupRejection,
+    Limits, Partitions, Step, StoredGroup, Token,
 };
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::options::GroupOptions;
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{Command, PartitionCommit, Reply, SaveGroup, TopicPartition, read};
 use kontiki_storage::View;
 use kontiki_storage::id::ShardId;
@@ -57,6 +58,13 @@ enum PendingAction {
     Delete,
 }
 
+/// A request to validate the committer of a transaction.
+struct Validation {
+    by: Committer,
+    partitions: Partitions,
+    response: oneshot::Sender<Result<GroupResponse, Error>>,
+}
+
 struct GroupTask {
     groups: Arc<Groups>,
     shard: Shard,
@@ -66,6 +74,8 @@ struct GroupTask {
     /// Version of the group's stored state, incremented on each save; 0 if it was never saved.
     version: u64,
     pending: HashMap<Token, (PendingAction, oneshot::Sender<Result<GroupResponse, Error>>)>,
+    /// The validations of the current batch, which are performed at its end.
+    validations: Vec<Validation>,
     last_token: Token,
     started: Instant,
 }
@@ -137,7 +147,9 @@ impl Groups {
             Ok(mut task) => {
                 if let Err(error) = task.run(&mut queued).await {
                     tracing::debug!(group = task.name, %error, "group task stopped");
-                    for (_, (_, response)) in task.pending.drain() {
+                    let pending = task.pending.into_values().map(|(_, response)| response);
+                    let validations = task.validations.into_iter().map(|one| one.response);
+                    for response in pending.chain(validations) {
                         let _ = response.send(Err(error.clone()));
                     }
                 }
@@ -225,6 +237,7 @@ impl GroupTask {
             coordinator,
             version,
             pending,
+            validations: Vec::new(),
             last_token: 0,
             started,
         })
@@ -270,7 +283,56 @@ impl GroupTask {
         for (token, response) in responses {
             self.respond(token, response).await?;
         }
+        self.validate_committers().await
+    }
+
+    /// Validates the committers of transactions. It runs after the batch's changes are stored, when
+    /// the coordinator's state is that of `version`. Otherwise a member that a later request of the
+    /// batch removes would get the version in which it is no longer a member.
+    async fn validate_committers(&mut self) -> Result<(), Error> {
+        if self.validations.is_empty() {
+            return Ok(());
+        }
+        // A group expires without notice to its task, and a validation proposes nothing that would
+        // reveal it. Without a restart, the task would keep returning an outdated version.
+        if self.stored_version().await? != self.version {
+            return Err(not_leader(&self.shard));
+        }
+        let check = |coordinator: &Coordinator, one: &Validation| {
+            coordinator.check_transactional(&one.by, &one.partitions)
+        };
+        if self.validations.iter().any(|one| check(&self.coordinator, one).is_ok()) {
+            self.ensure_stored().await?;
+            if self.coordinator.is_empty() {
+                self.record_use();
+            }
+        }
+        for one in self.validations.drain(..) {
+            let result = match check(&self.coordinator, &one) {
+                Ok(()) => Ok(GroupResponse::Validated(self.version)),
+                Err(rejection) => Err(rejection_error(&self.name, rejection)),
+            };
+            let _ = one.response.send(result);
+        }
         Ok(())
+    }
+
+    async fn stored_version(&self) -> Result<u64, Error> {
+        let (node, started) = (&self.groups.node, Instant::now());
+        let deadline = node.default_deadline();
+        let reading = ReadContext { node, replica: &self.shard, deadline, started };
+        let query = |view: &dyn View, space: Space| read::version(view, space, &self.name);
+        reading.read_confirmed(query).await
+    }
+
+    /// Stores a group that was never stored. That must precede its offsets, so that it can be
+    /// listed and described.
+    async fn ensure_stored(&mut self) -> Result<(), Error> {
+        if self.version > 0 {
+            return Ok(());
+        }
+        let saved = self.coordinator.to_stored();
+        self.save(saved).await
     }
 
     fn handle_batch(&mut self, batch: &mut Vec<QueuedRequest>) -> Step {
@@ -295,7 +357,13 @@ impl GroupTask {
                     (CoordinatorRequest::CheckEmpty, PendingAction::DeleteOffsets(partitions))
                 }
                 GroupOperation::Delete => (CoordinatorRequest::CheckEmpty, PendingAction::Delete),
-                GroupOperation::Committed(_) | GroupOperation::List(_) => {
+                GroupOperation::Validate { by, partitions } => {
+                    self.validations.push(Validation { by, partitions, response });
+                    continue;
+                }
+                GroupOperation::Committed(_)
+                | GroupOperation::Stable(_)
+                | GroupOperation::List(_) => {
                     let _ = response.send(Err(Groups::unexpected_response()));
                     continue;
                 }
@@ -333,12 +401,7 @@ impl GroupTask {
                 return Ok(());
             }
             PendingAction::Commit(mut offsets) => {
-                if self.version == 0 {
-                    // The group was never stored. Store it before its offsets, so that it can be
-                    // listed and described.
-                    let saved = self.coordinator.to_stored();
-                    self.save(saved).await?;
-                }
+                self.ensure_stored().await?;
                 let removed = offsets.extract_if(.., |one| one.offset == Offset::NONE);
                 let partitions: Vec<TopicPartition> =
                     removed.map(|one| one.topic_partition).collect();
@@ -383,7 +446,7 @@ impl GroupTask {
 
     async fn save(&mut self, saved: StoredGroup) -> Result<(), Error> {
         let node = &self.groups.node;
-        check_feature_level(node)?;
+        check_feature_level(node, "consumer groups", FeatureLevel::GROUPS)?;
         let StoredGroup { kind, epoch, members, protocol, state } = saved;
         let limit = node.options.groups.members_bytes_max;
         if state.len() > limit {

@@ -105,7 +105,7 @@ impl ClassicGroup {
     }
 
     /// Checks that `id` is a member and that no newer member has taken its instance id.
-    pub(super) fn check_member(
+    pub(crate) fn check_member(
         &self,
         id: &str,
         instance: Option<&str>,

@@ -161,13 +161,40 @@ impl Member {
     ) -> Result<(), GroupRejection> {
         self.check_connection(by.connection)?;
         let epoch = by.epoch.unwrap_or(0);
-        let StoredConsumerMember { epoch: now, assigned, revoking, .. } = &self.row;
-        if epoch > *now {
+        if epoch > self.row.epoch {
             return Err(GroupRejection::EpochFenced);
         }
+        let is_valid = epoch == self.row.epoch || self.has_owned_since(epoch, partitions);
+        if is_valid { Ok(()) } else { Err(GroupRejection::EpochStale) }
+    }
+
+    /// Checks an offset commit in a transaction.
+    pub(super) fn check_transactional(
+        &self,
+        by: &Committer,
+        partitions: &Partitions,
+    ) -> Result<(), GroupRejection> {
+        let checked = self.check_commit(by, partitions);
+        let is_kafka_client = self.row.connection == 0;
+        if is_kafka_client {
+            // Kafka reports a wrong member epoch to the producer as an illegal generation.
+            return checked.map_err(|_| GroupRejection::IllegalGeneration);
+        }
+        // A gRPC member's plain commit passes through its stream, which knows its partitions. A
+        // unit of work does not, so ownership is checked here even for the current epoch.
+        match checked {
+            Ok(()) if self.has_owned_since(by.epoch.unwrap_or(0), partitions) => Ok(()),
+            Ok(()) | Err(GroupRejection::EpochStale) => Err(GroupRejection::NotAssigned),
+            Err(rejection) => Err(rejection),
+        }
+    }
+
+    /// Whether the member has owned all `partitions` without interruption since `epoch`. It owns a
+    /// revoked partition until it releases it.
+    fn has_owned_since(&self, epoch: u32, partitions: &Partitions) -> bool {
+        let StoredConsumerMember { assigned, revoking, .. } = &self.row;
         let since = |at| assigned.0.get(at).or_else(|| revoking.0.get(at)).copied();
-        let had = partitions.0.iter().all(|at| since(at).is_some_and(|since| since <= epoch));
-        if epoch == *now || had { Ok(()) } else { Err(GroupRejection::EpochStale) }
+        partitions.0.iter().all(|at| since(at).is_some_and(|since| since <= epoch))
     }
 }
 

@@ -84,6 +84,31 @@ fn members_outlive_a_leader_that_dies_before_it_assigns() {
 }
 
 #[test]
+fn transaction_is_checked_against_the_member_that_it_names_in_any_phase() {
+    let mut group = Group::new();
+    let token = group.submit(CoordinatorRequest::Join(join("", Some("one"))));
+    group.advance(1_000);
+    let JoinResponse { member, generation, .. } = joined(&mut group, token);
+    let instance = Some("one".to_owned());
+    let by = Committer { member, instance, epoch: Some(generation), connection: None };
+    let plain = CoordinatorRequest::Commit { by: by.clone(), partitions: Partitions::default() };
+    assert_eq!(group.call(plain), Err(GroupRejection::Rebalancing));
+
+    let check = |by: Committer| group.coordinator.check_transactional(&by, &Partitions::default());
+    assert_eq!(check(by.clone()), Ok(()));
+    assert_eq!(check(Committer::default()), Ok(()));
+    for epoch in [None, Some(generation - 1), Some(generation + 1)] {
+        assert_eq!(
+            check(Committer { epoch, ..by.clone() }),
+            Err(GroupRejection::IllegalGeneration)
+        );
+    }
+    let replaced = Committer { member: "replaced".to_owned(), ..by };
+    assert_eq!(check(replaced.clone()), Err(GroupRejection::InstanceFenced));
+    assert_eq!(check(Committer { instance: None, ..replaced }), Err(GroupRejection::UnknownMember));
+}
+
+#[test]
 fn an_id_that_is_never_used_delays_a_rebalance_only_briefly() {
     let (mut group, first, _) = stable_pair();
     group

@@ -227,6 +227,68 @@ fn stale_commit_is_accepted_only_for_continuously_owned_partitions() {
     assert_eq!(group.call(commit(99, &kept)), Err(GroupRejection::EpochFenced));
 }
 
+fn in_transaction(
+    group: &Group,
+    client: &Client,
+    partitions: &Partitions,
+) -> Result<(), GroupRejection> {
+    let (member, epoch) = (client.name.clone(), u32::try_from(client.epoch).ok());
+    let by = Committer { member, epoch, ..Committer::default() };
+    group.coordinator.check_transactional(&by, partitions)
+}
+
+#[test]
+fn transaction_of_a_kafka_member_with_a_wrong_epoch_has_an_illegal_generation() {
+    let mut group = Group::new();
+    group.topics.set("orders", 1, 2);
+    let mut clients = [Client::default(), Client::default()];
+    send_heartbeat(&mut group, &mut clients[0]);
+    let first = clients[0].clone();
+    converge(&mut group, &mut clients);
+    let [ann, _] = &clients;
+    assert_eq!(in_transaction(&group, &first, &ann.owned), Ok(()));
+    assert_eq!(in_transaction(&group, ann, &first.owned), Ok(()), "Kafka checks only the epoch");
+    let illegal = Err(GroupRejection::IllegalGeneration);
+    assert_eq!(in_transaction(&group, &first, &first.owned), illegal);
+    assert_eq!(in_transaction(&group, &Client { epoch: 99, ..ann.clone() }, &ann.owned), illegal);
+    let stranger = Client { name: "stranger".to_owned(), ..ann.clone() };
+    assert_eq!(in_transaction(&group, &stranger, &ann.owned), Err(GroupRejection::UnknownMember));
+    assert_eq!(group.coordinator.check_transactional(&Committer::default(), &ann.owned), Ok(()));
+}
+
+#[test]
+fn transaction_of_a_grpc_member_needs_continuous_ownership() {
+    let mut group = Group::new();
+    group.topics.set("orders", 1, 2);
+    let mut clients = [(); 2].map(|()| Client { connection: Some(0), ..Client::default() });
+    send_heartbeat(&mut group, &mut clients[0]);
+    let first = clients[0].clone();
+    send_heartbeat(&mut group, &mut clients[1]);
+    send_heartbeat(&mut group, &mut clients[0]);
+    assert_eq!(clients[0].owned.0.len(), 1);
+    assert_eq!(in_transaction(&group, &first, &first.owned), Ok(()), "nothing is released yet");
+
+    converge(&mut group, &mut clients);
+    let [mut ann, bob] = clients;
+    let (kept, moved) = (ann.owned.clone(), bob.owned.clone());
+    let not_assigned = Err(GroupRejection::NotAssigned);
+    assert!(ann.epoch > first.epoch);
+    assert_eq!(in_transaction(&group, &first, &kept), Ok(()));
+    assert_eq!(in_transaction(&group, &first, &moved), not_assigned);
+    assert_eq!(in_transaction(&group, &ann, &moved), not_assigned);
+    assert_eq!(in_transaction(&group, &bob, &moved), Ok(()));
+
+    let leave =
+        Heartbeat { member: bob.name, epoch: Heartbeat::LEAVE_EPOCH, ..Heartbeat::default() };
+    group.call(CoordinatorRequest::Heartbeat(leave)).expect("bob leaves");
+    let before = ann.clone();
+    send_heartbeat(&mut group, &mut ann);
+    group.fail_over();
+    assert_eq!(in_transaction(&group, &ann, &first.owned), Ok(()));
+    assert_eq!(in_transaction(&group, &first, &moved), not_assigned, "lost and regained");
+    assert_eq!(in_transaction(&group, &before, &moved), not_assigned);
+}
+
 #[test]
 fn requests_from_a_replaced_connection_are_fenced() {
     let mut group = Group::new();

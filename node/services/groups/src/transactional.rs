@@ -1,0 +1,105 @@
+//! The part of transactional offset commits that needs the group's coordinator: validating the
+//! committer, and reading stable offsets (KIP-447). The transaction itself stages the offsets.
+
+use std::collections::BTreeSet;
+
+use kontiki_coordinator::{Committer, TopicPartition};
+use kontiki_shards::{Error, Routing};
+use kontiki_state::catalog::FeatureLevel;
+
+use crate::Groups;
+use crate::error::check_feature_level;
+use crate::offsets::{Offset, Position, ValidatedOffsets};
+use crate::request::{GroupOperation, GroupResponse, StoredOffsets};
+
+impl Groups {
+    /// Validates offsets that a transaction wants to commit, and stores the group if it is new.
+    /// Membership is checked only if `by` names a member or an epoch.
+    ///
+    /// # Errors
+    /// There are too many offsets, the feature level is too low, or the coordinator rejects the
+    /// committer or is unavailable.
+    pub async fn validate_transactional(
+        &self,
+        group: &str,
+        by: Committer,
+        offsets: Vec<Offset>,
+    ) -> Result<ValidatedOffsets, Error> {
+        let shard = self.shard_of(group)?;
+        self.node.ensure_current_catalog(self.node.default_deadline()).await?;
+        check_feature_level(&self.node, "transactions", FeatureLevel::TRANSACTIONS)?;
+        let offsets = self.resolve_offsets(offsets)?;
+        let partitions = offsets.iter().flatten().map(|one| one.topic_partition).collect();
+        let operation = GroupOperation::Validate { by, partitions };
+        let response = self.call_leader(group, operation, Routing::Forward).await?;
+        let GroupResponse::Validated(version) = response else {
+            return Err(Self::unexpected_response());
+        };
+        Ok(ValidatedOffsets { shard, version, offsets })
+    }
+
+    /// Like [`committed`](Self::committed), and also returns for each position whether a
+    /// transaction has a pending offset there. Without `wanted`, partitions that have only a
+    /// pending offset are included.
+    ///
+    /// # Errors
+    /// The group's coordinator is unavailable.
+    pub async fn committed_stable(
+        &self,
+        group: &str,
+        wanted: Option<Vec<(String, u32)>>,
+        routing: Routing,
+    ) -> Result<Vec<(Position, bool)>, Error> {
+        // An outdated catalog would hide new topics, and a raised feature level.
+        self.node.ensure_current_catalog(self.node.default_deadline()).await?;
+        let Some(wanted) = wanted else {
+            return Ok(self.all_positions(self.read_stable(group, None, routing).await?));
+        };
+        let resolved = self.resolve_partitions(&wanted);
+        let requested = resolved.iter().flatten().copied().collect();
+        let found = self.read_stable(group, Some(requested), routing).await?;
+        let position = |((topic, partition), at): ((String, u32), Option<TopicPartition>)| {
+            let committed = at.and_then(|at| found.committed.get(&at).cloned());
+            let is_pending = at.is_some_and(|at| found.pending.0.contains(&at));
+            (Position { topic, partition, committed }, is_pending)
+        };
+        Ok(wanted.into_iter().zip(resolved).map(position).collect())
+    }
+
+    /// Returns the positions of all partitions in `found`, sorted by name. Partitions of deleted
+    /// topics are omitted.
+    fn all_positions(&self, found: StoredOffsets) -> Vec<(Position, bool)> {
+        let StoredOffsets { mut committed, pending } = found;
+        let all: BTreeSet<TopicPartition> = committed.keys().chain(&pending.0).copied().collect();
+        let mut positions: Vec<(Position, bool)> = self.node.catalog.read(|catalog| {
+            let position = |at: TopicPartition| {
+                let topic = catalog.topic(at.topic).filter(|topic| topic.is_active())?.name.clone();
+                let (partition, committed) = (at.partition, committed.remove(&at));
+                Some((Position { topic, partition, committed }, pending.0.contains(&at)))
+            };
+            all.into_iter().filter_map(position).collect()
+        });
+        positions.sort_by(|(a, _), (b, _)| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        positions
+    }
+
+    /// Reads committed and pending offsets from the leader of the group's shard.
+    pub(crate) async fn read_stable(
+        &self,
+        group: &str,
+        wanted: Option<Vec<TopicPartition>>,
+        routing: Routing,
+    ) -> Result<StoredOffsets, Error> {
+        // Below this level nothing is pending, and the leader may not know the operation.
+        if self.node.feature_level() < FeatureLevel::TRANSACTIONS {
+            let committed =
+                self.read_committed(group, wanted, routing).await?.into_iter().collect();
+            return Ok(StoredOffsets { committed, ..StoredOffsets::default() });
+        }
+        let response = self.call_leader(group, GroupOperation::Stable(wanted), routing).await?;
+        let GroupResponse::Stable(found) = response else {
+            return Err(Self::unexpected_response());
+        };
+        Ok(found)
+    }
+}
