@@ -33,7 +33,7 @@ fn join_request() -> Heartbeat {
     Heartbeat { subscription, owned: Some(Default::default()), ..Heartbeat::default() }
 }
 
-fn offset(partition: u32, offset: u64) -> Offset {
+pub(super) fn offset(partition: u32, offset: u64) -> Offset {
     let (topic, metadata) = ("orders".to_owned(), "noted".to_owned());
     Offset { topic, partition, offset, leader_epoch: None, metadata }
 }
@@ -185,14 +185,14 @@ async fn a_new_member_waits_until_others_release_partitions() {
     assert_eq!(update.expect("bob is a member").assignment.0.len(), 1);
 }
 
-fn join_as(member: &str) -> Join {
+pub(super) fn join_as(member: &str) -> Join {
     let (group, topics) = ("billing".to_owned(), vec!["orders".to_owned()]);
     let about = MemberInfo { client: member.to_owned(), ..MemberInfo::default() };
     let subscription = Subscription { topics, pattern: None };
     Join { group, info: about, subscription, ..Join::default() }
 }
 
-async fn assigned(member: &mut Membership) -> Assignment {
+pub(super) async fn assigned(member: &mut Membership) -> Assignment {
     loop {
         if let MembershipEvent::Assigned(assignment) = member.next().await.expect("still a member")
         {
@@ -202,7 +202,7 @@ async fn assigned(member: &mut Membership) -> Assignment {
 }
 
 /// Returns the assigned partition numbers, with the committed offsets of newly assigned ones.
-fn partitions(assignment: &Assignment) -> Vec<(u32, Option<u64>)> {
+pub(super) fn partitions(assignment: &Assignment) -> Vec<(u32, Option<u64>)> {
     let number = |one: &Position| (one.partition, one.committed.as_ref().map(|its| its.offset));
     assignment.partitions.iter().map(number).collect()
 }

@@ -32,6 +32,7 @@ mod metrics;
 mod names;
 mod node;
 mod parking;
+mod pending_offsets;
 mod publishing;
 mod reading;
 mod receiving;
