@@ -10,11 +10,13 @@ mod compaction;
 mod groups;
 mod memory;
 mod subscribe;
+mod transactions;
 
 pub use self::compaction::CompactionOptions;
 pub use self::groups::GroupOptions;
 pub use self::memory::MemoryOptions;
 pub use self::subscribe::SubscribeOptions;
+pub use self::transactions::TransactionOptions;
 
 /// Broker settings. Times are in milliseconds, sizes in bytes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +38,8 @@ pub struct Options {
     pub subscribe: SubscribeOptions,
     /// Consumer groups.
     pub groups: GroupOptions,
+    /// Kafka transactions and units of work.
+    pub transactions: TransactionOptions,
     /// Request/reply messaging.
     pub requests: RequestOptions,
     /// Queues.
@@ -339,8 +343,7 @@ impl Options {
     pub fn validate(&self) -> Result<(), InvalidOption> {
         const ANY: u64 = u64::MAX;
         const MIB: u64 = 1 << 20;
-        let Self { produce, fetch, route, timers, topics, subscribe, groups, .. } = self;
-        let Self { requests, queues, memory, compaction, .. } = self;
+        let Self { produce, fetch, route, timers, topics, requests, queues, .. } = self;
         let message_min = 64 * MIB + 65_536;
         let rows: &[(&'static str, u64, u64, u64)] = &[
             ("produce.in_flight_bytes_max", produce.in_flight_bytes_max as u64, MIB, ANY),
@@ -397,14 +400,19 @@ impl Options {
             ("queues.gather_messages_max", queues.gather_messages_max as u64, 1, 100_000),
             ("queues.receive_bytes_max", queues.receive_bytes_max as u64, 4096, 32 * MIB),
         ];
-        let others = subscribe.ranges().into_iter().chain(groups.ranges()).chain(memory.ranges());
-        let all = rows.iter().copied().chain(others).chain(compaction.ranges());
-        for (field, value, low, high) in all {
+        for (field, value, low, high) in rows.iter().copied().chain(self.submodule_ranges()) {
             if value < low || value > high {
                 return Err(InvalidOption { field, value, low, high });
             }
         }
         Ok(())
+    }
+
+    /// Returns the name, value, minimum and maximum of the settings that submodules define.
+    fn submodule_ranges(&self) -> impl Iterator<Item = (&'static str, u64, u64, u64)> {
+        let ranges = self.subscribe.ranges().into_iter().chain(self.groups.ranges());
+        let ranges = ranges.chain(self.memory.ranges()).chain(self.compaction.ranges());
+        ranges.chain(self.transactions.ranges())
     }
 }
 
