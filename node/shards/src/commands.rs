@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kontiki_state::catalog::{self, Catalog, FeatureLevel};
 use kontiki_state::restore::{BackupId, QueueEnds, RestoreCommand, RestoreStatus};
 use kontiki_state::shard::{self, decode_outcome};
-use kontiki_state::{group, partition, queue};
+use kontiki_state::{group, partition, queue, transaction};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
@@ -214,6 +214,24 @@ impl Node {
             return Err(Error::internal("unexpected reply to a request for queue end offsets"));
         };
         Ok(ends)
+    }
+
+    /// Proposes steps of transactions with explicit options. The command's order in the shard is
+    /// fixed when this function returns, before the future is polled.
+    pub fn call_transaction_with(
+        &self,
+        shard: ShardId,
+        command: transaction::Command,
+        payloads: Vec<Bytes>,
+        options: ProposeOptions,
+    ) -> impl Future<Output = Result<transaction::Reply, Error>> + Send + use<> {
+        let request = self.call(shard, shard::Command::from(command).encode(), payloads, options);
+        async move {
+            let shard::Reply::Transaction(reply) = request.await? else {
+                return Err(Error::internal("unexpected reply to a transaction command"));
+            };
+            Ok(reply)
+        }
     }
 
     fn call(

@@ -69,6 +69,10 @@ pub enum Request {
         #[n(1)]
         once: bool,
     },
+    /// A read of transactional state, in the encoding of the transaction service. Earlier releases
+    /// reject it.
+    #[n(13)]
+    Transaction(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }
 
 impl Request {
@@ -87,6 +91,7 @@ impl Request {
             | Self::Attach(_)
             | Self::Redrives(_)
             | Self::Group { .. }
+            | Self::Transaction(_)
             | Self::Consumer(_) => 0,
         }
     }
@@ -106,6 +111,7 @@ impl Request {
             | Self::Attach(_)
             | Self::Redrives(_)
             | Self::Group { .. }
+            | Self::Transaction(_)
             | Self::Consumer(_) => {}
         }
     }
@@ -371,6 +377,8 @@ pub enum Response {
     Redrives(#[n(0)] Vec<(u64, RedriveTask)>),
     #[n(12)]
     Group(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    #[n(13)]
+    Transaction(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }
 
 /// One partition's part of [`Response::Fetched`].

@@ -80,6 +80,14 @@ fn redrive_encodings_are_frozen() {
 }
 
 #[test]
+fn transaction_envelopes_are_frozen() {
+    let (request, response) = (Request::Transaction(vec![7]), Response::Transaction(vec![8]));
+    assert_eq!([hex(&request.encode()), hex(&response.encode())], ["01820d814107", "01820d814108"]);
+    assert_eq!(Request::decode(&request.encode()), Ok(request));
+    assert_eq!(Response::decode(&response.encode()), Ok(response));
+}
+
+#[test]
 fn receives_of_earlier_releases_name_no_consumer() {
     let bytes = [1, 0x82, 3, 0x81, 0x84, 7, 10, 0, 5];
     let receive = Receive { queue: 7, max: 10, lease_ms: 0, wait_ms: 5, ..Receive::default() };

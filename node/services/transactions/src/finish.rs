@@ -1,0 +1,224 @@
+//! Performs a decision: finishes a transaction's parts, and then completes its row. Any node may do
+//! so at any time, also concurrently with another, because all these steps are idempotent.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::queue::ConsumerWakeup;
+use kontiki_state::transaction::{Participant, Phase, Step, StepReply, Transaction, WriteResult};
+use kontiki_storage::id::ShardId;
+use tokio::time::Instant;
+
+use crate::propose::{first_step, unexpected_reply};
+use crate::{Decision, State, TransactionId, Transactions};
+
+/// The remaining work of a decided transaction.
+#[derive(Debug)]
+pub(crate) struct Finish {
+    pub(crate) id: TransactionId,
+    /// The transaction's original deadline.
+    pub(crate) deadline_ms: i64,
+    pub(crate) decision: Decision,
+    pub(crate) participants: Vec<Participant>,
+    /// The phase that the coordinator's shard finished together with the decision.
+    pub(crate) coordinator_phase: Option<Phase>,
+    /// For each shard, the queue whose waiting consumers to serve.
+    pub(crate) brings: BTreeMap<ShardId, ConsumerWakeup>,
+    /// Shards that count as failed without an attempt, because one has just failed.
+    pub(crate) unavailable: BTreeSet<ShardId>,
+    /// Whether to wait until the row is complete. The writes are visible before that.
+    pub(crate) awaits_completion: bool,
+}
+
+/// The results of the outputs, by shard.
+pub(crate) type Results = BTreeMap<ShardId, Vec<WriteResult>>;
+
+/// A shard that did not confirm a step. Recovery repeats the step later.
+#[derive(Debug)]
+pub(crate) struct Unfinished {
+    pub(crate) shard: ShardId,
+    pub(crate) error: Error,
+}
+
+impl Finish {
+    pub(crate) fn new(
+        id: TransactionId,
+        deadline_ms: i64,
+        decision: Decision,
+        participants: Vec<Participant>,
+    ) -> Self {
+        Self {
+            id,
+            deadline_ms,
+            decision,
+            participants,
+            coordinator_phase: None,
+            brings: BTreeMap::new(),
+            unavailable: BTreeSet::new(),
+            awaits_completion: false,
+        }
+    }
+
+    /// Returns the remaining work of a transaction; `None` if it is undecided or complete.
+    pub(crate) fn of(row: &Transaction) -> Option<Self> {
+        let State::Decided(decision) = row.state else { return None };
+        Some(Self::new(row.id, row.deadline_ms, decision, row.participants.clone()))
+    }
+
+    /// Returns the step that finishes `phase` of a part.
+    pub(crate) fn step(&self, phase: Phase) -> Step {
+        Step::Finish { id: self.id, deadline_ms: self.deadline_ms, decision: self.decision, phase }
+    }
+
+    /// Returns the error for a client whose transaction is decided, but not finished in time.
+    pub(crate) fn error(&self, unfinished: &Unfinished) -> Error {
+        let Self { id, decision, .. } = self;
+        let consequence = match decision {
+            Decision::Commit => "its writes will become visible without a retry",
+            Decision::Abort => "its writes will be dropped without a retry",
+        };
+        let Unfinished { shard, error } = unfinished;
+        tracing::debug!(%id, %shard, %error, "failed to finish a transaction; recovery will retry");
+        let detail = format!(
+            "transaction {id} is {decision}, but shard {shard} did not finish its part in time: \
+             {consequence}; run `kontiki cluster health` if this persists"
+        );
+        Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
+    }
+
+    /// Returns the `Finish` steps in rounds. A round starts after the previous one has succeeded.
+    fn rounds(&self) -> Vec<(Phase, Vec<ShardId>)> {
+        let (mut outputs, mut inputs) = (Vec::new(), Vec::new());
+        for part in &self.participants {
+            let done = self.coordinator_phase.filter(|_| part.shard == self.id.coordinator());
+            let is_abort = self.decision == Decision::Abort;
+            if !is_abort && part.has_outputs && done.is_none() {
+                outputs.push(part.shard);
+            }
+            if (is_abort || part.has_inputs) && done != Some(Phase::All) {
+                inputs.push(part.shard);
+            }
+        }
+        // The only shard with unfinished outputs can finish its inputs in the same step.
+        let first = if let [only] = outputs[..] {
+            inputs.retain(|shard| *shard != only);
+            Phase::All
+        } else {
+            Phase::Outputs
+        };
+        let rounds = [(first, outputs), (Phase::All, inputs)];
+        rounds.into_iter().filter(|(_, shards)| !shards.is_empty()).collect()
+    }
+}
+
+impl Transactions {
+    /// Finishes all parts of a decided transaction, and proposes its completion.
+    pub(crate) async fn finish(
+        &self,
+        finish: &Finish,
+        deadline: Instant,
+    ) -> Result<Results, Unfinished> {
+        let (coordinator, rounds) = (finish.id.coordinator(), finish.rounds());
+        let (mut results, mut is_complete) = (Results::new(), false);
+        for (number, (phase, shards)) in rounds.iter().enumerate() {
+            let mut steps = vec![finish.step(*phase)];
+            is_complete = number + 1 == rounds.len() && shards[..] == [coordinator];
+            steps.extend(is_complete.then_some(Step::Complete(finish.id)));
+            let mut calls = Vec::with_capacity(shards.len());
+            for shard in shards {
+                calls.push(self.finish_part(finish, *shard, &steps, deadline));
+            }
+            let replies = join_all(calls).await;
+            for (&shard, reply) in shards.iter().zip(replies) {
+                let own = reply.map_err(|error| Unfinished { shard, error })?;
+                // Keep the first results: a later step repeats them only until the deadline.
+                results.entry(shard).or_insert(own);
+            }
+        }
+        if !is_complete {
+            let steps = vec![Step::Complete(finish.id)];
+            let completion = self.propose(coordinator, steps, Vec::new(), None, deadline);
+            if finish.awaits_completion {
+                completion.await.map_err(|error| Unfinished { shard: coordinator, error })?;
+            } else {
+                // The router retries a proposal only while its future exists.
+                self.tasks.spawn_optional(completion);
+            }
+        }
+        Ok(results)
+    }
+
+    async fn finish_part(
+        &self,
+        finish: &Finish,
+        shard: ShardId,
+        steps: &[Step],
+        deadline: Instant,
+    ) -> Result<Vec<WriteResult>, Error> {
+        if finish.unavailable.contains(&shard) {
+            return Err(Error::leader_timeout(&format!("shard {shard}")));
+        }
+        let brings = finish.brings.get(&shard).copied();
+        let reply = self.propose_with_retries(shard, steps, brings, deadline).await?;
+        let StepReply::Finished(results) = first_step(reply)? else {
+            return Err(unexpected_reply());
+        };
+        Ok(results)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Decision::{Abort, Commit};
+    use super::Phase::{All, Outputs};
+    use super::*;
+
+    /// Returns the rounds for shards 1, 2, ... that have outputs (`o`) or inputs (`i`). Shard 1
+    /// coordinates.
+    fn rounds(decision: Decision, done: Option<Phase>, parts: &[&str]) -> Vec<(Phase, Vec<u32>)> {
+        let participants = (1..).zip(parts).map(|(shard, part)| Participant {
+            shard: ShardId(shard),
+            has_outputs: part.contains('o'),
+            has_inputs: part.contains('i'),
+        });
+        let id = TransactionId::new(ShardId(1), [0; 12]);
+        let mut finish = Finish::new(id, 0, decision, participants.collect());
+        finish.coordinator_phase = done;
+        let rounds = finish.rounds().into_iter();
+        rounds.map(|(phase, shards)| (phase, shards.iter().map(|it| it.0).collect())).collect()
+    }
+
+    #[test]
+    fn a_commit_finishes_all_outputs_before_any_input() {
+        let expected = [(Outputs, vec![1, 2]), (All, vec![1, 3])];
+        assert_eq!(rounds(Commit, None, &["oi", "o", "i"]), expected);
+    }
+
+    #[test]
+    fn the_last_shard_with_outputs_finishes_its_inputs_with_them() {
+        assert_eq!(rounds(Commit, Some(Outputs), &["oi", "oi"]), [(All, vec![2]), (All, vec![1])]);
+        assert_eq!(rounds(Commit, None, &["i", "o", "i"]), [(All, vec![2]), (All, vec![1, 3])]);
+    }
+
+    #[test]
+    fn the_phase_that_the_coordinator_has_finished_is_not_repeated() {
+        assert_eq!(rounds(Commit, Some(All), &["oi", "i"]), [(All, vec![2])]);
+        assert_eq!(rounds(Commit, Some(Outputs), &["o"]), []);
+        assert_eq!(rounds(Abort, Some(All), &["oi", "o"]), [(All, vec![2])]);
+    }
+
+    #[test]
+    fn an_abort_finishes_every_part_in_one_round() {
+        assert_eq!(rounds(Abort, None, &["oi", "o", "i"]), [(All, vec![1, 2, 3])]);
+    }
+
+    #[test]
+    fn an_unfinished_commit_is_unknown_and_says_that_it_is_committed() {
+        let id = TransactionId::new(ShardId(1), [7; 12]);
+        let unfinished = Unfinished { shard: ShardId(2), error: Error::stopping() };
+        let error = Finish::new(id, 0, Commit, Vec::new()).error(&unfinished);
+        assert_eq!(error.kind, Kind::Unknown);
+        assert!(error.detail.starts_with(&format!("transaction {id} is committed")), "{error}");
+    }
+}

@@ -1,0 +1,369 @@
+//! The requests of Kafka's transactional producers. Any node can serve them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use kontiki_groups::coordinator::Committer;
+use kontiki_groups::offsets::{Offset, ValidatedOffsets};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation, is_ready_leader};
+use kontiki_state::Rejection;
+use kontiki_state::group::{Expected, StageOffsets, TopicPartition};
+use kontiki_state::partition::ProducerEpoch;
+use kontiki_state::rejection::TransactionRejection;
+use kontiki_state::transaction::{
+    EPOCH_MAX, Origin, PARTITIONS_MAX, Participant, Phase, Refusal, Step, StepReply, Transaction,
+    Write,
+};
+use kontiki_storage::id::{NodeId, PartitionId, ProducerId, ShardId};
+use tokio::time::Instant;
+
+use crate::finish::Finish;
+use crate::metrics::{Form, Outcome};
+use crate::propose::{
+    definite, first_step, rejection_error, transaction_of, unexpected_reply, with_grace,
+};
+use crate::query::ProducerEntry;
+use crate::submit::GROUP_RETRIES_MAX;
+use crate::{Decision, ProducerIdentity, State, TransactionId, Transactions};
+
+/// Maximum time to wait for another transaction to finish. After that, the client must retry.
+const CONTENTION_WAIT: Duration = Duration::from_secs(1);
+/// From this epoch on, a producer may need a new id: a timeout can have raised its epoch by one.
+const SPARE_FROM: ProducerEpoch = ProducerEpoch(EPOCH_MAX - 1);
+
+impl Transactions {
+    /// Returns the node that leads the shard of a transactional id, if it is known.
+    ///
+    /// # Errors
+    /// The name is invalid, or the cluster does not support transactions yet.
+    pub fn transaction_coordinator(&self, name: &str) -> Result<Option<NodeId>, Error> {
+        Ok(self.node.router.leader(self.coordinator_of(name)?))
+    }
+
+    /// Kafka's `InitProducerId`: fences the earlier producers of a transactional id. Returns the
+    /// new identity after their last transaction has finished.
+    ///
+    /// # Errors
+    /// The name or timeout is invalid, `current` is fenced, or a shard is unavailable.
+    pub async fn init_transactions(
+        &self,
+        name: &str,
+        current: Option<ProducerIdentity>,
+        timeout_ms: i64,
+    ) -> Result<ProducerIdentity, Error> {
+        let shard = self.coordinator_of(name)?;
+        self.check_timeout(timeout_ms)?;
+        let options = &self.node.options.transactions;
+        let init = Step::Init {
+            name: name.to_owned(),
+            current,
+            spare: self.spare_producer_id().await?,
+            timeout_ms,
+            expiry_ms: options.id_expiry_ms.cast_signed(),
+            ids_max: options.ids_max,
+        };
+        let deadline = self.node.default_deadline();
+        let (producer, unfinished) = producer_of(self.coordinate(shard, init, deadline).await?)?;
+        if let Some(finish) = unfinished {
+            if finish.decision == Decision::Abort {
+                self.metrics.count(Form::Kafka, Outcome::Aborted);
+            }
+            self.finish_previous(&finish, deadline).await?;
+        }
+        Ok(producer)
+    }
+
+    /// Kafka's `AddPartitionsToTxn`: begins a transaction if none is open, and lets the producer
+    /// append to the partitions. Returns one entry for each partition; if any is an error, nothing
+    /// was added.
+    ///
+    /// # Errors
+    /// The producer is fenced, a limit is reached, or a shard is unavailable.
+    pub async fn add_partitions_to_transaction(
+        &self,
+        name: &str,
+        producer: ProducerIdentity,
+        partitions: Vec<(String, u32)>,
+    ) -> Result<Vec<Option<Error>>, Error> {
+        self.coordinator_of(name)?;
+        if partitions.len() > PARTITIONS_MAX {
+            let expected = format!("at most {PARTITIONS_MAX}");
+            return Err(Error::invalid("the number of partitions", partitions.len(), &expected));
+        }
+        let mut by_shard: BTreeMap<ShardId, BTreeSet<PartitionId>> = BTreeMap::new();
+        let (mut named, mut errors) = (BTreeSet::new(), Vec::with_capacity(partitions.len()));
+        for (topic, partition) in partitions {
+            let located = self.locate_topic(&topic, partition);
+            if let Ok(at) = &located {
+                by_shard.entry(at.shard).or_default().insert(at.partition);
+                named.insert(TopicPartition { topic: at.topic, partition });
+            }
+            errors.push(located.err());
+        }
+        if errors.is_empty() || errors.iter().any(Option::is_some) {
+            return Ok(errors);
+        }
+        let mut participants = Vec::with_capacity(by_shard.len());
+        for &shard in by_shard.keys() {
+            participants.push(Participant { shard, has_outputs: true, has_inputs: false });
+        }
+        let named = named.into_iter().collect();
+        let row = self.enlist(name, producer, true, participants, named).await?;
+        let mut stages = Vec::with_capacity(by_shard.len());
+        for (shard, partitions) in by_shard {
+            let opens = partitions.into_iter().map(|partition| Write::Open { partition, producer });
+            stages.push(self.stage(&row, shard, opens.collect()));
+        }
+        try_join_all(stages).await?;
+        Ok(errors)
+    }
+
+    /// Kafka's `AddOffsetsToTxn`: begins a transaction if none is open, and adds a group's shard.
+    ///
+    /// # Errors
+    /// A name is invalid, the producer is fenced, or its coordinator is unavailable.
+    pub async fn add_group_to_transaction(
+        &self,
+        name: &str,
+        producer: ProducerIdentity,
+        group: &str,
+    ) -> Result<(), Error> {
+        let participants = vec![group_participant(self.groups.shard_of(group)?)];
+        self.enlist(name, producer, true, participants, Vec::new()).await.map(drop)
+    }
+
+    /// Kafka's `TxnOffsetCommit`: stages offsets that the transaction's commit makes current.
+    /// With `begins` (KIP-890), it begins a transaction if none is open. Returns one result for
+    /// each offset.
+    ///
+    /// # Errors
+    /// The producer is fenced, the group rejects the committer, or a shard is unavailable.
+    pub async fn commit_transactional_offsets(
+        &self,
+        name: &str,
+        producer: ProducerIdentity,
+        begins: bool,
+        group: &str,
+        by: Committer,
+        offsets: Vec<Offset>,
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        self.coordinator_of(name)?;
+        let (mut enlisted, mut retries) = (None, 0);
+        loop {
+            let validated = self.groups.validate_transactional(group, by.clone(), offsets.clone());
+            let ValidatedOffsets { shard, version, offsets: checked } = Box::pin(validated).await?;
+            let (mut commits, mut results) = (Vec::new(), Vec::with_capacity(checked.len()));
+            for offset in checked {
+                results.push(offset.map(|commit| commits.push((commit, Expected::Any))));
+            }
+            if commits.is_empty() {
+                return Ok(results);
+            }
+            // A retry must not enlist again: it could reach the producer's next transaction.
+            let row = match enlisted.take() {
+                Some(row) => row,
+                None => {
+                    let participants = vec![group_participant(shard)];
+                    self.enlist(name, producer, begins, participants, Vec::new()).await?
+                }
+            };
+            let group = group.to_owned();
+            let stage = StageOffsets { group, version, offsets: commits, exclusive: false };
+            match self.stage(&row, shard, vec![Write::Offsets(stage)]).await {
+                Err(error) if error.code == Code::GROUP_CHANGED && retries < GROUP_RETRIES_MAX => {}
+                staged => return staged.map(|()| results),
+            }
+            (enlisted, retries) = (Some(row), retries + 1);
+        }
+    }
+
+    /// Kafka's `EndTxn`: decides the producer's transaction, and returns after all its markers and
+    /// offsets are visible. Returns the identity with which the producer continues.
+    ///
+    /// # Errors
+    /// The producer is fenced or has no such transaction, or a shard is unavailable. With
+    /// [`Kind::Unknown`], the decision may stand; repeating the request is safe.
+    pub async fn end_transaction(
+        self: &Arc<Self>,
+        name: &str,
+        producer: ProducerIdentity,
+        decision: Decision,
+        raises_epoch: bool,
+    ) -> Result<ProducerIdentity, Error> {
+        let (shard, started) = (self.coordinator_of(name)?, Instant::now());
+        let needs_spare = raises_epoch && producer.epoch >= SPARE_FROM;
+        let spare = if needs_spare { Some(self.spare_producer_id().await?) } else { None };
+        let end = Step::End { name: name.to_owned(), producer, decision, raises_epoch, spare };
+        let early = self.early_finish(shard, name, producer, decision);
+        let service = Arc::clone(self);
+        let ended = self.tasks.detach(async move { service.end(shard, end, early).await }).await?;
+        if decision == Decision::Commit {
+            self.metrics.observe_commit(Form::Kafka, started);
+        }
+        Ok(ended)
+    }
+
+    async fn end(
+        &self,
+        shard: ShardId,
+        end: Step,
+        early: Option<(Finish, Phase)>,
+    ) -> Result<ProducerIdentity, Error> {
+        let deadline = self.node.default_deadline();
+        let mut steps = vec![end];
+        steps.extend(early.as_ref().map(|(finish, phase)| finish.step(*phase)));
+        let reply = self.propose_with_retries(shard, &steps, None, deadline).await?;
+        let early = early.filter(|_| reply.refusal.is_none());
+        let (producer, unfinished) = producer_of(first_step(reply)?)?;
+        if let Some(mut finish) = unfinished {
+            self.metrics.count(Form::Kafka, finish.decision.into());
+            finish.coordinator_phase =
+                early.and_then(|(early, phase)| (early.id == finish.id).then_some(phase));
+            let finished = self.finish(&finish, with_grace(deadline)).await;
+            finished.map_err(|unfinished| finish.error(&unfinished))?;
+        }
+        Ok(producer)
+    }
+
+    /// Returns the `Finish` of the coordinator's own part that can follow `End` in one command, if
+    /// this node leads the shard and so can read the transaction's id cheaply.
+    ///
+    /// The rows may be stale. But once this producer's transaction was open, a successful `End`
+    /// either gives it this decision or belongs to a later one, which began after it was complete.
+    /// A commit finishes only outputs here, because other shards may have been added since.
+    fn early_finish(
+        &self,
+        shard: ShardId,
+        name: &str,
+        producer: ProducerIdentity,
+        decision: Decision,
+    ) -> Option<(Finish, Phase)> {
+        let (view, space) = self.node.raft.shard(shard).filter(is_ready_leader)?.view();
+        let row = ProducerEntry::read(view.as_ref(), space, name).ok()??.transaction?;
+        let is_own = matches!(&row.origin, Origin::Kafka { producer: by, .. } if *by == producer);
+        let has_outputs = row.participants.iter().any(|it| it.shard == shard && it.has_outputs);
+        let phase = match decision {
+            Decision::Commit => Phase::Outputs,
+            Decision::Abort => Phase::All,
+        };
+        (is_own && has_outputs && row.state == State::Open)
+            .then(|| (Finish::new(row.id, row.deadline_ms, decision, Vec::new()), phase))
+    }
+
+    fn coordinator_of(&self, name: &str) -> Result<ShardId, Error> {
+        self.shard_of("transactional id", name)
+    }
+
+    async fn spare_producer_id(&self) -> Result<ProducerId, Error> {
+        let (id, _) = Box::pin(self.log.init_producer(None)).await.map_err(definite)?;
+        Ok(ProducerId(id))
+    }
+
+    /// Locates a partition that must belong to a topic, not to a queue.
+    fn locate_topic(&self, topic: &str, partition: u32) -> Result<PartitionLocation, Error> {
+        let catalog = &self.node.catalog;
+        let at = catalog.locate(topic, partition)?;
+        if catalog.read(|catalog| catalog.topic(at.topic).is_some_and(|it| it.queue.is_some())) {
+            let detail = format!("{topic:?} is a queue, not a topic: send to it in a unit of work");
+            return Err(Error::new(Kind::Invalid, Code::NOT_A_TOPIC, detail));
+        }
+        Ok(at)
+    }
+
+    /// Adds shards to the producer's transaction, and returns its row.
+    async fn enlist(
+        &self,
+        name: &str,
+        producer: ProducerIdentity,
+        begins: bool,
+        participants: Vec<Participant>,
+        partitions: Vec<TopicPartition>,
+    ) -> Result<Transaction, Error> {
+        let shard = self.coordinator_of(name)?;
+        let enlist = Step::Enlist {
+            name: name.to_owned(),
+            producer,
+            begin: begins.then(|| self.random_id(shard)),
+            participants,
+            partitions,
+            open_max: self.node.options.transactions.open_max,
+        };
+        transaction_of(self.coordinate(shard, enlist, self.node.default_deadline()).await?)
+    }
+
+    /// Proposes a step to a transactional id's coordinator. If the previous transaction is still
+    /// unfinished, finishes it instead of waiting for recovery, and retries.
+    async fn coordinate(
+        &self,
+        shard: ShardId,
+        step: Step,
+        deadline: Instant,
+    ) -> Result<StepReply, Error> {
+        let steps = slice::from_ref(&step);
+        let mut reply = self.propose_with_retries(shard, steps, None, deadline).await?;
+        if let Some(previous) = unfinished_previous(reply.refusal.as_ref()) {
+            let row = Box::pin(self.read_transaction(previous)).await?;
+            if let Some(mut finish) = row.as_ref().and_then(Finish::of) {
+                finish.awaits_completion = true;
+                self.finish_previous(&finish, deadline).await?;
+            }
+            reply = self.propose_with_retries(shard, steps, None, with_grace(deadline)).await?;
+        }
+        first_step(reply)
+    }
+
+    /// Finishes the transaction that precedes the one that a producer is about to begin.
+    async fn finish_previous(&self, finish: &Finish, deadline: Instant) -> Result<(), Error> {
+        let finished = Box::pin(self.finish(finish, with_grace(deadline))).await;
+        finished.map(drop).map_err(|unfinished| {
+            let error = rejection_error(TransactionRejection::PreviousUnfinished(finish.id));
+            error.about(format_args!("shard {} is unavailable", unfinished.shard))
+        })
+    }
+
+    /// Adds writes to a part of a Kafka transaction.
+    async fn stage(
+        &self,
+        row: &Transaction,
+        shard: ShardId,
+        writes: Vec<Write>,
+    ) -> Result<(), Error> {
+        let steps = [Step::Stage { id: row.id, deadline_ms: row.deadline_ms, piece: None, writes }];
+        let (deadline, wait_until) =
+            (self.node.default_deadline(), Instant::now() + CONTENTION_WAIT);
+        loop {
+            let reply = self.propose_with_retries(shard, &steps, None, deadline).await?;
+            match first_step(reply) {
+                Err(error) if error.code == Code::TRANSACTION_CONTENDED => {
+                    self.back_off(error, wait_until).await?;
+                }
+                staged => return staged.map(drop),
+            }
+        }
+    }
+}
+
+fn group_participant(shard: ShardId) -> Participant {
+    Participant { shard, has_outputs: false, has_inputs: true }
+}
+
+/// Returns the transaction that must finish before a refused step can be applied.
+fn unfinished_previous(refusal: Option<&Refusal>) -> Option<TransactionId> {
+    if let Rejection::Transaction(TransactionRejection::PreviousUnfinished(id)) =
+        &refusal?.rejection
+    {
+        return Some(*id);
+    }
+    None
+}
+
+/// Returns the identity in the reply to `Init` or `End`, and the work that is left.
+fn producer_of(reply: StepReply) -> Result<(ProducerIdentity, Option<Finish>), Error> {
+    let StepReply::Producer { producer, unfinished } = reply else {
+        return Err(unexpected_reply());
+    };
+    Ok((producer, unfinished.as_deref().and_then(Finish::of)))
+}

@@ -1,0 +1,178 @@
+//! Commits or prepares a client's unit of work: plans it, runs the protocol, and reports the
+//! outcome.
+
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::transaction::KeyClaim;
+use kontiki_storage::id::ShardId;
+use tokio::time::Instant;
+
+use crate::metrics::{Form, Outcome};
+use crate::parts::split;
+use crate::plan::{Plan, plan};
+use crate::propose::definite;
+use crate::protocol::{Attempt, Failure, Goal, Outputs};
+use crate::unit::{TIMEOUT_DEFAULT, Unit, UnitOutcome, UnitWrite, WriteOutcome};
+use crate::{TransactionId, Transactions};
+
+/// Maximum number of retries after a group changed between the validation and the staging of its
+/// offsets.
+pub(crate) const GROUP_RETRIES_MAX: usize = 3;
+
+/// The properties of a unit of work that are the same in all attempts.
+struct Submission {
+    goal: Goal,
+    key: Option<(ShardId, KeyClaim)>,
+    deadline: Instant,
+    deadline_ms: i64,
+    /// The id of the latest attempt that was proposed.
+    proposed: Option<TransactionId>,
+}
+
+impl Transactions {
+    /// Commits a unit of work, and returns once all its writes are visible. After its first
+    /// proposal, the unit continues even if the future is dropped.
+    ///
+    /// # Errors
+    /// With [`Kind::Unknown`], the unit may be committed. With any other kind, none of its writes
+    /// is or will be visible.
+    pub async fn commit_unit(self: &Arc<Self>, unit: Unit) -> Result<UnitOutcome, Error> {
+        let started = Instant::now();
+        let key = unit.key.map(|key| self.claim(key)).transpose()?;
+        let outcome = self.submit(unit.writes, Goal::Commit, key, unit.timeout).await?;
+        if outcome.duplicate.is_none() {
+            self.metrics.observe_commit(Form::Unit, started);
+        }
+        Ok(outcome)
+    }
+
+    /// Stages a unit of work, which then waits without a deadline for
+    /// [`decide_transaction`](Self::decide_transaction).
+    ///
+    /// # Errors
+    /// The unit has no idempotency key, or is refused. With [`Kind::Unknown`], it may be prepared.
+    pub async fn prepare_unit(self: &Arc<Self>, unit: Unit) -> Result<UnitOutcome, Error> {
+        let expected = "a key, by which the prepared unit of work can be found after a crash";
+        let key =
+            unit.key.ok_or_else(|| Error::invalid("the idempotency key", "unset", expected))?;
+        let (shard, claim) = self.claim(key)?;
+        let goal = Goal::Prepare { retention_ms: claim.retention_ms };
+        self.submit(unit.writes, goal, Some((shard, claim)), unit.timeout).await
+    }
+
+    async fn submit(
+        self: &Arc<Self>,
+        writes: Vec<UnitWrite>,
+        goal: Goal,
+        key: Option<(ShardId, KeyClaim)>,
+        timeout: Option<Duration>,
+    ) -> Result<UnitOutcome, Error> {
+        self.shard_count()?;
+        let longest = Duration::from_millis(self.node.options.transactions.timeout_ms_max);
+        let timeout = timeout.unwrap_or(TIMEOUT_DEFAULT.min(longest));
+        let timeout_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
+        self.check_timeout(timeout_ms)?;
+        let (deadline, deadline_ms) = (Instant::now() + timeout, self.node.time_ms() + timeout_ms);
+        let mut submission = Submission { goal, key, deadline, deadline_ms, proposed: None };
+        let error = match Box::pin(self.attempt_with_retries(&mut submission, writes)).await {
+            Err(error) if error.kind != Kind::Unknown => error,
+            result => return result,
+        };
+        let Submission { key, proposed, .. } = submission;
+        let failure = match error.code {
+            Code::TRANSACTION_TIMED_OUT => Outcome::TimedOut,
+            _ => Outcome::Aborted,
+        };
+        let result = match key {
+            Some((shard, claim)) => {
+                Box::pin(self.find_duplicate(shard, &claim, proposed, error)).await
+            }
+            None => Err(error),
+        };
+        if result.is_ok() {
+            self.metrics.count(Form::Unit, Outcome::Duplicate);
+        } else if proposed.is_some() {
+            self.metrics.count(Form::Unit, failure);
+        }
+        result
+    }
+
+    async fn attempt_with_retries(
+        self: &Arc<Self>,
+        submission: &mut Submission,
+        writes: Vec<UnitWrite>,
+    ) -> Result<UnitOutcome, Error> {
+        // Only units with offsets pay for a copy of their writes.
+        let has_offsets = writes.iter().any(|write| matches!(write, UnitWrite::Offsets { .. }));
+        let retries = if has_offsets { GROUP_RETRIES_MAX } else { 0 };
+        for _ in 0..retries {
+            match self.attempt(submission, writes.clone()).await {
+                Err(error) if error.code == Code::GROUP_CHANGED => {}
+                result => return result,
+            }
+        }
+        self.attempt(submission, writes).await
+    }
+
+    async fn attempt(
+        self: &Arc<Self>,
+        submission: &mut Submission,
+        writes: Vec<UnitWrite>,
+    ) -> Result<UnitOutcome, Error> {
+        let (goal, deadline) = (submission.goal, submission.deadline);
+        let planned = tokio::time::timeout_at(deadline, Box::pin(plan(self, writes))).await;
+        let timed_out = |_| Error::leader_timeout("the consumer group of a unit of work");
+        let mut plan = planned.map_err(timed_out)?.map_err(definite)?;
+        let count = plan.writes.len();
+        let parts = split(take(&mut plan.writes), submission.key.clone());
+        let Some(coordinator) = parts.first().map(|part| part.participant.shard) else {
+            // Nothing is proposed, so the id may name any shard.
+            let (id, writes) = (self.random_id(ShardId(1)), plan.outcomes(self, Vec::new()));
+            return Ok(UnitOutcome { id, duplicate: None, writes });
+        };
+        let (id, deadline_ms) = (self.random_id(coordinator), submission.deadline_ms);
+        let key = submission.key.as_ref().map(|(_, claim)| claim.name.clone());
+        let attempt = Attempt { id, goal, key, deadline, deadline_ms, parts };
+        submission.proposed = Some(id);
+        let writes = if attempt.is_single_step() {
+            // One command is atomic, so dropping this future leaves nothing to clean up.
+            let result = attempt.execute(self).await;
+            self.conclude(&plan, count, goal, result)?
+        } else {
+            let (service, guard) = (Arc::clone(self), self.node.shutdown_guard());
+            // The task owns the plan, which holds the unit's memory reservation.
+            let protocol = async move {
+                let _guard = guard;
+                let result = Box::pin(attempt.run(&service)).await;
+                service.conclude(&plan, count, goal, result)
+            };
+            self.tasks.detach(protocol).await?
+        };
+        Ok(UnitOutcome { id, duplicate: None, writes })
+    }
+
+    /// Converts the result for the `count` writes of a plan into that for the unit's writes.
+    fn conclude(
+        &self,
+        plan: &Plan,
+        count: usize,
+        goal: Goal,
+        result: Result<Outputs, Failure>,
+    ) -> Result<Vec<WriteOutcome>, Error> {
+        let outputs = result.map_err(|Failure { error, planned }| match planned {
+            Some(planned) => plan.describe(planned, error),
+            None => error,
+        })?;
+        if goal != Goal::Commit {
+            return Ok(Vec::new());
+        }
+        let mut results = vec![None; count];
+        for (planned, result) in outputs {
+            results[planned] = Some(result);
+        }
+        Ok(plan.outcomes(self, results))
+    }
+}
