@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use kontiki_access::{Authenticator, Client};
 use kontiki_backup::Backups;
 use kontiki_cluster::{self as cluster, Cluster, ClusterDescription, Severity};
@@ -21,6 +21,7 @@ use kontiki_storage::engine::Engine;
 use kontiki_storage::id::NodeId;
 use kontiki_storage::payload::Payloads;
 use kontiki_topics::Topics;
+use kontiki_transactions::Transactions;
 use prometheus_client::registry::Registry;
 use tonic::service::interceptor::InterceptedService;
 
@@ -169,8 +170,18 @@ impl Broker {
         let queues = Queues::new(&node, &topics, &events);
         let backups = Backups::new(&node);
         let groups = Groups::new(&node, &log);
+        let transactions = Transactions::new(&node, &log, &queues, &groups);
         let sampler = Sampler::default();
-        let services = Arc::new(Services { node, topics, log, queues, groups, backups, sampler });
+        let services = Arc::new(Services {
+            node,
+            topics,
+            log,
+            queues,
+            groups,
+            transactions,
+            backups,
+            sampler,
+        });
         services.node.attach(Arc::downgrade(&services) as _);
         Ok((
             Self { services, cluster, auth, counters: Arc::default(), responder: Arc::default() },
@@ -200,14 +211,15 @@ impl Broker {
     }
 
     async fn run_inner(&self) -> Result<(), Error> {
-        let Services { node, topics, log, queues, groups, .. } = &*self.services;
+        let Services { node, topics, log, queues, groups, transactions, .. } = &*self.services;
         tokio::select! {
             result = self.cluster.run() => result,
             () = node.watch_shards() => Ok(()),
             () = topics.run() => Ok(()),
             () = log.run() => Ok(()),
             () = queues.run() => Ok(()),
-            () = groups.run() => Ok(()),
+            // One branch for both, because simulation seeds depend on the number of branches.
+            _ = join(groups.run(), transactions.run()) => Ok(()),
             () = self.auth.run() => Ok(()),
             () = node.stopped() => Ok(()),
         }
@@ -288,13 +300,14 @@ impl Broker {
 
     /// Registers the metrics of the broker and of Raft.
     pub fn register_metrics(&self, registry: &mut Registry) {
-        let Services { node, topics, log, queues, groups, .. } = &*self.services;
+        let Services { node, topics, log, queues, groups, transactions, .. } = &*self.services;
         let broker = registry.sub_registry_with_prefix("broker");
         log.register(broker);
         node.register(broker);
         topics.register(broker);
         queues.register(broker);
         groups.register(broker);
+        transactions.register(broker);
         node.register_shared(registry);
         self.auth.register(registry);
         registry.register_collector(Box::new(queues.gauges()));

@@ -13,6 +13,7 @@ use kontiki_shards::wire::Request;
 use kontiki_shards::{Error, Node, ReadHandler};
 use kontiki_storage::id::PartitionId;
 use kontiki_topics::Topics;
+use kontiki_transactions::Transactions;
 use tokio::time::Instant;
 
 use crate::activity::Sampler;
@@ -24,6 +25,7 @@ pub(crate) struct Services {
     pub(crate) log: Arc<Log>,
     pub(crate) queues: Arc<Queues>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) transactions: Arc<Transactions>,
     pub(crate) backups: Backups,
     pub(crate) sampler: Sampler,
 }
@@ -47,6 +49,7 @@ impl ReadHandler for Services {
                 Request::Group { request: query, .. } => {
                     return self.groups.serve(&reading, &query).await;
                 }
+                Request::Transaction(query) => return Transactions::serve(&reading, &query).await,
                 Request::Sizes(ids) => return Topics::sizes(&reading, &ids).await,
                 Request::Receive(receive) => QueueRequest::Receive(receive),
                 Request::Peek(peek) => QueueRequest::Peek(peek),
