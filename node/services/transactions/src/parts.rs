@@ -47,6 +47,11 @@ impl Part {
         Self { participant, pieces: Vec::new(), outputs: Vec::new(), brings: None }
     }
 
+    /// Returns the size of the encoded writes and their payloads.
+    pub(crate) fn bytes(&self) -> usize {
+        self.pieces.iter().map(|piece| piece.bytes).sum()
+    }
+
     fn push(&mut self, planned: Option<usize>, mut write: Write, payload: Option<Bytes>) {
         if write.is_output() {
             self.participant.has_outputs = true;

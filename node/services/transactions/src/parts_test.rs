@@ -69,6 +69,7 @@ fn each_write_refers_to_its_own_payload_within_its_piece() {
         }
     }
     assert_eq!(found, [(0, 0), (1, 1), (2, 2), (3, 3), (4, 4)]);
+    assert!(parts[0].bytes() > 5 * size);
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Commits or prepares a client's unit of work: plans it, runs the protocol, and reports the
-//! outcome.
+//! Commits or prepares a client's unit of work: plans it, reserves its memory, runs the protocol,
+//! and reports the outcome.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::metrics::{Form, Outcome};
-use crate::parts::split;
+use crate::parts::{Part, split};
 use crate::plan::{Plan, plan};
 use crate::propose::definite;
 use crate::protocol::{Attempt, Failure, Goal, Outputs};
@@ -133,6 +133,7 @@ impl Transactions {
             let (id, writes) = (self.random_id(ShardId(1)), plan.outcomes(self, Vec::new()));
             return Ok(UnitOutcome { id, duplicate: None, writes });
         };
+        let share = self.node.reserve_write(parts.iter().map(Part::bytes).sum())?;
         let (id, deadline_ms) = (self.random_id(coordinator), submission.deadline_ms);
         let key = submission.key.as_ref().map(|(_, claim)| claim.name.clone());
         let attempt = Attempt { id, goal, key, deadline, deadline_ms, parts };
@@ -143,9 +144,8 @@ impl Transactions {
             self.conclude(&plan, count, goal, result)?
         } else {
             let (service, guard) = (Arc::clone(self), self.node.shutdown_guard());
-            // The task owns the plan, which holds the unit's memory reservation.
             let protocol = async move {
-                let _guard = guard;
+                let _held = (share, guard);
                 let result = Box::pin(attempt.run(&service)).await;
                 service.conclude(&plan, count, goal, result)
             };
