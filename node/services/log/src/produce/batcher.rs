@@ -2,8 +2,8 @@
 //! flight.
 //!
 //! A write to an idle partition is proposed immediately; there is no linger time. Writes of
-//! idempotent producers are never coalesced, because each of their batches has its own sequence
-//! numbers.
+//! idempotent and transactional producers are never coalesced, because each of their batches has
+//! its own sequence numbers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -202,7 +202,11 @@ fn recompressed(batch: Batch, settings: &Settings, limits: &Limits) -> Result<Ba
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         builder.push(record.timestamp, key, value, &headers)?;
     }
-    Ok(builder.finish(required, batch.header().producer)?)
+    let producer = batch.header().producer;
+    Ok(match producer.filter(|_| batch.header().transactional) {
+        Some(producer) => builder.finish_transactional(required, producer)?,
+        None => builder.finish(required, producer)?,
+    })
 }
 
 /// Estimates the memory that a buffered record uses, in bytes.

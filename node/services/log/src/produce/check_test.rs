@@ -1,6 +1,6 @@
-//! Tests of the checks for missing keys and sparse batches.
+//! Tests of the checks for missing keys, and for sparse, transactional and control batches.
 
-use kontiki_records::Retained;
+use kontiki_records::{ControlMarker, Producer, Retained};
 use kontiki_state::settings::CleanupPolicy;
 
 use super::*;
@@ -57,4 +57,36 @@ fn a_sparse_batch_is_rejected() {
     let Ok(Retained::Some(sparse)) = kept else { panic!("expected a sparse batch") };
     let result = validate_batch(sparse.into_bytes(), &Settings::default(), &limits, false);
     assert_eq!(result.expect_err("the batch is sparse").code, Code::INVALID_BATCH);
+}
+
+#[test]
+fn recompression_keeps_the_producer_and_the_transactional_flag() {
+    let compression = CompressionPolicy::Only(settings::Compression::Lz4);
+    let (settings, limits) = (Settings { compression, ..Settings::default() }, Limits::default());
+    let producer = Producer { id: 7, epoch: 2, base_sequence: 5 };
+    for transactional in [false, true] {
+        let mut builder = BatchBuilder::new(limits);
+        builder.push(1, None, Some(&[b'x'; 1_000]), &[]).expect("within the limits");
+        let sent = match transactional {
+            true => builder.finish_transactional(Compression::None, producer),
+            false => builder.finish(Compression::None, Some(producer)),
+        };
+        // The wrong maximum timestamp and the append time each make the node rewrite the header.
+        let sent = sent.expect("not empty").with_max_timestamp(9).into_bytes();
+        let stored = validate_batch(sent, &settings, &limits, false).expect("a valid batch");
+        let header = *stored.with_log_append_time(3).header();
+        assert_eq!(
+            (header.compression, header.producer, header.transactional),
+            (Compression::Lz4, Some(producer), transactional)
+        );
+    }
+}
+
+#[test]
+fn a_control_batch_is_rejected() {
+    let marker = ControlMarker { committed: true, coordinator_epoch: 0 };
+    let bytes = BatchBuilder::control(marker, 1, 7, 2).into_bytes();
+    let result = validate_batch(bytes, &Settings::default(), &Limits::default(), false);
+    let error = result.expect_err("only the broker writes markers");
+    assert!(error.detail.contains("cannot produce control batches"), "{error}");
 }
