@@ -30,10 +30,17 @@ impl Node {
     /// monotonic clock, the command also carries the wall-clock time.
     #[must_use]
     pub fn append_command(&self, append: Append) -> Command {
-        if self.raft.clock_skew_ms() != 0 && self.supports(FeatureLevel::WALL_TIME) {
-            Command::AppendAt { append, wall_ms: self.wall_ms() }
-        } else {
-            Command::Append(append)
+        match self.append_wall_ms() {
+            Some(wall_ms) => Command::AppendAt { append, wall_ms },
+            None => Command::Append(append),
         }
+    }
+
+    /// Returns the wall-clock time that an append must carry; `None` if it equals the cluster's
+    /// monotonic clock.
+    #[must_use]
+    pub fn append_wall_ms(&self) -> Option<i64> {
+        let differs = self.raft.clock_skew_ms() != 0 && self.supports(FeatureLevel::WALL_TIME);
+        differs.then(|| self.wall_ms())
     }
 }

@@ -18,6 +18,7 @@
 //! | `outbox`, `transfers`, `envelope`, `path`, `deaths` | transfer messages to other queues |
 //! | `redrive`, `redrive_runner`, `redrive_step` | move messages at an operator's request |
 //! | [`exchanges`], [`requests`] | publish and bind; request/reply |
+//! | [`staging`] | the steps of sends and settlements, for transactions that propose them |
 //! | `serve`, `background` | request handling and background tasks on the leader |
 //! | `gauges`, `metrics`, `traffic` | metrics |
 
@@ -59,6 +60,7 @@ pub mod requests;
 mod send;
 mod serve;
 mod settle;
+pub mod staging;
 mod state;
 mod ticks;
 mod timers;

@@ -32,17 +32,20 @@ pub(crate) fn find(
 }
 
 /// A queue or stream that messages are routed to.
-pub(crate) struct Destination {
-    pub(crate) name: String,
-    pub(crate) location: PartitionLocation,
+pub struct Destination {
+    /// The name of the queue or topic.
+    pub name: String,
+    /// The partition that stores the messages.
+    pub location: PartitionLocation,
     /// The queue's settings; `None` if the destination is a stream.
-    pub(crate) settings: Option<Arc<QueueSettings>>,
+    pub settings: Option<Arc<QueueSettings>>,
     /// Maximum size of a batch, in bytes.
-    pub(crate) bytes_max: usize,
+    pub bytes_max: usize,
 }
 
 /// Looks up a routing destination by id. `None`: it was deleted.
-pub(crate) fn destination(catalog: &CatalogCopy, topic: TopicId) -> Option<Destination> {
+#[must_use]
+pub fn destination(catalog: &CatalogCopy, topic: TopicId) -> Option<Destination> {
     catalog.read(|catalog| {
         let found = catalog.topic(topic).filter(|found| found.is_active())?;
         let at = found.partitions.first()?;
@@ -55,7 +58,9 @@ pub(crate) fn destination(catalog: &CatalogCopy, topic: TopicId) -> Option<Desti
     })
 }
 
-pub(crate) fn unknown_queue(name: &str) -> Error {
+/// Returns the error for a queue that does not exist.
+#[must_use]
+pub fn unknown_queue(name: &str) -> Error {
     let detail = format!("queue {name} does not exist: create it, or check the name");
     Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail)
 }

@@ -16,7 +16,7 @@ pub(crate) const EXPIRES_AT: &str = "kontiki.expires-at";
 pub(crate) const SENT_AT: &str = "kontiki.sent-at";
 
 /// Upper bound on the size of a batch without its records.
-pub(crate) const BATCH_BYTES: usize = 128;
+pub const BATCH_BYTES: usize = 128;
 /// Upper bound on the size of the headers that the broker adds to a message, excluding the group
 /// and deduplication id.
 const OWN_HEADERS_BYTES: usize = 192;
@@ -57,7 +57,8 @@ pub struct SendOutcome {
 }
 
 /// Returns an upper bound on a message's record size, including the broker's headers.
-pub(crate) fn bytes_of(message: &NewMessage) -> usize {
+#[must_use]
+pub fn bytes_of(message: &NewMessage) -> usize {
     let NewMessage { key, body, headers, group, deduplication_id, .. } = message;
     let own = OWN_HEADERS_BYTES + group.len() + deduplication_id.len();
     own + BatchBuilder::record_bytes_max(key.as_deref(), Some(body), headers)

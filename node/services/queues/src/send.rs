@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch;
@@ -125,6 +126,18 @@ impl Queues {
         responder: SendResponder,
         share: Arc<Share>,
     ) -> Result<SendCall, Error> {
+        let bytes = messages.iter().map(bytes_of).sum();
+        let (records, attributes) = self.queue_records(settings, messages)?;
+        let claim = Claim::default();
+        Ok(SendCall { records, attributes, bytes, deadline, responder, claim, share })
+    }
+
+    /// Validates messages, and converts them to records and delivery attributes.
+    pub(crate) fn queue_records(
+        &self,
+        settings: &QueueSettings,
+        messages: Vec<NewMessage>,
+    ) -> Result<(Vec<Record>, Vec<Attributes>), Error> {
         let (now_ms, skew_ms) = (self.node.time_ms(), self.node.raft.clock_skew_ms());
         let mut attributes: Vec<Attributes> = Vec::new();
         for (number, message) in (0..).zip(&messages) {
@@ -135,14 +148,27 @@ impl Queues {
         for at_ms in attributes.iter_mut().filter_map(|one| one.deliver_at_ms.as_mut()) {
             *at_ms = self.node.raft.time_at_wall_ms(*at_ms);
         }
-        let bytes = messages.iter().map(bytes_of).sum();
         // Add a header with the send time only once all nodes know it, because older releases would
         // show it to consumers.
         let has_sent_at = skew_ms > 0 && self.node.supports(FeatureLevel::WALL_TIME);
         let records =
             messages.into_iter().map(|one| record(one, now_ms, skew_ms, has_sent_at)).collect();
-        let claim = Claim::default();
-        Ok(SendCall { records, attributes, bytes, deadline, responder, claim, share })
+        Ok((records, attributes))
+    }
+
+    /// Builds the command that adds records to a queue as one batch, and its payload.
+    pub(crate) fn enqueue_command<'a>(
+        &self,
+        location: PartitionLocation,
+        records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
+        attributes: Vec<Attributes>,
+    ) -> Result<(Enqueue, Bytes), Error> {
+        let settings = self.node.catalog.settings_of(location.topic);
+        let (records, queue) = (records.into_iter(), location.partition);
+        let (header, payload) =
+            batch::build_for_topic(records.clone(), &self.node.options.produce, &settings)?;
+        let sizes = self.sizes(queue, records);
+        Ok((Enqueue { queue, payload: 0, header, attributes, origin: None, sizes }, payload))
     }
 
     /// Proposes a Raft command that adds messages to a queue as one batch: all are stored, or none.
@@ -153,13 +179,9 @@ impl Queues {
         attributes: Vec<Attributes>,
         deadline: Instant,
     ) -> Result<StoreFuture, Error> {
-        let settings = self.node.catalog.settings_of(location.topic);
-        let (records, queue) = (records.into_iter(), location.partition);
-        let (header, payload) =
-            batch::build_for_topic(records.clone(), &self.node.options.produce, &settings)?;
-        let sizes = self.sizes(queue, records);
-        let retries = self.send_retries(queue, header.record_count, &attributes, deadline);
-        let enqueue = Enqueue { queue, payload: 0, header, attributes, origin: None, sizes };
+        let (enqueue, payload) = self.enqueue_command(location, records, attributes)?;
+        let count = enqueue.header.record_count;
+        let retries = self.send_retries(enqueue.queue, count, &enqueue.attributes, deadline);
         let options = ProposeOptions::applied_by(deadline).with_retries(retries);
         let proposal = self.node.call_queue_with(
             location.shard,
@@ -191,6 +213,19 @@ impl Queues {
             LimitScope::Ready => value.as_ref().map_or(0, |body| body.len()),
         };
         records.map(|record| u32::try_from(size(record)).unwrap_or(u32::MAX)).collect()
+    }
+
+    /// Adds stored messages, whose total size is `bytes`, to this node's metrics.
+    pub(crate) fn count_sent(
+        &self,
+        location: PartitionLocation,
+        sent: &[SendOutcome],
+        bytes: usize,
+    ) {
+        let duplicates = sent.iter().filter(|sent| sent.duplicate).count();
+        self.metrics.queue.sent.inc_by(sent.len() as u64);
+        self.traffic.add_in(location.topic, bytes);
+        self.metrics.queue.duplicates.inc_by(duplicates as u64);
     }
 
     /// Returns whether a send may be retried. It may if every message has a deduplication id, and
@@ -367,10 +402,7 @@ impl SendCall {
         let ids = queues.ids(location.partition);
         let result = stored.map(|enqueued| outcomes(&ids, first, self.count(), enqueued));
         if let Ok(sent) = &result {
-            let duplicates = sent.iter().filter(|sent| sent.duplicate).count();
-            queues.metrics.queue.sent.inc_by(sent.len() as u64);
-            queues.traffic.add_in(location.topic, self.bytes);
-            queues.metrics.queue.duplicates.inc_by(duplicates as u64);
+            queues.count_sent(location, sent, self.bytes);
         }
         let Self { responder, records, share, .. } = self;
         // Free this request's memory before responding, so that it is available for the caller's
@@ -381,7 +413,13 @@ impl SendCall {
     }
 }
 
-fn outcomes(ids: &Ids, first: u32, count: u32, enqueued: &EnqueueReply) -> Vec<SendOutcome> {
+/// Returns the results of `count` messages of a stored batch, starting at index `first`.
+pub(crate) fn outcomes(
+    ids: &Ids,
+    first: u32,
+    count: u32,
+    enqueued: &EnqueueReply,
+) -> Vec<SendOutcome> {
     let begin = enqueued.duplicates.partition_point(|(at, _)| *at < first);
     let mut duplicates = enqueued.duplicates[begin..].iter().peekable();
     (first..first + count)

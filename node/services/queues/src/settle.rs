@@ -10,6 +10,7 @@ use kontiki_state::queue::{
 };
 use kontiki_state::rejection::{Rejection, TransactionRejection};
 
+use kontiki_storage::id::PartitionId;
 use tokio::sync::oneshot;
 
 use crate::batcher::BatchedCall;
@@ -18,7 +19,7 @@ use crate::limits::check_count;
 use crate::lookup::queue_error;
 use crate::lookup::unexpected_reply;
 use crate::pending_calls::PendingCalls;
-use crate::receipt::Receipt;
+use crate::receipt::{Ids, Receipt};
 use crate::state::Queues;
 
 /// An action on a leased message.
@@ -97,27 +98,12 @@ impl Queues {
             Vec::with_capacity(settlements.len());
         let mut valid: Vec<Settlement> = Vec::with_capacity(settlements.len());
         let (mut reasons, ids) = (Reasons::default(), self.ids(location.partition));
-        for Settle { receipt, action, cause } in &settlements {
-            let checked = check(*action, cause.as_deref()).and_then(|action| {
-                let receipt = Receipt::decode(receipt)?;
-                if receipt.queue != location.partition {
-                    let detail = format!(
-                        "receipt does not belong to queue {name}: it is from another queue, or \
-                         from a deleted queue of the same name"
-                    );
-                    return Err(Error::new(Kind::Invalid, Code::INVALID_RECEIPT, detail));
-                }
-                if receipt.era != ids.era_of(receipt.offset) {
-                    let detail = "the receipt's message is not in the backup that this cluster was \
-                                  restored from: there is nothing to settle";
-                    return Err(Error::new(Kind::Conflict, Code::LEASE_ENDED, detail));
-                }
-                Ok(Settlement { offset: receipt.offset, lease: receipt.lease, action })
-            });
+        for settle in &settlements {
+            let checked = parse(settle, name, location.partition, &ids);
             // Add a placeholder result for each valid request. It is replaced below, once the queue
             // has applied the settlement.
             results.push(checked.map(|settlement| {
-                reasons.add(valid.len(), cause.as_ref());
+                reasons.add(valid.len(), settle.cause.as_ref());
                 valid.push(settlement);
                 SettlementResult { lease_until_ms: None }
             }));
@@ -142,6 +128,47 @@ impl Queues {
         }
         Ok(results)
     }
+
+    /// Validates settlements like [`Queues::settle`], but does not apply them. Returns the queue's
+    /// location and the arguments of the settle command.
+    ///
+    /// # Errors
+    /// Unknown queue, too many receipts, or any invalid receipt or action.
+    pub fn parse_settlements(
+        &self,
+        name: &str,
+        settlements: &[Settle],
+    ) -> Result<(PartitionLocation, Vec<Settlement>, Vec<FailureReport>), Error> {
+        check_count("receipts", settlements.len())?;
+        let (location, _) = self.queue(name)?;
+        let (mut reasons, ids) = (Reasons::default(), self.ids(location.partition));
+        let mut valid = Vec::with_capacity(settlements.len());
+        for (at, settle) in settlements.iter().enumerate() {
+            let parsed = parse(settle, name, location.partition, &ids);
+            valid.push(parsed.map_err(|error| error.about(format_args!("settlements[{at}]")))?);
+            reasons.add(at, settle.cause.as_ref());
+        }
+        Ok((location, valid, reasons.all))
+    }
+}
+
+/// Validates an action, and checks that its receipt belongs to the queue.
+fn parse(settle: &Settle, name: &str, queue: PartitionId, ids: &Ids) -> Result<Settlement, Error> {
+    let action = check(settle.action, settle.cause.as_deref())?;
+    let receipt = Receipt::decode(&settle.receipt)?;
+    if receipt.queue != queue {
+        let detail = format!(
+            "receipt does not belong to queue {name}: it is from another queue, or from a deleted \
+             queue of the same name"
+        );
+        return Err(Error::new(Kind::Invalid, Code::INVALID_RECEIPT, detail));
+    }
+    if receipt.era != ids.era_of(receipt.offset) {
+        let detail = "the receipt's message is not in the backup that this cluster was restored \
+                      from: there is nothing to settle";
+        return Err(Error::new(Kind::Conflict, Code::LEASE_ENDED, detail));
+    }
+    Ok(Settlement { offset: receipt.offset, lease: receipt.lease, action })
 }
 
 impl BatchedCall for SettleCall {

@@ -141,6 +141,32 @@ impl Log {
             results
         })
     }
+
+    /// Validates and encodes records like [`Log::produce`], but does not append them. Returns their
+    /// partition, and the header and bytes of their batch.
+    ///
+    /// # Errors
+    /// The partition does not exist, or the records are invalid or exceed the topic's limits.
+    pub fn build_batch(
+        &self,
+        topic: &str,
+        partition: u32,
+        data: Data,
+    ) -> Result<(PartitionLocation, BatchHeader, Bytes), Error> {
+        let location = self.node.catalog.locate(topic, partition)?;
+        let settings = self.node.catalog.settings_of(location.topic);
+        let built = self.checked_batch(data, &settings, settings.cleanup_policy.compacts())?;
+        Ok((location, batch::header(&built), built.into_bytes()))
+    }
+
+    /// Adds a batch to this node's produce metrics.
+    pub fn count_produced(&self, topic: &str, header: &BatchHeader) {
+        let metrics = &self.metrics;
+        metrics.produced_batches.inc();
+        metrics.produced_records.inc_by(header.record_count.into());
+        metrics.produced_bytes.inc_by(header.bytes.into());
+        self.traffic.produced(topic, header.record_count.into(), header.bytes.into());
+    }
 }
 
 impl Log {
@@ -234,11 +260,7 @@ impl Log {
         let append =
             Append { partition: location.partition, payload: 0, header, leader_term: None };
         let command = shard::Command::from(self.node.append_command(append)).encode();
-        let metrics = &self.metrics;
-        metrics.produced_batches.inc();
-        metrics.produced_records.inc_by(header.record_count.into());
-        metrics.produced_bytes.inc_by(header.bytes.into());
-        self.traffic.produced(topic, header.record_count.into(), header.bytes.into());
+        self.count_produced(topic, &header);
         // Batches of idempotent producers are deduplicated, so they are safe to retry.
         let retries = if header.producer.is_some() { Retries::Safe } else { Retries::Unsafe };
         self.node.router.propose(
@@ -251,7 +273,9 @@ impl Log {
 }
 
 impl Data {
-    fn bytes(&self) -> usize {
+    /// Estimates the memory that the records use, in bytes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
         match self {
             Self::Batch(batch) => batch.len(),
             Self::Records(set) => set.records.iter().map(check::record_bytes).sum(),

@@ -6,6 +6,7 @@
 //!
 //! * `admin`: create, delete, describe; `bindings`: bind, unbind, list
 //! * `publish`: routes messages and sends them to their queues; `keys`: routing, CC and BCC keys
+//! * `router`: adds the routing headers to a published message and finds its destinations
 //! * `route`: default, built-in and declared exchanges; `streams`: topics as destinations
 //! * `publisher`: pipelines one client's publishes in order
 //! * `compiled`: the routing table and the binding filters
@@ -20,6 +21,7 @@ pub(crate) mod keys;
 mod publish;
 mod publisher;
 mod route;
+mod router;
 mod streams;
 
 pub use kontiki_state::catalog::{
@@ -32,3 +34,5 @@ pub use self::admin::Description;
 pub use self::bindings::{BindingInfo, BindingQuery, BindingSpec, BindingTarget};
 pub use self::publish::{Publication, Publish, PublishOutcome};
 pub use self::publisher::Publisher;
+pub use self::router::PublishRouter;
+pub use self::streams::stream_outcomes;

@@ -7,19 +7,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
-use kontiki_records::Header;
-use kontiki_shards::filters::YieldBudget;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind, Share};
-use kontiki_state::catalog::host;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::{HORIZON_MS_MAX, QueueSettings};
 use kontiki_storage::id::TopicId;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-use crate::exchanges::compiled::{Content, Destinations};
-use crate::exchanges::keys;
-use crate::exchanges::keys::{EXCHANGE, ROUTING_KEY};
 use crate::exchanges::publisher::PublishTicket;
 use crate::limits::check_count;
 use crate::lookup::{Destination, destination, queue_error};
@@ -48,6 +42,23 @@ pub struct Publication {
     pub mandatory: bool,
     /// The message.
     pub message: NewMessage,
+}
+
+impl Publication {
+    /// Returns the error for a mandatory message that `exchange` routes to no queue.
+    #[must_use]
+    pub fn unroutable_error(&self, exchange: &str) -> Error {
+        let key = &self.routing_key;
+        let further = match self.cc.len() + self.bcc.len() {
+            0 => String::new(),
+            count => format!(" (and {count} more keys)"),
+        };
+        let detail = format!(
+            "exchange {exchange:?} routes key {key:?}{further} to no queue, so the message was not \
+             stored: bind a queue, or publish without mandatory"
+        );
+        Error::new(Kind::NotFound, Code::RETURNED, detail)
+    }
 }
 
 /// A request to publish messages to one exchange.
@@ -116,38 +127,18 @@ impl Queues {
         let queues = self;
         let Publish { exchange, mut messages, timeout: _ } = publish;
         check_count("messages", messages.len())?;
-        queues.node.ensure_current_catalog(deadline).await?;
-        if queues.may_publish(&exchange)? {
-            messages.iter_mut().for_each(|publication| apply_delay(&mut publication.message));
-        }
+        let mut router = queues.publish_router(&exchange, deadline).await?;
         queues.metrics.published_messages.inc_by(messages.len() as u64);
-        let now_ms = queues.node.timestamp_ms();
-        let timed_out = || Error::leader_timeout(&format!("exchange {exchange:?}"));
         let mut results: Vec<Result<PublishOutcome, Error>> = Vec::with_capacity(messages.len());
         let mut deliveries: BTreeMap<TopicId, Delivery> = BTreeMap::new();
         let mut copies = 0;
-        let mut turn = YieldBudget::default();
         for (at, publication) in messages.iter_mut().enumerate() {
-            add_routing_headers(publication, &exchange);
-            let checked = publication.check_keys();
-            let checked = checked.map_err(|error| error.about(format_args!("messages[{at}]")));
-            let routed = match checked {
-                Ok(()) if Instant::now() >= deadline => Err(timed_out()),
-                // Binding filters can be slow, so enforce the deadline while routing.
-                Ok(()) => {
-                    let routed = queues.destinations(&exchange, publication, now_ms, &mut turn);
-                    timeout_at(deadline, routed).await.unwrap_or_else(|_| Err(timed_out()))
-                }
-                Err(error) => Err(error),
-            };
-            match routed.and_then(|routed| count_copies(routed, &mut copies)) {
-                Ok(routed) => {
-                    queues.add_deliveries(at, routed.queues, &mut deliveries);
-                    results.push(Ok(PublishOutcome::default()));
-                    queues.metrics.binding_filter_errors.inc_by(routed.filter_errors);
-                }
-                Err(error) => results.push(Err(error)),
-            }
+            let routed = router.route(at, publication).await;
+            results.push(routed.and_then(|routed| {
+                count_copies(routed.len(), &mut copies)?;
+                queues.add_deliveries(at, routed, &mut deliveries);
+                Ok(PublishOutcome::default())
+            }));
         }
         let (at_once, share) = line.reserve(queues, &messages, deliveries.len(), deadline).await?;
         let share = Arc::new(share);
@@ -179,29 +170,6 @@ impl Queues {
     }
 }
 
-/// Adds the exchange, routing key and CC headers to a message.
-fn add_routing_headers(publication: &mut Publication, exchange: &str) {
-    let Publication { routing_key, cc, message, .. } = publication;
-    let mut own = |name: &'static str, text: &str| {
-        message.headers.push(Header::new(name, text.to_owned()));
-    };
-    own(EXCHANGE, if host::local(exchange).is_empty() { "" } else { exchange });
-    own(ROUTING_KEY, routing_key);
-    cc.iter().for_each(|key| own(keys::CC, key));
-}
-
-/// Applies a message's `x-delay` header. The message's time to live starts after the delay.
-fn apply_delay(message: &mut NewMessage) {
-    let header = message.headers.iter().find(|header| header.name == b"x-delay"[..]);
-    let text = header.and_then(|header| std::str::from_utf8(header.value.as_deref()?).ok());
-    // Some clients send every number as a float.
-    let whole = text.and_then(|text| text.split('.').next()?.parse::<i64>().ok());
-    if let Some(delay_ms) = whole.filter(|delay_ms| *delay_ms > 0) {
-        message.delay_ms = Some(delay_ms);
-        message.time_to_live_ms = message.time_to_live_ms.map(|ms| ms.saturating_add(delay_ms));
-    }
-}
-
 /// Whether a queue might reject this message because of a limit, its delay or its time to live.
 /// Such a message is sent alone, so that it cannot fail a whole batch.
 fn needs_own_call(message: &NewMessage, settings: &QueueSettings) -> bool {
@@ -220,8 +188,8 @@ fn being_created(queue: &str) -> Error {
 
 /// Adds the number of a message's destination queues to `copies`. Fails if the total would exceed
 /// the limit.
-fn count_copies(routed: Destinations, copies: &mut usize) -> Result<Destinations, Error> {
-    let all = *copies + routed.queues.len();
+fn count_copies(queues: usize, copies: &mut usize) -> Result<(), Error> {
+    let all = *copies + queues;
     if all > COPIES_MAX {
         let detail = format!(
             "request would store {all} message copies, exceeding the limit of {COPIES_MAX}: \
@@ -230,45 +198,10 @@ fn count_copies(routed: Destinations, copies: &mut usize) -> Result<Destinations
         return Err(Error::new(Kind::Throttled, Code::THROTTLED, detail));
     }
     *copies = all;
-    Ok(routed)
+    Ok(())
 }
 
 impl Queues {
-    /// Checks that clients may publish to an exchange, and returns whether it delays messages.
-    fn may_publish(&self, exchange: &str) -> Result<bool, Error> {
-        if host::local(exchange).is_empty() {
-            return Ok(false);
-        }
-        let known = self.exchange_info(exchange)?;
-        if known.internal {
-            let detail = format!(
-                "exchange {exchange:?} is internal: publish to an exchange that is bound to it"
-            );
-            return Err(Error::new(Kind::Denied, Code::INTERNAL_EXCHANGE, detail));
-        }
-        Ok(known.delayed)
-    }
-
-    /// Returns the destinations of a message.
-    async fn destinations(
-        &self,
-        exchange: &str,
-        publication: &Publication,
-        now_ms: i64,
-        turn: &mut YieldBudget,
-    ) -> Result<Destinations, Error> {
-        let keys = publication.keys();
-        let message = &publication.message;
-        let content = Content {
-            headers: &message.headers,
-            key: message.key.as_deref(),
-            body: &message.body,
-            timestamp_ms: now_ms,
-            priority: message.priority,
-        };
-        self.route(exchange, &keys, content, turn).await
-    }
-
     /// Adds the message with index `at` to the list of messages for each of its queues, skipping
     /// deleted queues.
     fn add_deliveries(
@@ -387,16 +320,7 @@ impl Queues {
             Ok(published) if published.copies.is_empty() => {
                 self.metrics.unroutable_messages.inc();
                 if publication.mandatory {
-                    let key = &publication.routing_key;
-                    let further = match publication.cc.len() + publication.bcc.len() {
-                        0 => String::new(),
-                        count => format!(" (and {count} more keys)"),
-                    };
-                    let detail = format!(
-                        "exchange {exchange:?} routes key {key:?}{further} to no queue, so the \
-                         message was not stored: bind a queue, or publish without mandatory"
-                    );
-                    return Err(Error::new(Kind::NotFound, Code::RETURNED, detail));
+                    return Err(publication.unroutable_error(exchange));
                 }
             }
             Ok(_) => {}

@@ -4,7 +4,7 @@ use kontiki_shards::batch::{self, Record};
 use kontiki_shards::{Error, PartitionLocation, ProposeOptions, Retries};
 use kontiki_state::partition::{self, Append};
 use kontiki_state::shard::{self, decode_outcome};
-use kontiki_storage::id::Offset;
+use kontiki_storage::id::{Offset, PartitionId};
 use tokio::time::{Instant, timeout_at};
 
 use crate::message::{NewMessage, SendOutcome};
@@ -20,6 +20,12 @@ impl Queues {
         messages: Vec<NewMessage>,
         deadline: Instant,
     ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + Send + use<> {
+        let records = self.stream_records(messages);
+        self.append_records(location, records.iter().collect(), deadline)
+    }
+
+    /// Converts messages to the records of a stream, which have no delivery options.
+    pub(crate) fn stream_records(&self, messages: Vec<NewMessage>) -> Vec<Record> {
         let timestamp_ms = self.node.timestamp_ms();
         let record = |NewMessage { key, body, headers, .. }| Record {
             key,
@@ -27,8 +33,7 @@ impl Queues {
             headers,
             timestamp_ms,
         };
-        let records: Vec<Record> = messages.into_iter().map(record).collect();
-        self.append_records(location, records.iter().collect(), deadline)
+        messages.into_iter().map(record).collect()
     }
 
     /// Appends records to a partition as one batch. Their position relative to other appends is
@@ -57,11 +62,15 @@ impl Queues {
             let shard::Reply::Partition(partition::Reply::Appended(appended)) = reply else {
                 return Err(Error::internal(format!("unexpected reply to Append: {reply:?}")));
             };
-            let ids = Ids::without_eras(partition);
-            let id = |number| ids.message_id(Offset(appended.base_offset.0 + number));
-            Ok((0..count)
-                .map(|number| SendOutcome { message_id: id(number), duplicate: false })
-                .collect())
+            Ok(stream_outcomes(partition, appended.base_offset, count))
         }
     }
+}
+
+/// Returns the results of `count` messages that were appended to a stream at offset `base`.
+#[must_use]
+pub fn stream_outcomes(partition: PartitionId, base: Offset, count: u64) -> Vec<SendOutcome> {
+    let ids = Ids::without_eras(partition);
+    let id = |number| ids.message_id(Offset(base.0 + number));
+    (0..count).map(|number| SendOutcome { message_id: id(number), duplicate: false }).collect()
 }

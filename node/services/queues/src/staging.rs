@@ -1,0 +1,89 @@
+//! The steps of a send, publish or settlement before and after its Raft command. A unit of work
+//! uses them, because it proposes the commands itself.
+
+use bytes::Bytes;
+use kontiki_shards::{Error, PartitionLocation, batch};
+use kontiki_state::partition::BatchHeader;
+use kontiki_state::queue::{Action, Enqueue, EnqueueReply, QueueSettings, SettleOutcome};
+
+pub use crate::limits::check_count;
+pub use crate::lookup::{Destination, destination, unknown_queue};
+pub use crate::message::{BATCH_BYTES, bytes_of};
+use crate::message::{NewMessage, SendOutcome};
+use crate::send;
+use crate::state::Queues;
+
+impl Destination {
+    /// Validates a message against the queue's settings. A stream accepts any message.
+    ///
+    /// # Errors
+    /// A delivery option is invalid, or a FIFO queue's message has no group.
+    pub fn check(&self, message: &NewMessage) -> Result<(), Error> {
+        self.settings.as_deref().map_or(Ok(()), |settings| send::check(message, settings))
+    }
+}
+
+impl Queues {
+    /// Counts all messages that one request has for a destination toward its `send_rate_max`.
+    ///
+    /// # Errors
+    /// The limit was already reached in this second.
+    pub fn take_send_rate(&self, to: &Destination, messages: &[NewMessage]) -> Result<(), Error> {
+        let Some(settings) = &to.settings else { return Ok(()) };
+        self.rates.take(to.location.partition, settings, messages, self.node.time_ms())
+    }
+
+    /// Encodes messages as one batch for a queue. Returns the command and its payload.
+    ///
+    /// # Errors
+    /// A message is invalid, or the batch exceeds the queue's limits.
+    pub fn build_enqueue(
+        &self,
+        location: PartitionLocation,
+        settings: &QueueSettings,
+        messages: Vec<NewMessage>,
+    ) -> Result<(Enqueue, Bytes), Error> {
+        let (records, attributes) = self.queue_records(settings, messages)?;
+        self.enqueue_command(location, &records, attributes)
+    }
+
+    /// Encodes published messages as one batch for a stream.
+    ///
+    /// # Errors
+    /// The batch exceeds the topic's limits.
+    pub fn build_stream_batch(
+        &self,
+        location: PartitionLocation,
+        messages: Vec<NewMessage>,
+    ) -> Result<(BatchHeader, Bytes), Error> {
+        let settings = self.node.catalog.settings_of(location.topic);
+        let records = self.stream_records(messages);
+        batch::build_for_topic(&records, &self.node.options.produce, &settings)
+    }
+
+    /// Returns the results of the `count` messages of a stored batch, and adds them to this node's
+    /// metrics. `bytes` is the sum of their [`bytes_of`].
+    #[must_use]
+    pub fn finish_enqueue(
+        &self,
+        location: PartitionLocation,
+        count: u32,
+        bytes: usize,
+        enqueued: &EnqueueReply,
+    ) -> Vec<SendOutcome> {
+        let sent = send::outcomes(&self.ids(location.partition), 0, count, enqueued);
+        self.count_sent(location, &sent, bytes);
+        sent
+    }
+
+    /// Adds published messages to this node's metrics. `messages` includes the unroutable ones.
+    pub fn count_published(&self, messages: u64, unroutable: u64) {
+        self.metrics.published_messages.inc_by(messages);
+        self.metrics.unroutable_messages.inc_by(unroutable);
+    }
+
+    /// Adds applied settlements to this node's metrics.
+    pub fn count_settled(&self, actions: &[Action]) {
+        self.metrics.queue.count(actions, &vec![SettleOutcome::Done; actions.len()]);
+    }
+}
