@@ -44,3 +44,4 @@ mod sqs_amqp;
 mod stale_catalog;
 mod subscribing;
 mod transfers;
+mod unit_writes;

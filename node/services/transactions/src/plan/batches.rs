@@ -1,0 +1,128 @@
+//! Merges the messages that a unit of work has for one queue or stream into few batches.
+
+use bytes::Bytes;
+use kontiki_queues::staging::{BATCH_BYTES, Destination, bytes_of};
+use kontiki_queues::{MESSAGES_MAX, NewMessage};
+use kontiki_shards::{Error, Node, PartitionLocation};
+use kontiki_state::partition::{Append, BatchHeader};
+use kontiki_state::transaction::Write;
+
+use super::subject::{Subject, Target};
+use super::{Origin, PlannedWrite, Summary};
+use crate::Transactions;
+
+/// The messages for one destination that are not encoded yet, in the unit's order.
+pub(super) struct PendingMessages {
+    to: Destination,
+    messages: Vec<NewMessage>,
+    /// One entry for each of `messages`.
+    origins: Vec<Origin>,
+}
+
+impl PendingMessages {
+    pub(super) fn new(to: Destination) -> Self {
+        Self { to, messages: Vec::new(), origins: Vec::new() }
+    }
+
+    /// Validates a message and appends it.
+    pub(super) fn push(&mut self, origin: Origin, message: NewMessage) -> Result<(), Error> {
+        let (at, name) = (origin.message, &self.to.name);
+        let checked = self.to.check(&message);
+        checked.map_err(|error| error.about(format_args!("messages[{at}] for {name:?}")))?;
+        self.messages.push(message);
+        self.origins.push(origin);
+        Ok(())
+    }
+
+    /// Encodes the messages, and passes each batch to `add`.
+    pub(super) fn encode(
+        self,
+        service: &Transactions,
+        mut add: impl FnMut(PlannedWrite, Subject, Summary) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let Self { to, messages, origins } = self;
+        // All batches count as one send. Otherwise the first could use up the rate on every retry.
+        let taken = service.queues.take_send_rate(&to, &messages);
+        taken.map_err(|error| error.about(subject(&to, &origins)))?;
+        let options = &service.node.options.produce;
+        let bytes_max = to.bytes_max.min(options.decompressed_bytes_max as usize);
+        let messages_max = MESSAGES_MAX.min(options.records_max as usize);
+        let batches = split(messages.iter().map(bytes_of), bytes_max, messages_max);
+        let (mut messages, mut origins) = (messages.into_iter(), origins.into_iter());
+        for (count, bytes) in batches {
+            let origins: Vec<Origin> = origins.by_ref().take(count).collect();
+            let subject = subject(&to, &origins);
+            let planned = encode_batch(service, &to, messages.by_ref().take(count).collect());
+            let planned = planned.map_err(|error| error.about(&subject))?;
+            add(planned, subject, Summary::Messages { location: to.location, bytes, origins })?;
+        }
+        Ok(())
+    }
+}
+
+fn subject(to: &Destination, origins: &[Origin]) -> Subject {
+    let write = |origin: Option<&Origin>| origin.map_or(0, |origin| origin.write);
+    let name = to.name.clone();
+    let target =
+        if to.settings.is_some() { Target::Queue(name) } else { Target::Partition(name, 0) };
+    Subject { first: write(origins.first()), last: write(origins.last()), target }
+}
+
+/// Divides messages of these sizes into batches. Returns each batch's number of messages and their
+/// total size. A message that may exceed `bytes_max` gets its own batch.
+fn split(
+    sizes: impl Iterator<Item = usize>,
+    bytes_max: usize,
+    messages_max: usize,
+) -> Vec<(usize, usize)> {
+    let mut batches: Vec<(usize, usize)> = Vec::new();
+    for size in sizes {
+        match batches.last_mut() {
+            Some((count, bytes))
+                if *count < messages_max && BATCH_BYTES + *bytes + size <= bytes_max =>
+            {
+                *count += 1;
+                *bytes += size;
+            }
+            Some(_) | None => batches.push((1, size)),
+        }
+    }
+    batches
+}
+
+fn encode_batch(
+    service: &Transactions,
+    to: &Destination,
+    messages: Vec<NewMessage>,
+) -> Result<PlannedWrite, Error> {
+    let location = to.location;
+    let Some(settings) = &to.settings else {
+        let (header, payload) = service.queues.build_stream_batch(location, messages)?;
+        return Ok(append(&service.node, location, header, payload));
+    };
+    let (enqueue, payload) = service.queues.build_enqueue(location, settings, messages)?;
+    Ok(PlannedWrite { shard: location.shard, write: Write::Send(enqueue), payload: Some(payload) })
+}
+
+/// Returns the write that appends a batch to a topic's partition.
+pub(super) fn append(
+    node: &Node,
+    location: PartitionLocation,
+    header: BatchHeader,
+    payload: Bytes,
+) -> PlannedWrite {
+    let append = Append { partition: location.partition, payload: 0, header, leader_term: None };
+    let write = Write::Produce { append, wall_ms: node.append_wall_ms() };
+    PlannedWrite { shard: location.shard, write, payload: Some(payload) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_ends_at_either_limit_and_an_oversized_message_is_alone() {
+        let batches = split([60, 40, 1, 500, 1, 1, 1, 1].into_iter(), BATCH_BYTES + 100, 3);
+        assert_eq!(batches, [(2, 100), (1, 1), (1, 500), (3, 3), (1, 1)]);
+    }
+}

@@ -1,0 +1,107 @@
+//! Turns the writes of a unit of work into writes of shards, and their results back into the
+//! unit's. Planning validates, routes and encodes like the plain calls, but proposes no write.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `planner` | validates and routes each write |
+//! | `batches` | merges the messages for one queue or stream into batches |
+//! | `size` | the limits of a unit |
+//! | `subject` | names a write in errors |
+//! | `outcomes` | the results and metrics of a committed unit |
+
+mod batches;
+mod outcomes;
+mod planner;
+mod size;
+mod subject;
+
+use bytes::Bytes;
+use kontiki_queues::staging::unknown_queue;
+use kontiki_shards::{Code, Error, Kind, PartitionLocation, Share};
+use kontiki_state::partition::BatchHeader;
+use kontiki_state::queue::Action;
+use kontiki_state::transaction::Write;
+use kontiki_storage::id::ShardId;
+
+use self::planner::Planner;
+use self::subject::{Subject, Target};
+use crate::Transactions;
+use crate::unit::{UnitWrite, WriteOutcome};
+
+/// The suggested delay before a unit is routed again.
+const REROUTE_AFTER_MS: u32 = 100;
+
+/// A write to one shard.
+pub(crate) struct PlannedWrite {
+    /// The shard that hosts the write's target.
+    pub shard: ShardId,
+    /// The write. Its payload index is 0.
+    pub write: Write,
+    /// The record batch of an output.
+    pub payload: Option<Bytes>,
+}
+
+/// The shard writes of a unit of work.
+pub(crate) struct Plan {
+    /// The writes, of which those to one partition or queue must stay in this order. Empty if all
+    /// messages are unroutable.
+    pub writes: Vec<PlannedWrite>,
+    /// One entry for each of `writes`.
+    summaries: Vec<(Subject, Summary)>,
+    /// For each write of the unit, its outcome before any result is added.
+    empty_outcomes: Vec<WriteOutcome>,
+    /// The unit's share of `broker.produce.in_flight_bytes_max`.
+    _memory: Share,
+}
+
+/// The facts about a planned write that are needed to interpret its result.
+enum Summary {
+    Records { topic: String, header: BatchHeader },
+    Messages { location: PartitionLocation, bytes: usize, origins: Vec<Origin> },
+    Settlements(Vec<Action>),
+    Offsets,
+}
+
+/// The position of a message in its unit.
+#[derive(Debug, Clone, Copy)]
+struct Origin {
+    write: usize,
+    message: usize,
+}
+
+/// Plans the writes of a unit of work.
+///
+/// # Errors
+/// A write is invalid, its target does not exist, or the unit or the node exceeds a limit.
+pub(crate) async fn plan(service: &Transactions, writes: Vec<UnitWrite>) -> Result<Plan, Error> {
+    let mut planner = Planner::new(service);
+    for write in writes {
+        planner.add(write).await?;
+    }
+    planner.finish()
+}
+
+impl Plan {
+    /// Adds the number and the target of the unit's write to the refusal of a planned write.
+    pub(crate) fn describe(&self, planned: usize, error: Error) -> Error {
+        let Some((subject, summary)) = self.summaries.get(planned) else { return error };
+        let error = match &subject.target {
+            _ if error.kind != Kind::NotFound => error,
+            // The client did not name this queue, so the unit can succeed if it is routed again.
+            _ if self.is_routed(summary) => {
+                let detail = "the destination is being created or was deleted: retry";
+                let error = Error::new(Kind::Unavailable, Code::NOT_READY, detail);
+                Error { retry_after_ms: REROUTE_AFTER_MS, ..error }
+            }
+            Target::Queue(name) => unknown_queue(name),
+            Target::Partition(..) | Target::Exchange(_) | Target::Group(_) => error,
+        };
+        error.about(subject)
+    }
+
+    /// Whether a planned write has only published messages.
+    fn is_routed(&self, summary: &Summary) -> bool {
+        let Summary::Messages { origins, .. } = summary else { return false };
+        origins.iter().all(|it| matches!(self.empty_outcomes[it.write], WriteOutcome::Published(_)))
+    }
+}

@@ -1,0 +1,258 @@
+//! Validates and routes the writes of a unit of work, one after another.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use kontiki_groups::coordinator::Committer;
+use kontiki_groups::offsets::Offset;
+use kontiki_log::produce::Data;
+use kontiki_queues::exchanges::{Publication, PublishOutcome};
+use kontiki_queues::staging::{bytes_of, check_count, destination, unknown_queue};
+use kontiki_queues::{NewMessage, Settle};
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::host;
+use kontiki_state::group::{Expected, StageOffsets};
+use kontiki_state::queue::{Action, StageSettle};
+use kontiki_state::transaction::Write;
+use kontiki_storage::id::{PartitionId, TopicId};
+use tokio::time::Instant;
+
+use super::batches::{PendingMessages, append};
+use super::size::UnitSize;
+use super::subject::Subject;
+use super::{Origin, Plan, PlannedWrite, Summary};
+use crate::Transactions;
+use crate::unit::{UnitWrite, WriteOutcome};
+
+/// The size that a settlement or an offset counts as, without its texts.
+const INPUT_BYTES: usize = 32;
+/// The start of the routing keys with which AMQP clients address a waiting requester.
+const DIRECT_REPLY_PREFIX: &str = "amq.rabbitmq.reply-to.node:";
+
+/// A plan under construction.
+pub(super) struct Planner<'a> {
+    service: &'a Transactions,
+    deadline: Instant,
+    size: UnitSize,
+    /// Messages are encoded last, so that an oversized unit is refused before they are copied.
+    pending: BTreeMap<TopicId, PendingMessages>,
+    /// The queue, offset and lease of each settlement.
+    leases: BTreeSet<(PartitionId, u64, u64)>,
+    writes: Vec<PlannedWrite>,
+    summaries: Vec<(Subject, Summary)>,
+    empty_outcomes: Vec<WriteOutcome>,
+}
+
+impl<'a> Planner<'a> {
+    pub(super) fn new(service: &'a Transactions) -> Self {
+        Self {
+            service,
+            deadline: service.node.default_deadline(),
+            size: UnitSize::default(),
+            pending: BTreeMap::new(),
+            leases: BTreeSet::new(),
+            writes: Vec::new(),
+            summaries: Vec::new(),
+            empty_outcomes: Vec::new(),
+        }
+    }
+
+    /// Plans the unit's next write.
+    pub(super) async fn add(&mut self, write: UnitWrite) -> Result<(), Error> {
+        let source = self.empty_outcomes.len();
+        let subject = Subject::of(source, &write);
+        let about = |error: Error| error.about(&subject);
+        let (planned, summary) = match write {
+            UnitWrite::Send { queue, messages } => {
+                self.empty_outcomes.push(WriteOutcome::Sent(Vec::new()));
+                return self.send(source, &queue, messages).map_err(about);
+            }
+            UnitWrite::Publish { exchange, messages } => {
+                let outcomes = vec![PublishOutcome::default(); messages.len()];
+                self.empty_outcomes.push(WriteOutcome::Published(outcomes));
+                return Box::pin(self.publish(source, &exchange, messages)).await.map_err(about);
+            }
+            UnitWrite::Produce { topic, partition, data } => {
+                let (id, planned, summary) = self.produce(topic, partition, data).map_err(about)?;
+                // Messages that earlier writes routed to this topic must precede the batch.
+                if let Some(earlier) = self.pending.remove(&id) {
+                    self.encode(earlier)?;
+                }
+                (planned, summary)
+            }
+            UnitWrite::Settle { queue, settlements } => {
+                self.settle(&queue, &settlements).map_err(about)?
+            }
+            UnitWrite::Offsets { group, by, offsets } => {
+                Box::pin(self.offsets(group, by, offsets)).await.map_err(about)?
+            }
+        };
+        self.empty_outcomes.push(WriteOutcome::Done);
+        self.push(planned, subject, summary)
+    }
+
+    /// Reserves the unit's memory, and encodes its messages.
+    pub(super) fn finish(mut self) -> Result<Plan, Error> {
+        let memory = self.service.node.reserve_write(self.size.bytes())?;
+        while let Some((_, pending)) = self.pending.pop_first() {
+            self.encode(pending)?;
+        }
+        let Self { writes, summaries, empty_outcomes, .. } = self;
+        Ok(Plan { writes, summaries, empty_outcomes, _memory: memory })
+    }
+
+    fn encode(&mut self, pending: PendingMessages) -> Result<(), Error> {
+        let service = self.service;
+        pending.encode(service, |planned, subject, summary| self.push(planned, subject, summary))
+    }
+
+    fn push(
+        &mut self,
+        planned: PlannedWrite,
+        subject: Subject,
+        summary: Summary,
+    ) -> Result<(), Error> {
+        self.size.add_shard_write().map_err(|error| error.about(&subject))?;
+        self.writes.push(planned);
+        self.summaries.push((subject, summary));
+        Ok(())
+    }
+
+    fn produce(
+        &mut self,
+        topic: String,
+        partition: u32,
+        data: Data,
+    ) -> Result<(TopicId, PlannedWrite, Summary), Error> {
+        let bytes = data.bytes();
+        self.size.add(0, bytes)?;
+        let (location, header, payload) = self.service.log.build_batch(&topic, partition, data)?;
+        if header.producer.is_some() || header.attributes.transactional {
+            let detail = "a record batch in a unit of work cannot be transactional or have a \
+                          producer id: use an idempotency key to make retries safe";
+            return Err(Error::new(Kind::Invalid, Code::INVALID_BATCH, detail));
+        }
+        // A topic's compression setting can enlarge the batch.
+        self.size.add(0, payload.len().saturating_sub(bytes))?;
+        let planned = append(&self.service.node, location, header, payload);
+        Ok((location.topic, planned, Summary::Records { topic, header }))
+    }
+
+    fn send(&mut self, write: usize, queue: &str, messages: Vec<NewMessage>) -> Result<(), Error> {
+        check_count("messages", messages.len())?;
+        self.size.add(messages.len(), messages.iter().map(bytes_of).sum())?;
+        let (location, _) = self.service.queues.queue(queue)?;
+        let pending = self.pending_for(location.topic).ok_or_else(|| unknown_queue(queue))?;
+        for (at, message) in messages.into_iter().enumerate() {
+            pending.push(Origin { write, message: at }, message)?;
+        }
+        Ok(())
+    }
+
+    async fn publish(
+        &mut self,
+        write: usize,
+        exchange: &str,
+        messages: Vec<Publication>,
+    ) -> Result<(), Error> {
+        check_count("messages", messages.len())?;
+        let service = self.service;
+        let mut router = service.queues.publish_router(exchange, self.deadline).await?;
+        for (at, mut publication) in messages.into_iter().enumerate() {
+            let about = |error: Error| error.about(format_args!("messages[{at}]"));
+            reject_direct_reply(exchange, &publication).map_err(about)?;
+            let routed = router.route(at, &mut publication).await?;
+            // An unroutable message counts once, so that the work of routing is bounded too.
+            let copies = routed.len().max(1);
+            self.size.add(copies, bytes_of(&publication.message).saturating_mul(copies))?;
+            let mut is_routed = false;
+            for topic in routed {
+                let Some(pending) = self.pending_for(topic) else { continue };
+                pending.push(Origin { write, message: at }, publication.message.clone())?;
+                is_routed = true;
+            }
+            if publication.mandatory && !is_routed {
+                return Err(about(publication.unroutable_error(exchange)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the unit's messages for a queue or stream; `None` if it was deleted.
+    fn pending_for(&mut self, topic: TopicId) -> Option<&mut PendingMessages> {
+        Some(match self.pending.entry(topic) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                new.insert(PendingMessages::new(destination(&self.service.node.catalog, topic)?))
+            }
+        })
+    }
+
+    fn settle(&mut self, name: &str, all: &[Settle]) -> Result<(PlannedWrite, Summary), Error> {
+        let (location, mut settlements, reasons) =
+            self.service.queues.parse_settlements(name, all)?;
+        let texts: usize = reasons.iter().map(|it| it.class.len() + it.error.len()).sum();
+        self.size.add(settlements.len(), settlements.len() * INPUT_BYTES + texts)?;
+        let queue = location.partition;
+        for (at, settlement) in settlements.iter_mut().enumerate() {
+            let about = |error: Error| error.about(format_args!("settlements[{at}]"));
+            settlement.action = staged_action(settlement.action).map_err(about)?;
+            // The shard would report the unit's own pin as a conflict that is worth a retry.
+            if !self.leases.insert((queue, settlement.offset.0, settlement.lease)) {
+                let expected = "each receipt once in a unit of work";
+                return Err(about(Error::invalid("the receipt", "repeated", expected)));
+            }
+        }
+        let summary = Summary::Settlements(settlements.iter().map(|it| it.action).collect());
+        let write = Write::Settle(StageSettle { queue, settlements, reasons });
+        Ok((PlannedWrite { shard: location.shard, write, payload: None }, summary))
+    }
+
+    async fn offsets(
+        &mut self,
+        group: String,
+        by: Committer,
+        offsets: Vec<(Offset, Expected)>,
+    ) -> Result<(PlannedWrite, Summary), Error> {
+        if offsets.is_empty() {
+            return Err(Error::invalid("the number of offsets", 0, "1 or more"));
+        }
+        let bytes = offsets.iter().map(|(offset, _)| INPUT_BYTES + offset.metadata.len()).sum();
+        self.size.add(offsets.len(), bytes)?;
+        let (offsets, expected): (Vec<Offset>, Vec<Expected>) = offsets.into_iter().unzip();
+        let validated = self.service.groups.validate_transactional(&group, by, offsets).await?;
+        let commits = validated.offsets.into_iter().collect::<Result<Vec<_>, Error>>()?;
+        let offsets = commits.into_iter().zip(expected).collect();
+        let stage = StageOffsets { group, version: validated.version, offsets, exclusive: true };
+        let write = Write::Offsets(stage);
+        Ok((PlannedWrite { shard: validated.shard, write, payload: None }, Summary::Offsets))
+    }
+}
+
+/// Returns the action that a unit of work stages for a requested one.
+fn staged_action(action: Action) -> Result<Action, Error> {
+    let name = match action {
+        Action::Acknowledge | Action::Release { .. } | Action::Reject => return Ok(action),
+        // A unit always requires a current lease, or two consumers could both commit their output.
+        Action::Delete => return Ok(Action::Acknowledge),
+        Action::Extend { .. } => "extend",
+        Action::Return => "return",
+        Action::Withdraw => "withdraw",
+    };
+    Err(Error::invalid("the action", name, "acknowledge, release or reject in a unit of work"))
+}
+
+/// Refuses a direct reply, which would otherwise be dropped as unroutable.
+fn reject_direct_reply(exchange: &str, publication: &Publication) -> Result<(), Error> {
+    let Publication { routing_key, cc, bcc, .. } = publication;
+    let has_one_key = cc.is_empty() && bcc.is_empty();
+    if routing_key.starts_with(DIRECT_REPLY_PREFIX)
+        && has_one_key
+        && host::local(exchange).is_empty()
+    {
+        let detail = "a direct reply is not stored, so it cannot be part of a unit of work: send \
+                      it after the commit";
+        return Err(Error::new(Kind::Invalid, Code::UNSUPPORTED, detail));
+    }
+    Ok(())
+}

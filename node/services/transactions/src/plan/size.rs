@@ -1,0 +1,70 @@
+//! The limits on the size of a unit of work.
+
+use kontiki_shards::{Code, Error, Kind};
+
+use crate::unit::UNIT_BYTES_MAX;
+
+/// Maximum number of message copies, settlements and offsets in a unit of work.
+const ITEMS_MAX: usize = 200_000;
+/// Maximum number of shard writes in a unit of work. Each is a row while the unit is staged.
+const SHARD_WRITES_MAX: usize = 4_096;
+
+/// The size of the writes that are planned so far.
+#[derive(Debug, Default)]
+pub(super) struct UnitSize {
+    bytes: usize,
+    items: usize,
+    shard_writes: usize,
+}
+
+impl UnitSize {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Counts message copies, settlements or offsets, whose total size is `bytes`.
+    pub(super) fn add(&mut self, items: usize, bytes: usize) -> Result<(), Error> {
+        self.items = self.items.saturating_add(items);
+        self.bytes = self.bytes.saturating_add(bytes);
+        check(self.bytes, UNIT_BYTES_MAX, "bytes (each copy of a published message counts)")?;
+        check(self.items, ITEMS_MAX, "message copies, settlements and offsets")
+    }
+
+    pub(super) fn add_shard_write(&mut self) -> Result<(), Error> {
+        self.shard_writes += 1;
+        check(self.shard_writes, SHARD_WRITES_MAX, "batches, settle writes and offset writes")
+    }
+}
+
+fn check(count: usize, limit: usize, subject: &str) -> Result<(), Error> {
+    if count <= limit {
+        return Ok(());
+    }
+    let detail = format!(
+        "the unit of work exceeds the limit of {limit} {subject}: split it into smaller units"
+    );
+    Err(Error::new(Kind::Invalid, Code::UNIT_TOO_LARGE, detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_limit_can_be_reached_but_not_exceeded() {
+        let full = || {
+            let mut size = UnitSize::default();
+            size.add(ITEMS_MAX, UNIT_BYTES_MAX).unwrap();
+            (0..SHARD_WRITES_MAX).try_for_each(|_| size.add_shard_write()).unwrap();
+            size
+        };
+        for (result, limit) in [
+            (full().add(0, 1), "33554432 bytes"),
+            (full().add(1, 0), "200000 message copies"),
+            (full().add_shard_write(), "4096 batches"),
+        ] {
+            let error = result.unwrap_err();
+            assert!(error.code == Code::UNIT_TOO_LARGE && error.detail.contains(limit), "{error}");
+        }
+    }
+}
