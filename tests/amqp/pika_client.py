@@ -78,6 +78,35 @@ def delays() -> None:
     assert take(channel, queue)[2] == b"200"
 
 
+def transactions() -> None:
+    setup = connect(0)
+    for queue in ("pika.input", "pika.output"):
+        setup.queue_declare(queue, durable=True)
+    no_room = {"x-max-length": 0, "x-overflow": "reject-publish"}
+    setup.queue_declare("pika.full", durable=True, arguments=no_room)
+    setup.basic_publish("", "pika.input", b"order")
+
+    def process(channel: Any, *targets: str) -> Any:
+        channel.tx_select()
+        method, _, body = take(channel, "pika.input")
+        for target in targets:
+            channel.basic_publish("", target, body)
+        channel.basic_ack(method.delivery_tag)
+        channel.tx_commit()
+        return method
+
+    try:
+        process(connect(1), "pika.output", "pika.full")
+        raise AssertionError("a commit to a full queue has succeeded")
+    except pika.exceptions.ChannelClosedByBroker as closed:
+        assert closed.reply_code == 406, closed
+    worker = connect(2)
+    assert process(worker, "pika.output").redelivered
+    worker.connection.close()
+    for queue, count in (("pika.input", 0), ("pika.output", 1), ("pika.full", 0)):
+        assert setup.queue_delete(queue).method.message_count == count, queue
+
+
 def hold() -> None:
     channel = connect(1)
     for _ in range(100):
@@ -107,6 +136,12 @@ def killed_consumer() -> None:
 if sys.argv[-1] == "hold":
     hold()
 else:
-    for check in (properties_and_returns, direct_replies, delays, killed_consumer):
+    for check in (
+        properties_and_returns,
+        direct_replies,
+        delays,
+        transactions,
+        killed_consumer,
+    ):
         check()
         print("ok", check.__name__)

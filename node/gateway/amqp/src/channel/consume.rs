@@ -63,6 +63,7 @@ impl Channel {
             consumer: None,
             name: queue.name.clone(),
             native: queue.native.as_str().into(),
+            queue_id: queue.id,
             timeout: (!no_ack).then(|| Duration::from_millis(timeout_ms)),
             counts_deliveries: queue.kind == QueueType::Quorum,
         }
@@ -127,6 +128,7 @@ impl Channel {
             consumer: None,
             name,
             native,
+            queue_id: 0,
             timeout: None,
             counts_deliveries: false,
         };

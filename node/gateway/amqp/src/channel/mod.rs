@@ -8,6 +8,7 @@
 //! | `methods` | method dispatch |
 //! | `declare`, `consume`, `transaction` | method handlers |
 //! | `publishing`, `publish_batch` | published messages: batches, retries, confirms and returns |
+//! | `unit` | commits a transaction as a unit of work |
 //! | `consumers`, `feed` | prefetch accounting and fetch tasks |
 //! | `unacked`, `settler` | delivery tags and their leases |
 
@@ -21,6 +22,7 @@ mod publishing;
 mod settler;
 mod transaction;
 mod unacked;
+mod unit;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -35,7 +37,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use self::consumers::Consumers;
 use self::publishing::PublishPipeline;
-use self::transaction::Transaction;
+use self::transaction::{Transaction, unit_attempted};
 use self::unacked::Unacked;
 use crate::command::{ChannelRequest, Command};
 use crate::context::{ConnectionContext, EndedBy};
@@ -135,6 +137,7 @@ impl Channel {
                 }
                 () = sleep_until(self.next_tick), if has_messages => self.tick()?,
                 stored = self.publishing.complete_batch() => stored.map_err(Fault::of(PUBLISH))?,
+                attempt = unit_attempted(&mut self.transaction) => self.finish_unit(attempt)?,
                 () = self.unacked.settler.complete_next() => {}
                 event = self.consumers.next_event() => {
                     self.consumers.handle_event(event, &mut self.unacked)?;
@@ -248,6 +251,7 @@ impl Channel {
     /// Requeues the channel's unacknowledged deliveries, and waits until its pending publishes are
     /// stored.
     async fn drain(&mut self) -> Result<(), Fault> {
+        let committed = self.finish_commit().await;
         self.transaction = None;
         let failed = !self.is_evicted && self.conn.ended_by.get() != Some(&EndedBy::Node);
         let Self { consumers, unacked, publishing, .. } = self;
@@ -259,7 +263,8 @@ impl Channel {
             unacked.requeue_all(failed);
             unacked.settler.finish().await;
         };
-        tokio::join!(release_all, publishing.finish()).1.map_err(Fault::of(PUBLISH))
+        let stored = tokio::join!(release_all, publishing.finish()).1;
+        committed.and(stored.map_err(Fault::of(PUBLISH)))
     }
 
     /// Sends `channel.close`, then discards commands until the client confirms the close.

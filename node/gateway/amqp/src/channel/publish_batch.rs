@@ -24,9 +24,9 @@ use crate::topology::{AmqpError, VirtualHost};
 /// Maximum retries of a message whose outcome is unknown. Each may create a duplicate.
 const DUPLICATES_MAX: u8 = 2;
 /// Minimum backoff before a retry.
-const BACKOFF_MS_MIN: u32 = 100;
+pub(super) const BACKOFF_MS_MIN: u32 = 100;
 /// `connection.blocked` is sent only if retries take at least this long.
-const BLOCKED_THRESHOLD: Duration = Duration::from_secs(1);
+pub(super) const BLOCKED_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// Outcome of a publish.
 #[derive(Debug)]
@@ -77,18 +77,18 @@ impl PendingPublish {
         Ok(Self { content, cost, outcome, converted, reply_name, has_single_target, duplicates: 0 })
     }
 
-    fn publication(&mut self) -> Publication {
+    pub(super) fn publication(&mut self) -> Publication {
         self.converted.take().unwrap_or_else(|| {
             let sender = PublisherInfo { user: None, reply_name: self.reply_name.as_deref() };
             publication(&self.content, &sender).expect("the same content was converted before")
         })
     }
 
-    fn exchange(&self) -> &str {
+    pub(super) fn exchange(&self) -> &str {
         self.content.publish.exchange.as_str()
     }
 
-    fn reply_address(&self) -> Option<&str> {
+    pub(super) fn reply_address(&self) -> Option<&str> {
         reply_address(self.content.publish.routing_key.as_str()).filter(|_| self.has_single_target)
     }
 }

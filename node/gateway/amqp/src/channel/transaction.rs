@@ -1,14 +1,21 @@
 //! Transactions: publishes and acknowledgements are buffered until `tx.commit`. Outside a
 //! transaction they take effect immediately.
 //!
-//! A commit stores the publishes first, then the acknowledgements. It is not atomic: a failure in
-//! between can duplicate a message, but never loses one.
+//! A commit is one atomic unit of work. Its returns and direct replies follow, then `commit-ok`.
+//!
+//! If no unit is possible (see [`UnitResult::Unsuitable`]), the commit stores the publishes first,
+//! then the acknowledgements. That is not atomic: a failure in between can duplicate a message, but
+//! never loses one.
+
+use std::sync::Arc;
 
 use amq_protocol::protocol::tx::AMQPMethod as Tx;
+use futures_util::future::BoxFuture;
 
 use super::methods::{MethodResult, unexpected_method};
 use super::publish_batch::PendingPublish;
 use super::unacked::ClientAck;
+use super::unit::{self, UnitAttempt, UnitResult};
 use super::{Channel, precondition_failed};
 use crate::command::{Content, Cost};
 use crate::topology::AmqpError;
@@ -17,11 +24,17 @@ use crate::wire::method::{Fault, MethodId};
 
 const COMMIT: MethodId = (90, 20);
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Default)]
 enum Phase {
     #[default]
     Open,
+    /// The unit of work is in flight.
+    Submitted(BoxFuture<'static, UnitAttempt>),
+    /// The unit is committed, and its returns and direct replies are being sent.
+    Committed,
+    /// The first step of a commit without a unit.
     Storing,
+    /// The second step of a commit without a unit.
     Settling,
 }
 
@@ -32,6 +45,17 @@ pub(super) struct Transaction {
     entries: Vec<PendingPublish>,
     bytes: usize,
     phase: Phase,
+}
+
+/// Waits until the unit of work in flight has a result; forever if there is none. Cancel safe.
+pub(super) async fn unit_attempted(transaction: &mut Option<Transaction>) -> UnitAttempt {
+    let Some(transaction) = transaction else { return std::future::pending().await };
+    let Phase::Submitted(unit) = &mut transaction.phase else {
+        return std::future::pending().await;
+    };
+    let attempt = unit.await;
+    transaction.phase = Phase::Open;
+    attempt
 }
 
 impl Channel {
@@ -75,9 +99,10 @@ impl Channel {
                 Ok(Some(method!(Tx, tx::SelectOk {})))
             }
             (Tx::Commit(_), Some(transaction)) => {
-                (self.publishing.has_failed, self.unacked.settler.has_failed) = (false, false);
-                self.publishing.add(std::mem::take(transaction).entries);
-                transaction.phase = Phase::Storing;
+                let entries = std::mem::take(transaction).entries;
+                let settlements = self.unacked.staged_settlements();
+                let unit = unit::commit(Arc::clone(&self.conn), entries, settlements);
+                transaction.phase = Phase::Submitted(Box::pin(unit));
                 Ok(None)
             }
             (Tx::Rollback(_), Some(transaction)) => {
@@ -92,26 +117,89 @@ impl Channel {
         }
     }
 
+    fn phase(&self) -> Option<&Phase> {
+        self.transaction.as_ref().map(|transaction| &transaction.phase)
+    }
+
+    fn set_phase(&mut self, phase: Phase) {
+        self.transaction.as_mut().expect("a commit implies a transaction").phase = phase;
+    }
+
     pub(super) fn is_committing(&self) -> bool {
-        self.transaction.as_ref().is_some_and(|transaction| transaction.phase != Phase::Open)
+        !matches!(self.phase(), None | Some(Phase::Open))
+    }
+
+    /// Continues a commit whose unit of work has a result.
+    pub(super) fn finish_unit(&mut self, attempt: UnitAttempt) -> Result<(), Fault> {
+        match attempt.result.map_err(Fault::of(COMMIT))? {
+            UnitResult::Committed => {
+                self.unacked.forget_staged_leases();
+                self.set_phase(Phase::Committed);
+            }
+            UnitResult::Unsuitable => self.set_phase(Phase::Storing),
+        }
+        (self.publishing.has_failed, self.unacked.settler.has_failed) = (false, false);
+        // The pipeline stores only the messages that the unit has not, and sends the returns.
+        self.publishing.add(attempt.entries);
+        Ok(())
     }
 
     /// Advances a running commit as far as possible without waiting.
     pub(super) fn continue_commit(&mut self) -> Result<(), Fault> {
-        while self.is_committing() && self.is_idle() {
-            if self.publishing.has_failed || self.unacked.settler.has_failed {
-                return Err(Fault::of(COMMIT)(precondition_failed("partial tx completion")));
-            }
-            let phase =
-                &mut self.transaction.as_mut().expect("a commit implies a transaction").phase;
-            if *phase == Phase::Storing {
-                *phase = Phase::Settling;
-                self.unacked.commit(|consumer| self.consumers.settled(consumer));
-            } else {
-                *phase = Phase::Open;
-                self.send(&method!(Tx, tx::CommitOk {}));
+        loop {
+            match self.phase() {
+                Some(Phase::Committed) if self.publishing.len() == 0 => self.confirm_unit()?,
+                Some(Phase::Storing) if self.is_idle() => {
+                    self.check_step()?;
+                    self.unacked.commit(|consumer| self.consumers.settled(consumer));
+                    self.set_phase(Phase::Settling);
+                }
+                Some(Phase::Settling) if self.is_idle() => {
+                    self.check_step()?;
+                    self.confirm_commit();
+                }
+                Some(_) | None => return Ok(()),
             }
         }
+    }
+
+    /// Completes the unit of work of a closing channel. An abandoned unit would keep its leases
+    /// pinned, and the client must learn of a commit before `channel.close`.
+    pub(super) async fn finish_commit(&mut self) -> Result<(), Fault> {
+        if matches!(self.phase(), Some(Phase::Submitted(_))) {
+            let attempt = unit_attempted(&mut self.transaction).await;
+            self.finish_unit(attempt)?;
+        }
+        if matches!(self.phase(), Some(Phase::Committed)) {
+            self.publishing.finish().await.map_err(Fault::of(COMMIT))?;
+            self.confirm_unit()?;
+        }
         Ok(())
+    }
+
+    /// Checks that one step of a commit without a unit has succeeded.
+    fn check_step(&self) -> Result<(), Fault> {
+        if self.publishing.has_failed || self.unacked.settler.has_failed {
+            return Err(Fault::of(COMMIT)(precondition_failed("partial tx completion")));
+        }
+        Ok(())
+    }
+
+    /// Restores the prefetch credit of a committed unit's deliveries, and confirms the commit.
+    fn confirm_unit(&mut self) -> Result<(), Fault> {
+        self.unacked.commit(|consumer| self.consumers.settled(consumer));
+        if self.publishing.has_failed {
+            self.set_phase(Phase::Open);
+            // Close the connection, because a channel error would mean that nothing was committed.
+            let text = "transaction was committed, but a direct reply could not be delivered";
+            return Err(Fault::of(COMMIT)(AmqpError::new(AmqpError::INTERNAL_ERROR, text)));
+        }
+        self.confirm_commit();
+        Ok(())
+    }
+
+    fn confirm_commit(&mut self) {
+        self.set_phase(Phase::Open);
+        self.send(&method!(Tx, tx::CommitOk {}));
     }
 }

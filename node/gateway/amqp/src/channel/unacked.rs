@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_broker::memory::Share;
-use kontiki_broker::queues::Action;
+use kontiki_broker::queues::{Action, Settle};
 use tokio::time::Instant;
 
 use super::precondition_failed;
@@ -27,6 +27,8 @@ pub(super) struct DeliveryOrigin {
     /// The queue's AMQP name.
     pub(super) name: String,
     pub(super) native: Arc<str>,
+    /// Distinguishes the queue from a later one with the same name; 0 for direct replies.
+    pub(super) queue_id: u64,
     /// Acknowledgement timeout; `None` in `no-ack` mode.
     pub(super) timeout: Option<Duration>,
     /// Whether redeliveries carry the headers `x-delivery-count` and `x-acquired-count`.
@@ -40,6 +42,9 @@ pub(super) struct ClientAck {
     pub(super) multiple: bool,
     pub(super) action: Action,
 }
+
+/// Settlements by the id and native name of their queue.
+pub(super) type Settlements = BTreeMap<(u64, Arc<str>), Vec<Settle>>;
 
 struct UnackedDelivery {
     origin: Arc<DeliveryOrigin>,
@@ -109,6 +114,23 @@ impl Unacked {
         let taken = self.deliveries.extract_if(tags, |_, _| true);
         self.staged.extend(taken.map(|(tag, held)| (tag, held, action)));
         Ok(())
+    }
+
+    /// Returns the settlements of the uncommitted acks and rejects. Stream messages have none.
+    pub(super) fn staged_settlements(&self) -> Settlements {
+        let mut all = Settlements::new();
+        for (_, UnackedDelivery { origin, receipt, .. }, action) in &self.staged {
+            let Some(receipt) = receipt.clone() else { continue };
+            let queue = (origin.queue_id, Arc::clone(&origin.native));
+            all.entry(queue).or_default().push(Settle { receipt, action: *action, cause: None });
+        }
+        all
+    }
+
+    /// Records that a unit of work has applied the [staged settlements](Self::staged_settlements),
+    /// so that their leases are not renewed or settled again.
+    pub(super) fn forget_staged_leases(&mut self) {
+        self.staged.iter_mut().for_each(|(_, held, _)| held.receipt = None);
     }
 
     /// Commits the acks and rejects of an AMQP transaction, and calls `on_settled` with the

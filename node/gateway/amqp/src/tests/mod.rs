@@ -10,3 +10,4 @@ mod limits;
 mod node;
 mod permissions;
 mod publishing;
+mod transactions;

@@ -127,7 +127,7 @@ async fn failed_commit_acknowledges_nothing() {
     send!(client, Basic, basic::Ack, delivery_tag = 1);
     client.publish("none", &["b"]).await;
     send!(client, Tx, tx::Commit);
-    client.expect_channel_close(406, "partial tx completion").await;
+    client.expect_channel_close(406, "transaction was rolled back").await;
     assert_eq!(client.declare("q", &[]).await, 1);
 }
 
