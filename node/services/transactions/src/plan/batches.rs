@@ -52,7 +52,8 @@ impl PendingMessages {
         for (count, bytes) in batches {
             let origins: Vec<Origin> = origins.by_ref().take(count).collect();
             let subject = subject(&to, &origins);
-            let planned = encode_batch(service, &to, messages.by_ref().take(count).collect());
+            let batch = messages.by_ref().take(count).collect();
+            let planned = encode_batch(service, subject.first, &to, batch);
             let planned = planned.map_err(|error| error.about(&subject))?;
             add(planned, subject, Summary::Messages { location: to.location, bytes, origins })?;
         }
@@ -92,28 +93,31 @@ fn split(
 
 fn encode_batch(
     service: &Transactions,
+    source: usize,
     to: &Destination,
     messages: Vec<NewMessage>,
 ) -> Result<PlannedWrite, Error> {
     let location = to.location;
     let Some(settings) = &to.settings else {
         let (header, payload) = service.queues.build_stream_batch(location, messages)?;
-        return Ok(append(&service.node, location, header, payload));
+        return Ok(append(&service.node, source, location, header, payload));
     };
     let (enqueue, payload) = service.queues.build_enqueue(location, settings, messages)?;
-    Ok(PlannedWrite { shard: location.shard, write: Write::Send(enqueue), payload: Some(payload) })
+    let write = Write::Send(enqueue);
+    Ok(PlannedWrite { source, shard: location.shard, write, payload: Some(payload) })
 }
 
 /// Returns the write that appends a batch to a topic's partition.
 pub(super) fn append(
     node: &Node,
+    source: usize,
     location: PartitionLocation,
     header: BatchHeader,
     payload: Bytes,
 ) -> PlannedWrite {
     let append = Append { partition: location.partition, payload: 0, header, leader_term: None };
     let write = Write::Produce { append, wall_ms: node.append_wall_ms() };
-    PlannedWrite { shard: location.shard, write, payload: Some(payload) }
+    PlannedWrite { source, shard: location.shard, write, payload: Some(payload) }
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ mod subject;
 
 use bytes::Bytes;
 use kontiki_queues::staging::unknown_queue;
-use kontiki_shards::{Code, Error, Kind, PartitionLocation, Share};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::partition::BatchHeader;
 use kontiki_state::queue::Action;
 use kontiki_state::transaction::Write;
@@ -33,6 +33,8 @@ const REROUTE_AFTER_MS: u32 = 100;
 
 /// A write to one shard.
 pub(crate) struct PlannedWrite {
+    /// The index of the unit's write; for a merged batch, that of its first message.
+    pub source: usize,
     /// The shard that hosts the write's target.
     pub shard: ShardId,
     /// The write. Its payload index is 0.
@@ -50,8 +52,6 @@ pub(crate) struct Plan {
     summaries: Vec<(Subject, Summary)>,
     /// For each write of the unit, its outcome before any result is added.
     empty_outcomes: Vec<WriteOutcome>,
-    /// The unit's share of `broker.produce.in_flight_bytes_max`.
-    _memory: Share,
 }
 
 /// The facts about a planned write that are needed to interpret its result.
@@ -72,7 +72,7 @@ struct Origin {
 /// Plans the writes of a unit of work.
 ///
 /// # Errors
-/// A write is invalid, its target does not exist, or the unit or the node exceeds a limit.
+/// A write is invalid, its target does not exist, or it exceeds a limit of the unit or a send rate.
 pub(crate) async fn plan(service: &Transactions, writes: Vec<UnitWrite>) -> Result<Plan, Error> {
     let mut planner = Planner::new(service);
     for write in writes {

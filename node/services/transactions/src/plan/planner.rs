@@ -38,8 +38,7 @@ pub(super) struct Planner<'a> {
     pending: BTreeMap<TopicId, PendingMessages>,
     /// The queue, offset and lease of each settlement.
     leases: BTreeSet<(PartitionId, u64, u64)>,
-    writes: Vec<PlannedWrite>,
-    summaries: Vec<(Subject, Summary)>,
+    planned: Vec<(PlannedWrite, (Subject, Summary))>,
     empty_outcomes: Vec<WriteOutcome>,
 }
 
@@ -51,8 +50,7 @@ impl<'a> Planner<'a> {
             size: UnitSize::default(),
             pending: BTreeMap::new(),
             leases: BTreeSet::new(),
-            writes: Vec::new(),
-            summaries: Vec::new(),
+            planned: Vec::new(),
             empty_outcomes: Vec::new(),
         }
     }
@@ -73,7 +71,8 @@ impl<'a> Planner<'a> {
                 return Box::pin(self.publish(source, &exchange, messages)).await.map_err(about);
             }
             UnitWrite::Produce { topic, partition, data } => {
-                let (id, planned, summary) = self.produce(topic, partition, data).map_err(about)?;
+                let (id, planned, summary) =
+                    self.produce(source, topic, partition, data).map_err(about)?;
                 // Messages that earlier writes routed to this topic must precede the batch.
                 if let Some(earlier) = self.pending.remove(&id) {
                     self.encode(earlier)?;
@@ -81,24 +80,26 @@ impl<'a> Planner<'a> {
                 (planned, summary)
             }
             UnitWrite::Settle { queue, settlements } => {
-                self.settle(&queue, &settlements).map_err(about)?
+                self.settle(source, &queue, &settlements).map_err(about)?
             }
             UnitWrite::Offsets { group, by, offsets } => {
-                Box::pin(self.offsets(group, by, offsets)).await.map_err(about)?
+                Box::pin(self.offsets(source, group, by, offsets)).await.map_err(about)?
             }
         };
         self.empty_outcomes.push(WriteOutcome::Done);
         self.push(planned, subject, summary)
     }
 
-    /// Reserves the unit's memory, and encodes its messages.
+    /// Encodes the unit's messages, and returns the plan.
     pub(super) fn finish(mut self) -> Result<Plan, Error> {
-        let memory = self.service.node.reserve_write(self.size.bytes())?;
         while let Some((_, pending)) = self.pending.pop_first() {
             self.encode(pending)?;
         }
-        let Self { writes, summaries, empty_outcomes, .. } = self;
-        Ok(Plan { writes, summaries, empty_outcomes, _memory: memory })
+        // A shard then refuses the earliest of its writes that it cannot accept. The sort is
+        // stable, so the batches of one write keep their order.
+        self.planned.sort_by_key(|(planned, _)| planned.source);
+        let (writes, summaries) = self.planned.into_iter().unzip();
+        Ok(Plan { writes, summaries, empty_outcomes: self.empty_outcomes })
     }
 
     fn encode(&mut self, pending: PendingMessages) -> Result<(), Error> {
@@ -113,13 +114,13 @@ impl<'a> Planner<'a> {
         summary: Summary,
     ) -> Result<(), Error> {
         self.size.add_shard_write().map_err(|error| error.about(&subject))?;
-        self.writes.push(planned);
-        self.summaries.push((subject, summary));
+        self.planned.push((planned, (subject, summary)));
         Ok(())
     }
 
     fn produce(
         &mut self,
+        source: usize,
         topic: String,
         partition: u32,
         data: Data,
@@ -134,7 +135,7 @@ impl<'a> Planner<'a> {
         }
         // A topic's compression setting can enlarge the batch.
         self.size.add(0, payload.len().saturating_sub(bytes))?;
-        let planned = append(&self.service.node, location, header, payload);
+        let planned = append(&self.service.node, source, location, header, payload);
         Ok((location.topic, planned, Summary::Records { topic, header }))
     }
 
@@ -188,7 +189,12 @@ impl<'a> Planner<'a> {
         })
     }
 
-    fn settle(&mut self, name: &str, all: &[Settle]) -> Result<(PlannedWrite, Summary), Error> {
+    fn settle(
+        &mut self,
+        source: usize,
+        name: &str,
+        all: &[Settle],
+    ) -> Result<(PlannedWrite, Summary), Error> {
         let (location, mut settlements, reasons) =
             self.service.queues.parse_settlements(name, all)?;
         let texts: usize = reasons.iter().map(|it| it.class.len() + it.error.len()).sum();
@@ -205,11 +211,12 @@ impl<'a> Planner<'a> {
         }
         let summary = Summary::Settlements(settlements.iter().map(|it| it.action).collect());
         let write = Write::Settle(StageSettle { queue, settlements, reasons });
-        Ok((PlannedWrite { shard: location.shard, write, payload: None }, summary))
+        Ok((PlannedWrite { source, shard: location.shard, write, payload: None }, summary))
     }
 
     async fn offsets(
         &mut self,
+        source: usize,
         group: String,
         by: Committer,
         offsets: Vec<(Offset, Expected)>,
@@ -225,7 +232,10 @@ impl<'a> Planner<'a> {
         let offsets = commits.into_iter().zip(expected).collect();
         let stage = StageOffsets { group, version: validated.version, offsets, exclusive: true };
         let write = Write::Offsets(stage);
-        Ok((PlannedWrite { shard: validated.shard, write, payload: None }, Summary::Offsets))
+        Ok((
+            PlannedWrite { source, shard: validated.shard, write, payload: None },
+            Summary::Offsets,
+        ))
     }
 }
 

@@ -18,10 +18,6 @@ pub(super) struct UnitSize {
 }
 
 impl UnitSize {
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
     /// Counts message copies, settlements or offsets, whose total size is `bytes`.
     pub(super) fn add(&mut self, items: usize, bytes: usize) -> Result<(), Error> {
         self.items = self.items.saturating_add(items);
