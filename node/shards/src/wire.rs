@@ -4,6 +4,7 @@
 // Most field names are self-explanatory.
 #![allow(missing_docs)]
 
+mod isolation;
 mod select;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use kontiki_state::queue::RedriveTask;
 use kontiki_storage::id::NodeId;
 use minicbor::{Decode, Encode};
 
+pub use self::isolation::Isolation;
 pub use self::select::{
     Attach, AttachAction, AttachResponse, Positions, Select, SelectPart, SelectedPart,
     SelectedRecords,
@@ -295,6 +297,10 @@ pub struct Fetch {
     pub max_bytes: u32,
     #[n(3)]
     pub wait_ms: u32,
+    /// `None` means [`Isolation::Uncommitted`]. Earlier releases ignore this field, which is
+    /// correct because their logs have no transactions.
+    #[n(4)]
+    pub isolation: Option<Isolation>,
 }
 
 /// One partition of a [`Fetch`].
@@ -391,7 +397,7 @@ pub enum FetchedPart {
 }
 
 /// The fetch result of one partition.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Fetched {
     #[n(0)]
     pub high_watermark: u64,
@@ -405,6 +411,13 @@ pub struct Fetched {
     /// attached in partition order.
     #[n(4)]
     pub batches: u32,
+    /// The last stable offset, if it is below the high watermark.
+    #[n(5)]
+    pub last_stable_offset: Option<u64>,
+    /// With [`Isolation::Committed`], the producer id and first offset of each aborted transaction
+    /// that overlaps the batches, if there are any.
+    #[n(6)]
+    pub aborted: Option<Vec<(u64, u64)>>,
 }
 
 /// One part of [`Response::Offsets`].
@@ -425,6 +438,9 @@ pub struct Found {
     pub timestamp_ms: Option<i64>,
     #[n(2)]
     pub leader_epoch: u64,
+    /// The last stable offset, if it is below the high watermark.
+    #[n(3)]
+    pub last_stable_offset: Option<u64>,
 }
 
 /// One part of [`Response::Sizes`].
@@ -445,6 +461,9 @@ pub struct Size {
     pub high_watermark: u64,
     #[n(2)]
     pub bytes: u64,
+    /// The last stable offset, if it is below the high watermark.
+    #[n(3)]
+    pub last_stable_offset: Option<u64>,
 }
 
 /// The error for one partition of a request; the other partitions may have succeeded.

@@ -11,7 +11,8 @@ fn requests() -> [(Request, &'static str); 3] {
         FetchPart { partition: 1, offset: 2, max_bytes: 3 },
         FetchPart { partition: u64::MAX, offset: 300, max_bytes: 70_000 },
     ];
-    let fetch = Fetch { partitions: parts, min_bytes: 4, max_bytes: 5, wait_ms: 6 };
+    let fetch =
+        Fetch { partitions: parts, min_bytes: 4, max_bytes: 5, wait_ms: 6, isolation: None };
     let queries = [OffsetSpec::Earliest, OffsetSpec::Latest, OffsetSpec::Timestamp(-1)];
     let queries = queries.into_iter().map(|at| OffsetQuery { partition: 7, at }).collect();
     [
@@ -31,9 +32,11 @@ fn responses() -> [(Response, &'static str); 3] {
         leader_epoch: 3,
         next_offset: 4,
         batches: 5,
+        ..Fetched::default()
     };
-    let found = Found { offset: Some(1), timestamp_ms: None, leader_epoch: 2 };
-    let size = Size { log_start_offset: 1, high_watermark: 2, bytes: 3 };
+    let found =
+        Found { offset: Some(1), timestamp_ms: None, leader_epoch: 2, last_stable_offset: None };
+    let size = Size { log_start_offset: 1, high_watermark: 2, bytes: 3, last_stable_offset: None };
     [
         (
             Response::Fetched(vec![FetchedPart::Done(fetched), Err(error).into()]),
@@ -65,6 +68,25 @@ fn response_encodings_are_frozen() {
     });
     let (encoded, frozen): (Vec<_>, Vec<_>) = encoded.into_iter().unzip();
     assert_eq!(encoded, frozen);
+}
+
+#[test]
+fn isolation_encodings_are_frozen() {
+    for (isolation, number) in [(Isolation::Committed, "01"), (Isolation::Filtered, "02")] {
+        let (partitions, isolation) = (Vec::new(), Some(isolation));
+        let request =
+            Request::Fetch(Fetch { partitions, min_bytes: 4, max_bytes: 5, wait_ms: 6, isolation });
+        assert_eq!(hex(&request.encode()), format!("018200818580040506{number}"));
+        assert_eq!(Request::decode(&request.encode()), Ok(request));
+    }
+    let (last_stable_offset, aborted) = (Some(7), Some(vec![(8, 9)]));
+    let fetched = Fetched { last_stable_offset, aborted, ..Fetched::default() };
+    let response = Response::Fetched(vec![FetchedPart::Done(fetched)]);
+    assert_eq!(
+        hex(&response.encode()),
+        "0182008181820081870000000000 07 81820809".replace(' ', "")
+    );
+    assert_eq!(Response::decode(&response.encode()), Ok(response));
 }
 
 #[test]

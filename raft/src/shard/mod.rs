@@ -119,6 +119,13 @@ impl Shard {
         (self.0.engine.clone().into_view(), self.0.progress.space())
     }
 
+    /// Returns a view of the key-value store that, unlike [`view`](Self::view), later writes do not
+    /// affect. Drop it soon: it keeps overwritten rows on disk.
+    #[must_use]
+    pub fn snapshot_view(&self) -> Arc<dyn View> {
+        self.0.engine.snapshot()
+    }
+
     /// Returns the lock that is held while this shard's rows are written; see [`ApplyLock`].
     #[must_use]
     pub fn apply_lock(&self) -> ApplyLock {

@@ -76,10 +76,11 @@ impl Session {
     }
 
     /// Opens a streaming reader with credit-based flow control.
-    pub fn reader(&self) -> (ReaderControl, ReaderOutput) {
+    pub fn reader(&self, isolation: fetch::Isolation) -> (ReaderControl, ReaderOutput) {
         self.caller.count(Verb::OpenReader, None);
         let caller = self.caller.clone();
-        self.services.log.reader(Box::new(move |topic| caller.authorize_verb(Verb::Fetch, topic)))
+        let may_read = move |topic: &str| caller.authorize_verb(Verb::Fetch, topic);
+        self.services.log.reader(Box::new(may_read), isolation)
     }
 
     /// Looks up offsets: earliest, latest, or by timestamp.

@@ -127,8 +127,14 @@ async fn read_and_write(session: &Session) {
     let partitions = vec![PartitionRecords { topic: x(), partition: 0, data }];
     let produce = produce::Request { acks: Acks::Quorum, timeout, routing, partitions };
     let partitions = vec![at("x", 0, 0)];
-    let fetch =
-        fetch::Request { partitions, min_bytes: 1, max_bytes: 0, max_wait: timeout, routing };
+    let fetch = fetch::Request {
+        partitions,
+        min_bytes: 1,
+        max_bytes: 0,
+        max_wait: timeout,
+        routing,
+        isolation: fetch::Isolation::Uncommitted,
+    };
     let query = offsets::Query { topic: x(), partition: 0, at: offsets::OffsetSpec::Latest };
     if let Ok(produced) = session.produce(produce) {
         produced.await;

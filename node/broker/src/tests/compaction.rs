@@ -15,6 +15,8 @@ use crate::subscriptions::{PartitionPosition, SubscribeParams, SubscriptionOutpu
 use crate::topics::NewTopic;
 use crate::{Kind, Routing, testing};
 
+mod transactions;
+
 /// The setting with which any dirty batch starts a sweep.
 const EAGER: (&str, &str) = ("compaction_lag_ms_max", "1000");
 

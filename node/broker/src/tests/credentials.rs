@@ -233,7 +233,14 @@ async fn locking_a_user_ends_a_waiting_fetch_and_request() {
     let (ann, wait) = (node.log_in(ANN).await, Duration::from_secs(20));
     let partition = FetchPartition { topic: "t".to_owned(), partition: 0, offset: 0, max_bytes: 0 };
     let (partitions, routing) = (vec![partition], Routing::Forward);
-    let fetch = fetch::Request { partitions, min_bytes: 1, max_bytes: 0, max_wait: wait, routing };
+    let fetch = fetch::Request {
+        partitions,
+        min_bytes: 1,
+        max_bytes: 0,
+        max_wait: wait,
+        routing,
+        isolation: fetch::Isolation::Uncommitted,
+    };
     let message = NewMessage::default();
     let request = Request { queue: "q".to_owned(), message, timeout: wait, reservation: None };
     let locking = sleep(PAUSE).then(|()| node.alter(lock("ann")));

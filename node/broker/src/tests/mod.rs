@@ -27,6 +27,7 @@ mod full_disk;
 mod groups;
 mod health;
 mod idle;
+mod isolation;
 mod logins;
 mod metrics;
 mod names;

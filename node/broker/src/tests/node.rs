@@ -229,6 +229,7 @@ impl TestNode {
             min_bytes: 1,
             max_bytes: 0,
             max_wait,
+            isolation: fetch::Isolation::Uncommitted,
             routing: Routing::Forward,
         };
         let response = self.session.fetch(request).await.expect("the request is valid");

@@ -11,6 +11,7 @@ use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Family, key};
 
 use super::node::{BEGIN_MS, TestNode, at, eventually, node, node_on, node_with, record, records};
+use crate::fetch::Isolation;
 use crate::offsets::{OffsetSpec, Query};
 use crate::records::DeleteTarget;
 use crate::{Code, Kind, Options, Routing};
@@ -133,7 +134,7 @@ async fn a_stream_reads_partitions_round_robin_within_its_credit() {
             node.produce("t", partition, vec![record(&value)]).await.expect("write succeeds");
         }
     }
-    let (control, mut output) = node.session.reader();
+    let (control, mut output) = node.session.reader(Isolation::Uncommitted);
     control.open(at("t", 0, 0)).expect("open");
     control.open(at("t", 1, 1)).expect("open");
     assert!(tokio::time::timeout(Duration::from_millis(50), output.next()).await.is_err());

@@ -3,12 +3,14 @@
 //! * [`produce`], [`fetch`], [`offsets`], [`records`]: the data path
 //! * [`subscriptions`]: filtered records of all topics that match a pattern
 //! * `producers`: ids for idempotent producers; `producer_state`: their state in a partition
+//! * `isolation`: hides open and aborted transactions from readers
 //! * `compaction`: removes overwritten records from compacted topics
 //! * `traffic`: record and byte counters per topic
 //! * `serve`: handles these requests on the shard leader
 
 mod compaction;
 pub mod fetch;
+mod isolation;
 mod metrics;
 pub mod offsets;
 pub mod produce;

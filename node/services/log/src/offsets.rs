@@ -16,6 +16,8 @@ pub enum OffsetSpec {
     Earliest,
     /// The high watermark.
     Latest,
+    /// The first offset of the oldest open transaction, or the high watermark if there is none.
+    LastStable,
     /// The first record at or after this timestamp, in milliseconds since the Unix epoch.
     Timestamp(i64),
     /// The record with the highest timestamp.
@@ -48,6 +50,32 @@ pub struct FoundOffset {
     /// The current leader epoch (the shard's Raft term). For a lookup by leader epoch, it is the
     /// epoch that was found instead.
     pub leader_epoch: u64,
+    /// The last stable offset, if an open transaction keeps it below the high watermark.
+    pub last_stable_offset: Option<u64>,
+}
+
+impl FoundOffset {
+    fn new(at: OffsetSpec, found: wire::Found) -> Self {
+        let wire::Found { offset, timestamp_ms, leader_epoch, last_stable_offset } = found;
+        let offset = offset.map(|offset| (offset, timestamp_ms));
+        let found = Self { offset, leader_epoch, last_stable_offset };
+        if at == OffsetSpec::LastStable { found.read_committed(at) } else { found }
+    }
+
+    /// Converts the result of looking up `at` for a reader of committed records. Its log ends at
+    /// the last stable offset, so a search finds no record from there on.
+    #[must_use]
+    pub fn read_committed(self, at: OffsetSpec) -> Self {
+        let Some(stable) = self.last_stable_offset else { return self };
+        let offset = match at {
+            OffsetSpec::Latest | OffsetSpec::LastStable => Some((stable, None)),
+            OffsetSpec::Timestamp(_) | OffsetSpec::Newest => {
+                self.offset.filter(|(offset, _)| *offset < stable)
+            }
+            OffsetSpec::Earliest | OffsetSpec::EpochEnd(_) | OffsetSpec::Offset(_) => self.offset,
+        };
+        Self { offset, ..self }
+    }
 }
 
 impl Log {
@@ -91,7 +119,7 @@ impl Log {
             match response {
                 Ok(found) => {
                     for ((at, _), found) in indexed_partitions.into_iter().zip(found) {
-                        let found = found.map(FoundOffset::from);
+                        let found = found.map(|found| FoundOffset::new(queries[at].at, found));
                         outcomes[at] = Some(found.map_err(|error| with_partition(at, error)));
                     }
                 }
@@ -111,18 +139,12 @@ impl From<OffsetSpec> for wire::OffsetSpec {
     fn from(at: OffsetSpec) -> Self {
         match at {
             OffsetSpec::Earliest => Self::Earliest,
-            OffsetSpec::Latest => Self::Latest,
+            // Every response includes the last stable offset.
+            OffsetSpec::Latest | OffsetSpec::LastStable => Self::Latest,
             OffsetSpec::Timestamp(time) => Self::Timestamp(time),
             OffsetSpec::Newest => Self::Newest,
             OffsetSpec::EpochEnd(epoch) => Self::EpochEnd(epoch),
             OffsetSpec::Offset(offset) => Self::Offset(offset),
         }
-    }
-}
-
-impl From<wire::Found> for FoundOffset {
-    fn from(found: wire::Found) -> Self {
-        let offset = found.offset.map(|offset| (offset, found.timestamp_ms));
-        Self { offset, leader_epoch: found.leader_epoch }
     }
 }

@@ -2,7 +2,8 @@
 
 use kontiki_shards::Error;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_state::partition::{ProducerState, read};
+use kontiki_state::partition::transaction::OpenTransaction;
+use kontiki_state::partition::{PartitionState, ProducerState, read};
 use kontiki_storage::id::ProducerId;
 use tokio::time::Instant;
 
@@ -22,15 +23,19 @@ pub struct ProducerInfo {
     pub last_sequence: i32,
     /// Time of the producer's last append, in milliseconds since the Unix epoch.
     pub last_append_ms: i64,
+    /// First offset of the producer's open transaction, if that has records in the partition.
+    pub transaction_start_offset: Option<u64>,
 }
 
 impl ProducerInfo {
-    fn from_state((id, state): (ProducerId, ProducerState)) -> Self {
+    fn new(id: ProducerId, state: &ProducerState, open: &[OpenTransaction]) -> Self {
+        let transaction = open.iter().find(|open| open.producer.id == id);
         Self {
             id: id.0,
             epoch: state.epoch.0,
             last_sequence: state.last().last_sequence().0,
             last_append_ms: state.last_append_ms(),
+            transaction_start_offset: transaction.and_then(|open| Some(open.first_offset?.0)),
         }
     }
 }
@@ -53,12 +58,14 @@ impl Log {
         let replica = replica.ok_or_else(not_leader).map_err(with_partition)?;
         let (deadline, started) = (node.default_deadline(), Instant::now());
         let reading = ReadContext { node, replica: &replica, deadline, started };
-        let found = reading
+        let (state, producers) = reading
             .read_confirmed(|view, space| {
-                read::producers(view, space, location.partition, PRODUCERS_MAX)
+                let state = read::partition(view, space, location.partition)?;
+                Ok((state, read::producers(view, space, location.partition, PRODUCERS_MAX)?))
             })
             .await
             .map_err(with_partition)?;
-        Ok(found.into_iter().map(ProducerInfo::from_state).collect())
+        let open = state.as_ref().map(PartitionState::open_transactions).unwrap_or_default();
+        Ok(producers.iter().map(|(id, state)| ProducerInfo::new(*id, state, open)).collect())
     }
 }

@@ -100,6 +100,8 @@ pub(crate) async fn serve(reading: &ReadContext<'_>, ids: &[u64]) -> Result<Read
         log_start_offset: state.log_start_offset.0,
         high_watermark: state.log_end_offset.0,
         bytes: state.bytes,
+        last_stable_offset: Some(state.last_stable_offset().0)
+            .filter(|stable| *stable < state.log_end_offset.0),
     };
     let parts = states.into_iter().map(|state| state.map(size).into()).collect();
     Ok(Response::Sizes(parts).into())

@@ -2,8 +2,8 @@
 
 use super::{Random, TIME, TestRecord, batch_of, compressible, parse, resealed};
 use crate::{
-    Batch, BatchHeader, Compression, Decompressor, Limits, Producer, Record, Retained,
-    validate_records,
+    Batch, BatchBuilder, BatchHeader, Compression, Decompressor, Limits, Producer, Record,
+    Retained, validate_records,
 };
 
 const PRODUCER: Option<Producer> = Some(Producer { id: 7, epoch: 2, base_sequence: 40 });
@@ -50,6 +50,17 @@ fn retain_keeps_the_log_append_time() {
     let batch = batch_of(&compressible(3), Compression::None, None).with_log_append_time(5);
     let kept = sparse(&batch, &[1]);
     assert_eq!((kept.header().max_timestamp, records(&kept)[0].timestamp), (5, 5));
+}
+
+#[test]
+fn retain_keeps_the_transactional_flag() {
+    let mut builder = BatchBuilder::new(Limits::default());
+    for value in [b"a", b"b"] {
+        builder.push(TIME, None, Some(value), &[]).unwrap();
+    }
+    let batch = builder.finish_transactional(Compression::None, PRODUCER.unwrap()).unwrap();
+    let header = *sparse(&batch, &[1]).header();
+    assert_eq!((header.transactional, header.control, header.producer), (true, false, PRODUCER));
 }
 
 #[test]

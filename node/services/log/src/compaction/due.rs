@@ -2,7 +2,7 @@
 
 use kontiki_shards::Error;
 use kontiki_state::partition::{PartitionState, read};
-use kontiki_state::settings::{Ratio, Settings, UNLIMITED};
+use kontiki_state::settings::{Ratio, UNLIMITED};
 use kontiki_storage::id::Offset;
 
 use super::replica::Replica;
@@ -13,40 +13,49 @@ pub(super) async fn due_state(
     now_ms: i64,
 ) -> Result<Option<PartitionState>, Error> {
     let Some(state) = replica.state().await? else { return Ok(None) };
-    let is_due = state.tombstones_due(now_ms) || is_dirty(replica, &state, now_ms).await?;
+    let is_due = has_expired(&state, now_ms) || is_dirty(replica, &state, now_ms).await?;
     Ok(is_due.then_some(state))
 }
 
-/// Whether a batch is older than the minimum lag.
-pub(super) fn is_sweepable(batch: &read::Batch, settings: &Settings, now_ms: i64) -> bool {
+/// Whether a sweep would remove the oldest tombstone or marker. The last stable record stays.
+fn has_expired(state: &PartitionState, now_ms: i64) -> bool {
+    let first = state.compaction.as_ref().and_then(|compaction| compaction.first_tombstone);
+    state.tombstones_due(now_ms)
+        && first.is_some_and(|first| first.0 + 1 < state.last_stable_offset().0)
+}
+
+/// Whether a batch is below the last stable offset, and older than the minimum lag.
+pub(super) fn is_sweepable(batch: &read::Batch, state: &PartitionState, now_ms: i64) -> bool {
+    let lag_ms_min = state.settings.compaction_lag_ms_min;
     // Without a minimum lag, ignore the time: an append time can be ahead of `now_ms`.
-    settings.compaction_lag_ms_min <= 0 || age_ms(batch, now_ms) >= settings.compaction_lag_ms_min
+    batch.next_offset() <= state.last_stable_offset()
+        && (lag_ms_min <= 0 || age_ms(batch, now_ms) >= lag_ms_min)
 }
 
 fn age_ms(batch: &read::Batch, now_ms: i64) -> i64 {
     now_ms.saturating_sub(batch.row.append_time)
 }
 
-/// Whether the dirty batches that are older than the minimum lag reach the dirty ratio or the
-/// maximum lag.
+/// Whether the sweepable dirty batches reach the dirty ratio or the maximum lag.
 async fn is_dirty(replica: &Replica, state: &PartitionState, now_ms: i64) -> Result<bool, Error> {
     let (settings, from, end) = (&state.settings, state.dirty_from(), state.log_end_offset);
     let has_ratio = settings.dirty_ratio_min.is_reached(state.dirty_bytes(), state.bytes);
     let has_lag_max = settings.compaction_lag_ms_max != UNLIMITED;
-    if from >= end || !(has_ratio || has_lag_max) {
+    let stable = state.last_stable_offset();
+    if from >= stable || !(has_ratio || has_lag_max) {
         return Ok(false);
     }
     let Some(oldest) = replica.batch_from(from).await? else { return Ok(false) };
-    if !is_sweepable(&oldest, settings, now_ms) {
+    if !is_sweepable(&oldest, state, now_ms) {
         return Ok(false);
     }
     if has_lag_max && age_ms(&oldest, now_ms) >= settings.compaction_lag_ms_max {
         return Ok(true);
     }
-    if !has_ratio || settings.compaction_lag_ms_min <= 0 {
+    if !has_ratio || (settings.compaction_lag_ms_min <= 0 && stable == end) {
         return Ok(has_ratio);
     }
-    // Batches within the minimum lag do not count toward the ratio. Otherwise they could keep it
+    // Batches that cannot be swept yet do not count toward the ratio. Otherwise they could keep it
     // reached, and every check would start a sweep of the whole log for a few new batches.
     let clean_bytes = state.bytes.saturating_sub(state.dirty_bytes());
     let records = records_for_ratio(
@@ -56,7 +65,7 @@ async fn is_dirty(replica: &Replica, state: &PartitionState, now_ms: i64) -> Res
         end.0 - from.0,
     );
     let needed = replica.batch_from(Offset(from.0 + records - 1)).await?;
-    Ok(needed.is_some_and(|batch| is_sweepable(&batch, settings, now_ms)))
+    Ok(needed.is_some_and(|batch| is_sweepable(&batch, state, now_ms)))
 }
 
 /// Estimates how many of the `records` dirty records reach `ratio`, assuming equal sizes. Returns 1

@@ -7,15 +7,16 @@ use kontiki_raft::Shard;
 use kontiki_records::Batch;
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadContext, StorageResult};
+use kontiki_shards::wire::Isolation;
 use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions, Routing, is_ready_leader, memory};
-use kontiki_state::partition::read::{self, BatchReadPlan, FetchLimit};
+use kontiki_state::partition::read::{self, AbortedRange, BatchReadPlan, FetchLimit};
 use kontiki_state::partition::{Command, PartitionState, Reply};
 use kontiki_state::shard::{self, decode_outcome};
-use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
 use tokio::time::Instant;
+
+use crate::isolation::{BatchKind, IsolatedView, Outcomes};
 
 /// The size of the pages in which a sweep reads the log.
 const PAGE: FetchLimit = FetchLimit { bytes_max: 1 << 20, rows_max: 256 };
@@ -30,9 +31,17 @@ pub(super) struct Replica {
 
 /// Consecutive batches of a partition.
 pub(super) struct Page {
-    /// Each batch's row, and its records if they were requested.
-    pub(super) batches: Vec<(read::Batch, Option<Batch>)>,
+    pub(super) batches: Vec<PageBatch>,
     _memory: memory::Share,
+}
+
+/// One batch of a [`Page`].
+pub(super) struct PageBatch {
+    pub(super) stored: read::Batch,
+    /// Valid only for a batch that was below the last stable offset before the page was read.
+    pub(super) kind: BatchKind,
+    /// The records of a [`BatchKind::Data`] batch, if they were requested.
+    pub(super) records: Option<Batch>,
 }
 
 /// Returns the error that ends a sweep after a concurrent change.
@@ -56,11 +65,11 @@ impl Replica {
         ReadContext { node: &self.node, replica: &self.shard, deadline, started }
     }
 
-    fn read_state(&self, view: &dyn View, space: Space) -> StorageResult<Option<PartitionState>> {
+    fn read_state(&self, rows: &mut IsolatedView<'_>) -> StorageResult<Option<PartitionState>> {
         if !is_ready_leader(&self.shard) || self.node.is_stopping() {
             return Ok(None);
         }
-        let state = read::partition(view, space, self.partition)?;
+        let state = rows.partition(self.partition)?;
         Ok(state.filter(|state| state.is_live() && state.settings.cleanup_policy.compacts()))
     }
 
@@ -68,7 +77,14 @@ impl Replica {
     /// this node is stopping or is not the leader.
     pub(super) async fn state(&self) -> Result<Option<PartitionState>, Error> {
         let context = self.context();
-        let found = context.read_rows(|view, space| self.read_state(view, space));
+        let found = context.read_rows(|view, space| {
+            self.read_state(&mut IsolatedView::new(
+                &self.shard,
+                view,
+                space,
+                Isolation::Uncommitted,
+            ))
+        });
         context.check_corruption(found).await
     }
 
@@ -77,18 +93,34 @@ impl Replica {
         self.state().await?.ok_or_else(not_compactable)
     }
 
-    /// Returns the batch rows from `from` on, or from the log start if that is later.
-    async fn rows(&self, from: Offset, limit: FetchLimit) -> Result<Vec<read::Batch>, Error> {
+    /// Returns the batch rows from `from` on, or from the log start if that is later. Unless
+    /// `isolation` is `Uncommitted`, also returns the aborted transactions among them.
+    async fn rows(
+        &self,
+        from: Offset,
+        limit: FetchLimit,
+        isolation: Isolation,
+    ) -> Result<(Vec<read::Batch>, Vec<AbortedRange>), Error> {
         let context = self.context();
         loop {
             let found = context.read_rows(|view, space| {
-                let Some(state) = self.read_state(view, space)? else { return Ok(None) };
-                let from = from.max(state.log_start_offset);
-                read::batches_from(view, space, self.partition, &state, from, limit).map(Some)
+                let mut rows = IsolatedView::new(&self.shard, view, space, isolation);
+                let Some(state) = self.read_state(&mut rows)? else { return Ok(None) };
+                let (id, from) = (self.partition, from.max(state.log_start_offset));
+                let plan = read::batches_from(rows.view(), space, id, &state, from, limit)?;
+                let to = match &plan {
+                    BatchReadPlan::Batches(all) => {
+                        all.last().map_or(from, read::Batch::next_offset)
+                    }
+                    BatchReadPlan::AboveEnd | BatchReadPlan::BelowStart => from,
+                };
+                Ok(Some((plan, rows.aborted(id, &state, from, to)?)))
             });
-            match context.check_corruption(found).await?.ok_or_else(not_compactable)? {
-                BatchReadPlan::Batches(batches) => return Ok(batches),
-                BatchReadPlan::AboveEnd => return Ok(Vec::new()),
+            let found = context.check_corruption(found).await?;
+            let (plan, aborted) = found.ok_or_else(not_compactable)?;
+            match plan {
+                BatchReadPlan::Batches(batches) => return Ok((batches, aborted)),
+                BatchReadPlan::AboveEnd => return Ok((Vec::new(), aborted)),
                 // Retention moved the log start during the read.
                 BatchReadPlan::BelowStart => tokio::task::yield_now().await,
             }
@@ -97,11 +129,13 @@ impl Replica {
 
     /// Returns the row of the first batch that has a record at or after `from`.
     pub(super) async fn batch_from(&self, from: Offset) -> Result<Option<read::Batch>, Error> {
-        Ok(self.rows(from, FetchLimit { rows_max: 1, ..PAGE }).await?.into_iter().next())
+        let one = FetchLimit { rows_max: 1, ..PAGE };
+        let (batches, _) = self.rows(from, one, Isolation::Uncommitted).await?;
+        Ok(batches.into_iter().next())
     }
 
     /// Returns the first page of the batches in `from..end`; `None` if there are none. Loads the
-    /// records of the batches that `needs_records` selects.
+    /// records of the data batches that `needs_records` selects.
     pub(super) async fn page(
         &self,
         from: Offset,
@@ -114,14 +148,17 @@ impl Replica {
         // Keep the payloads from being deleted on disk between reading a row and its payload.
         let _pin = self.node.payloads.pin();
         let (mut batches, mut bytes) = (Vec::new(), 0);
-        for stored in self.rows(from, PAGE).await? {
+        let (rows, aborted) = self.rows(from, PAGE, Isolation::Committed).await?;
+        let outcomes = Outcomes::new(aborted);
+        for stored in rows {
             if stored.base_offset >= end {
                 break;
             }
-            let records =
-                if needs_records(&stored) { Some(self.load(&stored).await?) } else { None };
+            let kind = outcomes.kind(&stored);
+            let is_needed = kind == BatchKind::Data && needs_records(&stored);
+            let records = if is_needed { Some(self.load(&stored).await?) } else { None };
             bytes += records.as_ref().map_or(0, |batch| batch.bytes().len());
-            batches.push((stored, records));
+            batches.push(PageBatch { stored, kind, records });
         }
         if batches.is_empty() {
             return Ok(None);

@@ -1,6 +1,7 @@
 //! One sweep of a partition: maps the keys of the dirty batches, rewrites the log up to the end of
 //! the map, and records that end in the partition's state.
 
+use std::collections::BTreeSet;
 use std::mem;
 
 use kontiki_records::{Batch, Decompressor, RecordRef, Retained};
@@ -8,13 +9,14 @@ use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Command, PartitionState, read};
-use kontiki_storage::id::Offset;
+use kontiki_storage::id::{Offset, ProducerId};
 
 use super::due;
 use super::key_map::KeyMap;
-use super::replica::Replica;
+use super::replica::{PageBatch, Replica};
 use super::rewrite::{Change, PendingChanges};
 use super::throttle::Throttle;
+use crate::isolation::BatchKind;
 use crate::metrics::CompactionMetrics;
 
 /// Sweeps a partition, if a sweep is still due.
@@ -39,20 +41,21 @@ struct Plan {
     keys: KeyMap,
     /// The offsets in `keys`, in ascending order.
     newest: Vec<Offset>,
-    /// From this offset up to `end`, every record has a key that is in `keys`.
+    /// From this offset up to `end`, every committed record has a key that is in `keys`.
     keyed_from: Offset,
     /// The end of the mapped batches.
     end: Offset,
-    /// Tombstones below this offset are removed.
+    /// Tombstones, and markers of transactions without batches, are removed below this offset.
     horizon: Offset,
-    /// The log end offset when the sweep started.
-    log_end: Offset,
+    /// The last stable offset when the sweep started. The record before it stays, so that readers
+    /// of committed records reach their end of the log too.
+    stable_end: Offset,
 }
 
 impl Plan {
     fn keeps(&self, offset: Offset, record: &RecordRef<'_>) -> bool {
         let Some(key) = record.key else { return true };
-        if offset.0 + 1 == self.log_end.0 {
+        if offset.0 + 1 == self.stable_end.0 {
             return true;
         }
         if mutant::is(Mutant::CompactionDropsLatest) && offset.0 % 5 == 2 {
@@ -62,7 +65,7 @@ impl Plan {
         !((record.value.is_none() && is_expired) || self.keys.has_newer(key, offset))
     }
 
-    /// Whether all records of a batch are known to be superseded, without reading them.
+    /// Whether all records of a data batch are known to be superseded, without reading them.
     fn is_superseded(&self, batch: &read::Batch) -> bool {
         let (from, to) = (batch.base_offset, batch.next_offset());
         let next = self.newest.get(self.newest.partition_point(|offset| *offset < from));
@@ -75,7 +78,25 @@ impl Plan {
 struct Kept {
     first_base_offset: Option<Offset>,
     bytes: u64,
+    /// The first tombstone or marker that stays only because it has not expired, or is last.
     first_tombstone: Option<Offset>,
+    /// The producers that have a kept batch in a transaction whose marker is still ahead.
+    transactions: BTreeSet<ProducerId>,
+}
+
+impl Kept {
+    /// Whether a marker stays. A marker that stays for its transaction's batches does not make a
+    /// sweep due: the sweep that removes the last of them also reaches the marker.
+    fn keeps_marker(&mut self, plan: &Plan, marker: &read::Batch, producer: ProducerId) -> bool {
+        if self.transactions.remove(&producer) {
+            return true;
+        }
+        let keeps = marker.base_offset >= plan.horizon || marker.next_offset() == plan.stable_end;
+        if keeps {
+            self.first_tombstone.get_or_insert(marker.base_offset);
+        }
+        keeps
+    }
 }
 
 struct Sweep<'a> {
@@ -91,7 +112,8 @@ fn offset_of(stored: &read::Batch, batch: &Batch, record: &RecordRef<'_>) -> Off
 }
 
 impl Sweep<'_> {
-    /// Maps the dirty batches, up to the minimum lag or until the map is full.
+    /// Maps the dirty batches, up to the last stable offset or the minimum lag, or until the map is
+    /// full. Aborted batches and markers supersede nothing.
     async fn map(&mut self, state: &PartitionState, now_ms: i64) -> Result<Plan, Error> {
         let replica = self.replica;
         let mut plan = Plan {
@@ -100,14 +122,18 @@ impl Sweep<'_> {
             keyed_from: state.dirty_from(),
             end: state.dirty_from(),
             horizon: state.tombstone_horizon(now_ms),
-            log_end: state.log_end_offset,
+            stable_end: state.last_stable_offset(),
         };
-        'pages: while let Some(page) = replica.page(plan.end, plan.log_end, |_| true).await? {
-            for (stored, batch) in &page.batches {
-                let is_mapped = due::is_sweepable(stored, &state.settings, now_ms)
-                    && plan.keys.has_capacity(stored.row.record_count);
-                let Some(batch) = batch.as_ref().filter(|_| is_mapped) else { break 'pages };
-                self.map_batch(&mut plan, stored, batch)?;
+        'pages: while let Some(page) = replica.page(plan.end, plan.stable_end, |_| true).await? {
+            for PageBatch { stored, records, .. } in &page.batches {
+                let fits = records.is_none() || plan.keys.has_capacity(stored.row.record_count);
+                if !fits || !due::is_sweepable(stored, state, now_ms) {
+                    break 'pages;
+                }
+                if let Some(batch) = records {
+                    self.map_batch(&mut plan, stored, batch)?;
+                }
+                plan.end = stored.next_offset();
                 self.throttle.pause_if_due().await;
             }
             self.throttle.pause().await;
@@ -131,7 +157,6 @@ impl Sweep<'_> {
                 None => plan.keyed_from = stored.next_offset(),
             }
         }
-        plan.end = stored.next_offset();
         Ok(())
     }
 
@@ -142,12 +167,10 @@ impl Sweep<'_> {
         let needs_records = |stored: &read::Batch| !plan.is_superseded(stored);
         let mut from = Offset(0);
         while let Some(page) = replica.page(from, plan.end, needs_records).await? {
-            for (stored, batch) in &page.batches {
+            for batch in &page.batches {
+                let stored = &batch.stored;
                 from = stored.next_offset();
-                let change = match batch {
-                    Some(batch) => self.filter(&plan, stored, batch, &mut kept)?,
-                    None => Some(Change::new(stored, None)),
-                };
+                let change = self.change(&plan, batch, &mut kept)?;
                 let bytes = change.as_ref().map_or(stored.row.payload.len(), Change::new_bytes);
                 if bytes > 0 {
                     kept.first_base_offset.get_or_insert(stored.base_offset);
@@ -167,7 +190,24 @@ impl Sweep<'_> {
         Ok(kept)
     }
 
-    /// Returns the change to a batch; `None` if all its records stay.
+    /// Returns the change to a batch; `None` if it stays as it is.
+    fn change(
+        &mut self,
+        plan: &Plan,
+        PageBatch { stored, kind, records }: &PageBatch,
+        kept: &mut Kept,
+    ) -> Result<Option<Change>, Error> {
+        let keeps = match (*kind, records) {
+            (BatchKind::Data, Some(batch)) => return self.filter(plan, stored, batch, kept),
+            (BatchKind::Data, None) => false,
+            // The marker of the last stable batch is beyond this sweep, so it stays too.
+            (BatchKind::Aborted, _) => stored.next_offset() == plan.stable_end,
+            (BatchKind::Marker(producer), _) => kept.keeps_marker(plan, stored, producer),
+        };
+        Ok((!keeps).then(|| Change::new(stored, None)))
+    }
+
+    /// Returns the change to a data batch; `None` if all its records stay.
     fn filter(
         &mut self,
         plan: &Plan,
@@ -183,6 +223,9 @@ impl Sweep<'_> {
             }
             keeps
         })?;
+        if batch.header().transactional && retained != Retained::None {
+            kept.transactions.extend(stored.row.producer.map(|producer| producer.id));
+        }
         Ok(match retained {
             Retained::All => None,
             Retained::None => Some(Change::new(stored, None)),
@@ -208,7 +251,7 @@ impl Sweep<'_> {
             let mut from = end;
             clean_bytes = state.bytes;
             while let Some(page) = replica.page(from, state.log_end_offset, |_| false).await? {
-                for (stored, _) in &page.batches {
+                for PageBatch { stored, .. } in &page.batches {
                     from = stored.next_offset();
                     clean_bytes = clean_bytes.saturating_sub(stored.row.payload.len() as u64);
                 }

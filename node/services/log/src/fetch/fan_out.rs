@@ -17,7 +17,7 @@ use kontiki_shards::{Error, Routing};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
-use super::{ByteBudget, FetchedRecords, Request};
+use super::{ByteBudget, FetchedRecords, Isolation, Request, wire_isolation};
 use crate::Log;
 use crate::serve::PartitionBatches;
 
@@ -54,6 +54,7 @@ type ShardResponse = (usize, Result<Vec<Result<PartitionBatches, Error>>, Error>
 struct FanOut<'a> {
     log: &'a Arc<Log>,
     routing: Routing,
+    isolation: Isolation,
     min_bytes: u32,
     max_bytes: u32,
     started: Instant,
@@ -108,6 +109,7 @@ impl<'a> FanOut<'a> {
         Ok(Self {
             log,
             routing: request.routing,
+            isolation: request.isolation,
             min_bytes,
             max_bytes,
             started,
@@ -137,6 +139,7 @@ impl<'a> FanOut<'a> {
             min_bytes,
             max_bytes: shard_fetch.max_bytes,
             wait_ms: if wait { wait_ms } else { 0 },
+            isolation: wire_isolation(self.isolation),
         };
         let (log, shard, routing) = (Arc::clone(self.log), shard_fetch.shard, self.routing);
         let deadline = if wait { self.until } else { self.started } + self.timeout();
@@ -220,7 +223,7 @@ impl<'a> FanOut<'a> {
     }
 
     /// Whether to keep waiting: `min_bytes` is not reached, time remains, and no partition has an
-    /// error to report.
+    /// error or skipped offsets to report.
     fn should_wait(&self) -> bool {
         let good =
             |outcome: &Option<Result<PartitionBatches, Error>>| matches!(outcome, Some(Ok(_)));
@@ -228,6 +231,18 @@ impl<'a> FanOut<'a> {
         self.outcomes.iter().all(good)
             && all < u64::from(self.min_bytes)
             && Instant::now() < self.until
+            && !self.has_skipped()
+    }
+
+    /// Whether a filtered partition has advanced without returning a batch. Its leader would answer
+    /// a long poll from the same offset at once.
+    fn has_skipped(&self) -> bool {
+        let has_skipped = |(index, part): (&usize, &FetchPart)| match &self.outcomes[*index] {
+            Some(Ok(found)) => found.batches.is_empty() && found.fetched.next_offset > part.offset,
+            Some(Err(_)) | None => false,
+        };
+        let mut parts = self.shard_fetches.iter().flat_map(|it| it.indexes.iter().zip(&it.parts));
+        self.isolation == Isolation::Filtered && parts.any(has_skipped)
     }
 
     fn buffered_bytes(&self, at: usize) -> u64 {

@@ -44,6 +44,20 @@ fn first_batch_is_kept_and_next_offset_never_decreases() {
     assert_eq!(batch_counts_and_offsets(&outcomes), [(1, 100), (0, 5)]);
 }
 
+#[test]
+fn a_trimmed_partition_lists_the_aborted_transactions_of_its_remaining_batches() {
+    let with_aborted = |batches| {
+        let aborted = vec![(9, 2), (8, 6), (9, 7)];
+        Ok(FetchedRecords { batches, next_offset: 8, aborted, ..FetchedRecords::default() })
+    };
+    let three = (5..8).map(|offset| batch(offset, 50)).collect();
+    let mut outcomes = [with_aborted(three), with_aborted(vec![batch(5, 500)])];
+    trim_to_limit(&mut outcomes, &[5, 5], 200, 0);
+    assert_eq!(batch_counts_and_offsets(&outcomes), [(2, 7), (0, 5)]);
+    let aborted = outcomes.map(|outcome| outcome.expect("no error").aborted);
+    assert_eq!(aborted, [vec![(9, 2), (8, 6)], vec![]]);
+}
+
 fn request(count: usize) -> Request {
     let partition = super::super::FetchPartition {
         topic: "t".to_owned(),
@@ -57,6 +71,7 @@ fn request(count: usize) -> Request {
         max_bytes: 0,
         max_wait: Duration::ZERO,
         routing: Routing::Forward,
+        isolation: Isolation::Uncommitted,
     }
 }
 

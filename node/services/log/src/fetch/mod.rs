@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::options::bounds;
+pub use kontiki_shards::wire::Isolation;
 use kontiki_shards::{Error, Routing};
 use tokio::time::Instant;
 
@@ -43,6 +44,8 @@ pub struct Request {
     pub max_wait: Duration,
     /// Whether the request may be forwarded to a leader on another node.
     pub routing: Routing,
+    /// Determines which records of transactions are returned.
+    pub isolation: Isolation,
 }
 
 /// The batches fetched from one partition, and the partition's offsets.
@@ -50,6 +53,8 @@ pub struct Request {
 pub struct FetchedRecords {
     /// Offset below which all records are durable on a quorum.
     pub high_watermark: u64,
+    /// Offset below which all transactions are committed or aborted.
+    pub last_stable_offset: u64,
     /// Offset of the oldest retained record.
     pub log_start_offset: u64,
     /// The partition's leader epoch, which is the Raft term of its shard.
@@ -57,8 +62,12 @@ pub struct FetchedRecords {
     /// Whole batches in order, with their offsets and leader epochs set. The first one may start
     /// before the requested offset. Compaction leaves gaps before, between and inside batches.
     pub batches: Vec<Bytes>,
-    /// Offset at which the next fetch continues.
+    /// Offset at which the next fetch continues. With [`Isolation::Filtered`], it is also past the
+    /// markers and aborted batches that were skipped, even if `batches` is empty.
     pub next_offset: u64,
+    /// With [`Isolation::Committed`], the producer id and first offset of each aborted transaction
+    /// that overlaps `batches`, sorted by first offset.
+    pub aborted: Vec<(u64, u64)>,
 }
 
 /// One partition of a fetch response.
@@ -80,8 +89,15 @@ impl FetchedRecords {
             // The first batch may start before the requested offset.
             self.next_offset = base_offset(next).max(from);
             self.batches.truncate(count);
+            let end = if count == 0 { 0 } else { self.next_offset };
+            self.aborted.retain(|(_, first_offset)| *first_offset < end);
         }
     }
+}
+
+/// Returns the `isolation` field of a request to a leader, which omits the default.
+fn wire_isolation(isolation: Isolation) -> Option<Isolation> {
+    (isolation != Isolation::Uncommitted).then_some(isolation)
 }
 
 /// Returns the base offset, which is the first field of a record batch.
@@ -116,8 +132,12 @@ impl Log {
     /// Creates a streaming reader, restricted to the topics that `may_read` allows. Nothing is read
     /// unless [`ReaderOutput::next`] is polled.
     #[must_use]
-    pub fn reader(self: &Arc<Self>, may_read: MayRead) -> (ReaderControl, ReaderOutput) {
-        reader::new(Arc::clone(self), may_read)
+    pub fn reader(
+        self: &Arc<Self>,
+        may_read: MayRead,
+        isolation: Isolation,
+    ) -> (ReaderControl, ReaderOutput) {
+        reader::new(Arc::clone(self), may_read, isolation)
     }
 }
 
@@ -156,10 +176,12 @@ impl From<PartitionBatches> for FetchedRecords {
     fn from(PartitionBatches { fetched, batches }: PartitionBatches) -> Self {
         Self {
             high_watermark: fetched.high_watermark,
+            last_stable_offset: fetched.last_stable_offset.unwrap_or(fetched.high_watermark),
             log_start_offset: fetched.log_start_offset,
             leader_epoch: fetched.leader_epoch,
             batches,
             next_offset: fetched.next_offset,
+            aborted: fetched.aborted.unwrap_or_default(),
         }
     }
 }

@@ -17,13 +17,18 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{FetchPartition, FetchedPartition, FetchedRecords};
+use super::{FetchPartition, FetchedPartition, FetchedRecords, Isolation, wire_isolation};
 use crate::Log;
 use crate::serve::PartitionBatches;
 
-pub(super) fn new(log: Arc<Log>, may_read: MayRead) -> (ReaderControl, ReaderOutput) {
+pub(super) fn new(
+    log: Arc<Log>,
+    may_read: MayRead,
+    isolation: Isolation,
+) -> (ReaderControl, ReaderOutput) {
     let shared = Arc::new(Shared { state: Mutex::default(), changed: Notify::new() });
-    let control = ReaderControl { log: Arc::clone(&log), shared: Arc::clone(&shared), may_read };
+    let control =
+        ReaderControl { log: Arc::clone(&log), shared: Arc::clone(&shared), may_read, isolation };
     (control, ReaderOutput { log, shared, probes: FuturesUnordered::new(), reading: None })
 }
 
@@ -33,6 +38,7 @@ pub struct ReaderControl {
     log: Arc<Log>,
     shared: Arc<Shared>,
     may_read: MayRead,
+    isolation: Isolation,
 }
 
 /// Checks that the client may read a topic.
@@ -75,6 +81,7 @@ struct Cursor {
     partition: u32,
     offset: u64,
     max_bytes: u32,
+    isolation: Isolation,
 }
 
 /// The result of waiting until a partition can be read again: after a long poll, or after a retry
@@ -168,7 +175,11 @@ impl ReaderState {
     fn advance(&mut self, cursor_id: u64, fetched: &FetchedRecords) {
         let Some(open) = self.open.get_mut(&cursor_id) else { return };
         open.offset = fetched.next_offset;
-        if fetched.high_watermark > open.offset {
+        let end = match open.isolation {
+            Isolation::Uncommitted => fetched.high_watermark,
+            Isolation::Committed | Isolation::Filtered => fetched.last_stable_offset,
+        };
+        if end > open.offset {
             self.ready.push_back(cursor_id);
         } else {
             self.idle.push(cursor_id);
@@ -198,7 +209,7 @@ impl ReaderControl {
         (self.may_read)(&partition.topic)?;
         let max_bytes = partition.bytes_max()?;
         let FetchPartition { topic, partition, offset, max_bytes: _ } = partition;
-        let open = Cursor { topic, partition, offset, max_bytes };
+        let open = Cursor { topic, partition, offset, max_bytes, isolation: self.isolation };
         let limit = self.log.node.options.fetch.stream_partitions_max;
         self.shared.state().open(open, limit)?;
         self.shared.changed.notify_one();
@@ -231,7 +242,8 @@ impl Drop for ReaderControl {
 impl ReaderOutput {
     /// Returns the next records and the credit that they used, or the error of a partition, which
     /// is then closed. Returns `None` when the [`ReaderControl`] is dropped or the node stops.
-    /// Transient errors, such as a leader change, are retried and not reported.
+    /// Transient errors, such as a leader change, are retried and not reported. A filtered reader
+    /// also returns results without batches, if it has skipped markers or aborted batches.
     ///
     /// Cancel safe: no records are lost if the future is dropped before it completes.
     pub async fn next(&mut self) -> Option<(FetchedPartition, u32)> {
@@ -298,7 +310,7 @@ impl ReaderOutput {
         let open = state.open.get(&cursor_id)?.clone();
         let used = state.deliver(cursor_id, &fetched);
         drop(state);
-        if fetched.batches.is_empty() {
+        if fetched.batches.is_empty() && fetched.next_offset == open.offset {
             return None;
         }
         let outcome = Ok(fetched);
@@ -374,6 +386,7 @@ async fn retry_after_backoff(cursor_id: u64, open: Cursor, pause: Duration) -> P
     let unknown = FetchedRecords {
         next_offset: open.offset,
         high_watermark: u64::MAX,
+        last_stable_offset: u64::MAX,
         ..FetchedRecords::default()
     };
     ProbeResult { cursor_id, outcome: Ok(unknown) }
@@ -396,7 +409,8 @@ async fn fetch_cursor(
 
 fn fetch(partition: PartitionId, open: &Cursor, max_bytes: u32, wait_ms: u32) -> Fetch {
     let part = FetchPart { partition: partition.0, offset: open.offset, max_bytes: open.max_bytes };
-    Fetch { partitions: vec![part], min_bytes: 1, max_bytes, wait_ms }
+    let isolation = wire_isolation(open.isolation);
+    Fetch { partitions: vec![part], min_bytes: 1, max_bytes, wait_ms, isolation }
 }
 
 async fn fetch_from_shard(

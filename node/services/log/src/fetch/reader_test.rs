@@ -5,7 +5,8 @@ use bytes::Bytes;
 use super::*;
 
 fn open(topic: &str, offset: u64) -> Cursor {
-    Cursor { topic: topic.to_owned(), partition: 0, offset, max_bytes: 1_000 }
+    let isolation = Isolation::Uncommitted;
+    Cursor { topic: topic.to_owned(), partition: 0, offset, max_bytes: 1_000, isolation }
 }
 
 fn fetched(length: usize, next_offset: u64, high_watermark: u64) -> FetchedRecords {
@@ -31,6 +32,18 @@ fn credit_is_consumed_and_never_negative() {
     state.deliver(number, &fetched(400, 5, 5));
     assert_eq!(state.credit, 9_600);
     assert_eq!(state.idle, [number], "the cursor is at the high watermark");
+}
+
+#[test]
+fn a_filtered_cursor_is_idle_at_the_last_stable_offset() {
+    for (isolation, is_idle) in [(Isolation::Filtered, true), (Isolation::Uncommitted, false)] {
+        let mut state = ReaderState::default();
+        state.add_credit(100).expect("within the limit");
+        state.open(Cursor { isolation, ..open("a", 0) }, 1).expect("below the partition limit");
+        let (number, _, _) = state.next_read(500).expect("credit is available");
+        state.deliver(number, &FetchedRecords { last_stable_offset: 3, ..fetched(10, 3, 9) });
+        assert_eq!((state.idle.contains(&number), state.ready.is_empty()), (is_idle, is_idle));
+    }
 }
 
 #[test]

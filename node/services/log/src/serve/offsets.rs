@@ -12,6 +12,8 @@ use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
 
+use crate::isolation::unstable_from;
+
 /// Number of record batches that an offset search examines before it yields to other tasks.
 const STEP_ROWS: usize = 1_024;
 
@@ -28,7 +30,10 @@ pub(super) async fn find(
         let found = match state {
             Err(error) => Err(error),
             Ok(state) => {
-                let at = |offset| Found { offset: Some(offset), timestamp_ms: None, leader_epoch };
+                let last_stable_offset = unstable_from(&state);
+                let none =
+                    Found { offset: None, timestamp_ms: None, leader_epoch, last_stable_offset };
+                let at = |offset| Found { offset: Some(offset), ..none };
                 Ok(match query.at {
                     OffsetSpec::Earliest => at(state.log_start_offset.0),
                     OffsetSpec::Latest => at(state.log_end_offset.0),
@@ -36,25 +41,25 @@ pub(super) async fn find(
                         let id = PartitionId(query.partition);
                         let found = with_max_timestamp(reading, id, &state).await?;
                         let (offset, timestamp_ms) = found.unzip();
-                        Found { offset, timestamp_ms, leader_epoch }
+                        Found { offset, timestamp_ms, ..none }
                     }
                     OffsetSpec::EpochEnd(epoch) => {
                         let end = state.end_offset_for_epoch(epoch);
                         let offset = end.map(|end| end.end_offset.0);
                         let leader_epoch = end.map_or(epoch, |end| end.term);
-                        Found { offset, timestamp_ms: None, leader_epoch }
+                        Found { offset, leader_epoch, ..none }
                     }
                     OffsetSpec::Timestamp(time) => {
                         let id = PartitionId(query.partition);
                         let found = first_at_time(reading, id, &state, time).await?;
                         let (offset, timestamp_ms) = found.unzip();
-                        Found { offset, timestamp_ms, leader_epoch }
+                        Found { offset, timestamp_ms, ..none }
                     }
                     OffsetSpec::Offset(offset) => {
                         let id = PartitionId(query.partition);
                         let found = first_at_offset(reading, id, &state, offset).await?;
                         let (offset, timestamp_ms) = found.unzip();
-                        Found { offset, timestamp_ms, leader_epoch }
+                        Found { offset, timestamp_ms, ..none }
                     }
                 })
             }

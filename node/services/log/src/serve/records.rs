@@ -5,16 +5,17 @@ use kontiki_shards::leader_read::ReadOutput;
 use kontiki_shards::leader_read::{
     RECHECK_INTERVAL, ReadContext, StorageResult, deleted_error, is_purged,
 };
-use kontiki_shards::wire::{Fetch, FetchPart, Fetched, FetchedPart, Response};
+use kontiki_shards::wire::{Fetch, FetchPart, Fetched, FetchedPart, Isolation, Response};
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::partition::PartitionState;
-use kontiki_state::partition::read::{self, Batch, BatchReadPlan, FetchLimit};
+use kontiki_state::partition::read::{self, AbortedRange, Batch, BatchReadPlan, FetchLimit};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
 use tokio::time::Instant;
 
 use crate::fetch::{ByteAllowance, ByteBudget};
+use crate::isolation::{IsolatedView, VisibleBatches, readable_end, unstable_from};
 
 /// Payload bytes to read before yielding to other tasks.
 const YIELD_BYTES: usize = 1 << 20;
@@ -23,7 +24,7 @@ const YIELD_BYTES: usize = 1 << 20;
 enum PartitionPlan {
     Read {
         state: PartitionState,
-        batches: Vec<Batch>,
+        visible: VisibleBatches,
     },
     Deleted,
     OutOfRange(PartitionState),
@@ -37,8 +38,8 @@ enum PartitionPlan {
 struct FetchPlan {
     parts: Vec<PartitionPlan>,
     bytes: u64,
-    /// Whether to respond without waiting for `min_bytes`: a partition has an error, or has more
-    /// records than the response can hold.
+    /// Whether to respond without waiting for `min_bytes`: a partition has an error, has more
+    /// records than the response can hold, or has only records that the reader must skip.
     complete: bool,
     missing: bool,
 }
@@ -51,10 +52,13 @@ pub(super) async fn fetch(reading: &ReadContext<'_>, fetch: &Fetch) -> Result<Re
     let max_wait = std::time::Duration::from_millis(fetch.wait_ms.into());
     let until = (reading.started + max_wait).min(reading.deadline);
     let options = PlanOptions { rows_max, turn: node.reads.rotation() };
+    let isolation = fetch.isolation.unwrap_or_default();
+    let planned = |view: &dyn View, space: Space| {
+        plan_fetch(IsolatedView::new(reading.replica, view, space, isolation), fetch, options)
+    };
     let (mut watch, mut ticket) = (None, None);
     let plan = loop {
-        let found =
-            reading.read_confirmed(|view, space| plan_fetch(view, space, fetch, options)).await?;
+        let found = reading.read_confirmed(planned).await?;
         let now = Instant::now();
         let enough = found.complete || found.bytes >= u64::from(fetch.min_bytes);
         let is_being_created = found.missing && now < reading.creation_deadline();
@@ -93,17 +97,19 @@ struct PlanOptions {
 }
 
 fn plan_fetch(
-    view: &dyn View,
-    space: Space,
+    mut rows: IsolatedView<'_>,
     fetch: &Fetch,
     options: PlanOptions,
 ) -> StorageResult<FetchPlan> {
     let mut states = Vec::with_capacity(fetch.partitions.len());
     for part in &fetch.partitions {
-        states.push(read::partition(view, space, PartitionId(part.partition))?);
+        states.push(rows.partition(PartitionId(part.partition))?);
     }
+    let isolation = rows.isolation;
     let byte_limit = |(part, state): (&FetchPart, &Option<PartitionState>)| match state {
-        Some(state) if state.is_live() && part.offset < state.log_end_offset.0 => part.max_bytes,
+        Some(state) if state.is_live() && part.offset < readable_end(state, isolation).0 => {
+            part.max_bytes
+        }
         Some(_) | None => 0,
     };
     let wanted: Vec<u32> = fetch.partitions.iter().zip(&states).map(byte_limit).collect();
@@ -113,22 +119,21 @@ fn plan_fetch(
     while let Some((at, allowed)) = budget.next() {
         let part = &fetch.partitions[at];
         let state = states[at].take();
-        let found = plan_partition(view, space, part, state, allowed, options.rows_max)?;
-        budget.consume(plan.add(part, &found));
+        let found = plan_partition(&rows, part, state, allowed, options.rows_max)?;
+        budget.consume(plan.add(part, &found, isolation));
         plan.parts[at] = found;
     }
     Ok(plan)
 }
 
 fn plan_partition(
-    view: &dyn View,
-    space: Space,
+    rows: &IsolatedView<'_>,
     part: &FetchPart,
     state: Option<PartitionState>,
     allowed: ByteAllowance,
     rows_max: usize,
 ) -> StorageResult<PartitionPlan> {
-    let id = PartitionId(part.partition);
+    let (view, space, id) = (rows.view(), rows.space, PartitionId(part.partition));
     let Some(state) = state else {
         return Ok(if is_purged(view, space, id)? {
             PartitionPlan::Deleted
@@ -146,17 +151,18 @@ fn plan_partition(
     if state.check_offset(id, offset).is_err() {
         return Ok(PartitionPlan::OutOfRange(state));
     }
-    if allowed.bytes == 0 || offset == state.log_end_offset {
-        return Ok(PartitionPlan::Read { state, batches: Vec::new() });
+    if allowed.bytes == 0 || offset >= readable_end(&state, rows.isolation) {
+        return Ok(PartitionPlan::Read { state, visible: VisibleBatches::empty(offset) });
     }
     let limit = FetchLimit { bytes_max: allowed.bytes, rows_max };
     match read::batches_from(view, space, id, &state, offset, limit)? {
-        BatchReadPlan::Batches(mut batches) => {
+        BatchReadPlan::Batches(batches) => {
+            let mut visible = rows.visible(id, &state, offset, batches)?;
             let fits = |batch: &Batch| batch.row.payload.len() as u64 <= allowed.first;
-            if !batches.first().is_none_or(fits) {
-                batches.clear();
+            if !visible.batches.first().is_none_or(fits) {
+                visible = VisibleBatches::empty(offset);
             }
-            Ok(PartitionPlan::Read { state, batches })
+            Ok(PartitionPlan::Read { state, visible })
         }
         BatchReadPlan::AboveEnd => Ok(PartitionPlan::OutOfRange(state)),
         // The requested records were just deleted. Reread the partition's state to report its new
@@ -170,7 +176,7 @@ fn plan_partition(
 
 impl FetchPlan {
     /// Adds one partition's result to this fetch plan, and returns the size of its batches.
-    fn add(&mut self, requested: &FetchPart, part: &PartitionPlan) -> u64 {
+    fn add(&mut self, requested: &FetchPart, part: &PartitionPlan, isolation: Isolation) -> u64 {
         match part {
             PartitionPlan::Missing => {
                 self.missing = true;
@@ -180,12 +186,14 @@ impl FetchPlan {
                 self.complete = true;
                 0
             }
-            PartitionPlan::Read { state, batches } => {
+            PartitionPlan::Read { state, visible: VisibleBatches { batches, next, .. } } => {
                 let bytes = batches.iter().map(|batch| batch.row.payload.len() as u64).sum();
                 self.bytes += bytes;
                 // Respond at once if the partition has more records than this fetch can return.
-                let next = batches.last().map_or(requested.offset, |last| last.next_offset().0);
-                self.complete |= next < state.log_end_offset.0;
+                self.complete |= *next < readable_end(state, isolation);
+                // Also report skipped offsets at once, because the reader may wait for the end.
+                let has_skipped = batches.is_empty() && next.0 > requested.offset;
+                self.complete |= has_skipped && isolation == Isolation::Filtered;
                 bytes
             }
         }
@@ -211,9 +219,9 @@ async fn respond(
             }
             PartitionPlan::Missing => Err(reading.missing_error(requested.partition)),
             PartitionPlan::OutOfRange(state) => Err(out_of_range(requested.offset, &state)),
-            PartitionPlan::Read { state, batches } => {
+            PartitionPlan::Read { state, visible: VisibleBatches { batches, next, aborted } } => {
                 let count = u32::try_from(batches.len()).expect("bounded by rows_max");
-                let next = batches.last().map_or(requested.offset, |last| last.next_offset().0);
+                let start = |range: &AbortedRange| (range.producer.0, range.first_offset.0);
                 for batch in batches {
                     let bytes = reading.batch(batch).await?.into_bytes();
                     turn += bytes.len();
@@ -227,8 +235,10 @@ async fn respond(
                     high_watermark: state.log_end_offset.0,
                     log_start_offset: state.log_start_offset.0,
                     leader_epoch,
-                    next_offset: next,
+                    next_offset: next.0,
                     batches: count,
+                    last_stable_offset: unstable_from(&state),
+                    aborted: (!aborted.is_empty()).then(|| aborted.iter().map(start).collect()),
                 })
             }
         };

@@ -5,6 +5,8 @@
 //! `broker.subscribe.examined_bytes` of batches, and stops after [`EXAMINED_MAX`]. The next request
 //! continues from there. Matching records are returned uncompressed, under the same byte limit. A
 //! single batch or record may exceed that limit.
+//!
+//! Subscriptions stop at the last stable offset, and skip aborted batches and markers.
 
 use std::time::Duration;
 
@@ -17,15 +19,16 @@ use kontiki_shards::filters::{YIELD_STEPS, YieldBudget};
 use kontiki_shards::leader_read::ReadOutput;
 use kontiki_shards::leader_read::{ReadContext, StorageResult, deleted_error, is_purged};
 use kontiki_shards::wire::{
-    Attach, Positions, Response, Select, SelectPart, SelectedPart, SelectedRecords,
+    Attach, Isolation, Positions, Response, Select, SelectPart, SelectedPart, SelectedRecords,
 };
-use kontiki_state::partition::read::{self, Batch, BatchReadPlan, FetchLimit};
+use kontiki_state::partition::read::{self, BatchReadPlan, FetchLimit};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId, SubscriptionId};
 use kontiki_storage::key::Space;
 use tokio::time::Instant;
 
 use crate::Log;
+use crate::isolation::{IsolatedView, VisibleBatches};
 
 /// Maximum time that one request spends evaluating filters.
 const EXAMINED_MAX: Duration = Duration::from_millis(200);
@@ -38,7 +41,7 @@ const RECORD_WORK_BYTES: usize = 16 << 10;
 /// The batches to examine in one partition, or the partition's error.
 enum PartitionPlan {
     /// Batches starting at offset `from`; `end` is the log end offset.
-    Read { from: Offset, end: Offset, batches: Vec<Batch> },
+    Read { from: Offset, end: Offset, visible: VisibleBatches },
     /// The partition cannot be read: it was deleted, or belongs to a queue rather than a topic.
     Failed(Error),
 }
@@ -65,7 +68,10 @@ pub(super) async fn select(
     let turn = log.node.reads.rotation();
     let (mut watch, mut ticket) = (None, None);
     let plan = loop {
-        let planned = |view: &dyn View, space: Space| plan_select(log, view, space, select, turn);
+        let planned = |view: &dyn View, space: Space| {
+            let rows = IsolatedView::new(reading.replica, view, space, Isolation::Filtered);
+            plan_select(log, rows, select, turn)
+        };
         let found = reading.read_confirmed(planned).await?;
         let now = Instant::now();
         if !found.parts.is_empty() || now >= until || log.node.is_stopping() {
@@ -87,8 +93,7 @@ pub(super) async fn select(
 
 fn plan_select(
     log: &Log,
-    view: &dyn View,
-    space: Space,
+    mut rows: IsolatedView<'_>,
     select: &Select,
     turn: usize,
 ) -> StorageResult<SelectPlan> {
@@ -100,9 +105,9 @@ fn plan_select(
         let id = PartitionId(part.partition);
         let left = bytes_max.saturating_sub(plan.bytes);
         let at_most = if plan.bytes == 0 { left.max(1) } else { left };
-        if let Some(found) = plan_partition(log, view, space, *part, at_most)? {
-            if let PartitionPlan::Read { batches, .. } = &found {
-                let bytes = batches.iter().map(|batch| batch.row.payload.len() as u64);
+        if let Some(found) = plan_partition(log, &mut rows, *part, at_most)? {
+            if let PartitionPlan::Read { visible, .. } = &found {
+                let bytes = visible.batches.iter().map(|batch| batch.row.payload.len() as u64);
                 plan.bytes += bytes.sum::<u64>();
             }
             plan.parts.push((id, found));
@@ -115,13 +120,14 @@ fn plan_select(
 /// `None` if the partition has nothing new.
 fn plan_partition(
     log: &Log,
-    view: &dyn View,
-    space: Space,
+    rows: &mut IsolatedView<'_>,
     part: SelectPart,
     bytes_max: u64,
 ) -> StorageResult<Option<PartitionPlan>> {
     let id = PartitionId(part.partition);
-    let Some(state) = read::partition(view, space, id)? else {
+    let state = rows.partition(id)?;
+    let (view, space) = (rows.view(), rows.space);
+    let Some(state) = state else {
         // The partition may still be being created.
         let known = log.node.catalog.read(|catalog| catalog.partition(id).is_some());
         let is_deleted = !known || is_purged(view, space, id)?;
@@ -135,19 +141,19 @@ fn plan_partition(
     }
     let (start, end) = (state.log_start_offset, state.log_end_offset);
     let from = Offset(part.offset).max(start).min(end);
-    let mut batches = Vec::new();
-    if from < end && bytes_max > 0 {
+    let mut visible = VisibleBatches::empty(from);
+    if from < state.last_stable_offset() && bytes_max > 0 {
         let rows_max = log.node.options.fetch.rows_max;
         let limit = FetchLimit { bytes_max, rows_max };
         match read::batches_from(view, space, id, &state, from, limit)? {
-            BatchReadPlan::Batches(found) => batches = found,
+            BatchReadPlan::Batches(found) => visible = rows.visible(id, &state, from, found)?,
             // The offset is no longer within the log. Return no batches; the next request handles
             // the new bounds.
             BatchReadPlan::BelowStart | BatchReadPlan::AboveEnd => {}
         }
     }
-    let moved = from.0 != part.offset || !batches.is_empty();
-    Ok(moved.then_some(PartitionPlan::Read { from, end, batches }))
+    let moved = visible.next.0 != part.offset;
+    Ok(moved.then_some(PartitionPlan::Read { from, end, visible }))
 }
 
 async fn respond(
@@ -169,8 +175,8 @@ async fn respond(
         decompressed_bytes_max: log.node.options.produce.decompressed_bytes_max,
     };
     for (id, planned) in plan.parts {
-        let (from, end, batches) = match planned {
-            PartitionPlan::Read { from, end, batches } => (from, end, batches),
+        let (from, end, visible) = match planned {
+            PartitionPlan::Read { from, end, visible } => (from, end, visible),
             PartitionPlan::Failed(error) => {
                 parts.push(SelectedPart::Failed { partition: id.0, failed: error.into() });
                 continue;
@@ -193,7 +199,7 @@ async fn respond(
             end_offset: end.0,
             ..SelectedRecords::default()
         };
-        for batch in batches {
+        for batch in visible.batches {
             if budget.is_spent() {
                 break;
             }
@@ -208,6 +214,9 @@ async fn respond(
                 break;
             }
             selected.next_offset = next.0;
+        }
+        if !budget.is_spent() {
+            selected.next_offset = visible.next.0;
         }
         parts.push(SelectedPart::Done(selected));
     }
@@ -245,9 +254,6 @@ impl Budget {
     ) -> Result<Option<(Bytes, Vec<u64>)>, Error> {
         let header = batch.header();
         let base = u64::try_from(header.base_offset).unwrap_or(0);
-        if header.control {
-            return Ok(None);
-        }
         if filter.is_none() && base >= selected.next_offset {
             let count = usize::try_from(header.record_count).unwrap_or(usize::MAX);
             // Keep the record budget above 0. At 0, the caller would assume that this batch was

@@ -70,8 +70,8 @@ pub struct Lag {
     pub topic: Arc<str>,
     /// Partition number.
     pub partition: u32,
-    /// The next offset that the subscription will read and the partition's high watermark, or the
-    /// error from querying them.
+    /// The next offset that the subscription will read and the partition's last stable offset, or
+    /// the error from querying them.
     pub outcome: Result<(u64, u64), Error>,
 }
 
@@ -273,7 +273,8 @@ impl Log {
                 (Err(error), _) | (Ok(_), Some(Err(error))) => Err(error.clone()),
                 (Ok(_), None) => Err(Error::leader_timeout(&format!("shard {}", part.shard))),
                 (Ok(committed), Some(Ok(size))) => {
-                    let (first, end) = (size.log_start_offset, size.high_watermark);
+                    let first = size.log_start_offset;
+                    let end = size.last_stable_offset.unwrap_or(size.high_watermark);
                     let is_new = id.0 >= row.next_partition.0;
                     let from = if is_new || row.start == Start::Earliest { first } else { end };
                     let position = committed.get(id).copied().unwrap_or(from);

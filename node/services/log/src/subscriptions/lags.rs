@@ -35,7 +35,8 @@ const PAGE: usize = 500;
 /// A subscription's lag over a set of partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SubscriptionLag {
-    /// Number of unacknowledged offsets, including those whose records compaction has removed.
+    /// Number of unacknowledged offsets below the last stable offset, including those of markers
+    /// and of aborted or compacted records.
     pub records: u64,
     /// Append time of the oldest unacknowledged record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,
@@ -147,7 +148,7 @@ fn partition_lag(
     position: Position,
 ) -> Result<SubscriptionLag, Error> {
     let from = position.offset.max(state.log_start_offset);
-    let records = state.log_end_offset.0.saturating_sub(from.0);
+    let records = state.last_stable_offset().0.saturating_sub(from.0);
     let committed_ms = position.committed_ms;
     if records == 0 {
         return Ok(SubscriptionLag { committed_ms, ..SubscriptionLag::default() });

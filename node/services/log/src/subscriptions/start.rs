@@ -52,7 +52,8 @@ pub(super) async fn resolve(
 }
 
 /// Returns the offset that matches `at` in each partition, or the end offset if no record is that
-/// recent. End offsets are read first, so that records arriving meanwhile are not skipped.
+/// recent. End offsets are read first, so that records arriving meanwhile are not skipped. No
+/// result is above the last stable offset, so that an open transaction is later read whole.
 async fn offsets_at<F>(
     at: OffsetSpec,
     read: impl Fn(OffsetSpec) -> F,
@@ -65,7 +66,7 @@ where
     let start = |(found, end): (Result<Found, Error>, Result<Found, Error>)| match found
         .and_then(|found| if found.offset.is_some() { Ok(found) } else { end })
     {
-        Ok(found) => Ok(found.offset),
+        Ok(found) => Ok(found.offset.map(|at| at.min(found.last_stable_offset.unwrap_or(at)))),
         Err(error) if error.kind == Kind::Internal => Err(error),
         Err(_) => Ok(None),
     };
@@ -146,7 +147,9 @@ mod tests {
         let read = |at: OffsetSpec| {
             let offset = (at == OffsetSpec::Latest).then(|| end.get());
             end.set(end.get() + u64::from(at != OffsetSpec::Latest));
-            std::future::ready(Ok(vec![Ok(Found { offset, timestamp_ms: None, leader_epoch: 1 })]))
+            let found =
+                Found { offset, timestamp_ms: None, leader_epoch: 1, last_stable_offset: None };
+            std::future::ready(Ok(vec![Ok(found)]))
         };
         assert_eq!(offsets_at(OffsetSpec::Timestamp(1), read).await, Ok(vec![Some(5)]));
     }
