@@ -2,12 +2,14 @@
 //!
 //! [`v1`] is the public API; the `.proto` files in `proto/kontiki/v1` document every field.
 //! [`node`] is used only between the nodes of a cluster. The only hand-written code is [`details`],
-//! which carries a typed error in a gRPC status, and [`codec`], which encodes messages.
+//! which carries a typed error in a gRPC status, [`codec`], which encodes messages, and the
+//! [`isolation`] metadata.
 
 #![allow(missing_docs, clippy::all, clippy::pedantic)]
 
 pub mod codec;
 pub mod details;
+pub mod isolation;
 
 /// The public API, `kontiki.v1`.
 pub mod v1 {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kontiki_broker::Error;
 use kontiki_broker::fetch::{
-    ByteAllowance, ByteBudget, FetchPartition, FetchedPartition, FetchedRecords, Request,
+    ByteAllowance, ByteBudget, FetchPartition, FetchedPartition, FetchedRecords, Isolation, Request,
 };
 use kontiki_broker::options::bounds;
 use kontiki_proto::v1;
@@ -22,6 +22,7 @@ impl Service {
         &self,
         request: v1::FetchRequest,
         deadline: Deadline,
+        isolation: Isolation,
     ) -> Result<v1::FetchResponse, Status> {
         let read = async {
             let format = parse_format(request.format)?;
@@ -32,7 +33,7 @@ impl Service {
                 request.partitions.iter().map(|requested| requested.offset).collect();
             // This call needs no timeout, because the request's `max_wait` already ends by the
             // client's deadline.
-            let fetched = self.session.fetch(request).await?;
+            let fetched = self.session.fetch(Request { isolation, ..request }).await?;
             let limits = ResponseLimits {
                 response_bytes: self.options.answer_bytes_max,
                 decoded_bytes: self.options.decoded_bytes_max,
@@ -78,7 +79,14 @@ fn parse_request(
         })
         .collect::<Result<_, _>>()?;
     let routing = fields::routing(routing)?;
-    Ok(Request { partitions, min_bytes, max_bytes, max_wait, routing })
+    Ok(Request {
+        partitions,
+        min_bytes,
+        max_bytes,
+        max_wait,
+        routing,
+        isolation: Isolation::default(),
+    })
 }
 
 /// Converts one partition of a fetch request. `field` names its topic field in errors.

@@ -9,7 +9,9 @@ use std::sync::{Mutex, PoisonError};
 
 use futures_util::{Stream, StreamExt};
 use kontiki_broker::Error;
-use kontiki_broker::fetch::{FetchPartition, FetchedPartition, ReaderControl, ReaderOutput};
+use kontiki_broker::fetch::{
+    FetchPartition, FetchedPartition, Isolation, ReaderControl, ReaderOutput,
+};
 use kontiki_proto::v1;
 use kontiki_proto::v1::fetch_stream_request::Request;
 use tokio::sync::mpsc;
@@ -65,9 +67,10 @@ impl Service {
     pub(super) fn handle_fetch_stream(
         &self,
         requests: Streaming<v1::FetchStreamRequest>,
+        isolation: Isolation,
     ) -> ReceiverStream<Result<v1::FetchStreamResponse, Status>> {
         let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
-        let (control, output) = self.session.reader();
+        let (control, output) = self.session.reader(isolation);
         let service = self.clone();
         tokio::spawn(async move {
             let wire = |error| service.wire_error(error);

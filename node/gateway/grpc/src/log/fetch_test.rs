@@ -95,6 +95,7 @@ fn fetched() -> FetchedPartition {
         leader_epoch: 4,
         batches: vec![batch],
         next_offset: 9,
+        ..FetchedRecords::default()
     });
     FetchedPartition { topic: "t".to_owned(), partition: 2, outcome }
 }
@@ -119,6 +120,17 @@ fn records_are_decoded_from_the_requested_offset() {
     assert!(got.batches.is_empty() && got.error.is_none());
     assert_eq!(got.records.iter().map(|r| r.offset).collect::<Vec<_>>(), [8]);
     assert_eq!((got.topic.as_str(), got.partition, got.next_offset), ("t", 2, 9));
+}
+
+#[test]
+fn a_result_without_batches_keeps_the_skipped_offsets() {
+    for format in [v1::RecordFormat::Records, v1::RecordFormat::Batches] {
+        let outcome = Ok(FetchedRecords { next_offset: 12, ..FetchedRecords::default() });
+        let skipped = vec![FetchedPartition { outcome, ..fetched() }];
+        let limits = ResponseLimits { response_bytes: 300, decoded_bytes: 300, rotation: 0 };
+        let error = |error| crate::error::to_wire(error, |_| None);
+        assert_eq!(partition_results(skipped, &[8], format, limits, error)[0].next_offset, 12);
+    }
 }
 
 #[test]

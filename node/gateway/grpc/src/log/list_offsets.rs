@@ -1,6 +1,7 @@
 //! `ListOffsets`: looks up the earliest offset, the latest offset, or an offset by timestamp.
 
 use kontiki_broker::Error;
+use kontiki_broker::fetch::Isolation;
 use kontiki_broker::offsets::{FoundOffset, OffsetSpec, Query};
 use kontiki_proto::v1;
 use kontiki_proto::v1::list_offsets_request::{self, query};
@@ -15,16 +16,22 @@ impl Service {
         &self,
         request: v1::ListOffsetsRequest,
         deadline: Deadline,
+        isolation: Isolation,
     ) -> Result<v1::ListOffsetsResponse, Status> {
         let found = async {
             let routing = fields::routing(request.routing)?;
             let queries = parse_queries(request.queries)?;
-            let names: Vec<_> = queries.iter().map(|q| (q.topic.clone(), q.partition)).collect();
+            let names: Vec<_> =
+                queries.iter().map(|q| (q.topic.clone(), q.partition, q.at)).collect();
             let found = self.session.list_offsets(queries, routing);
             let found = deadline.within("ListOffsets", found).await?;
-            let results = names.into_iter().zip(found).map(|((topic, partition), found)| {
-                result_to_wire(topic, partition, found.map_err(|error| self.wire_error(error)))
-            });
+            let results =
+                names.into_iter().zip(found).map(|((topic, partition, at), mut found)| {
+                    if isolation != Isolation::Uncommitted {
+                        found = found.map(|found| found.read_committed(at));
+                    }
+                    result_to_wire(topic, partition, found.map_err(|error| self.wire_error(error)))
+                });
             Ok(v1::ListOffsetsResponse { results: results.collect() })
         };
         found.await.map_err(|error: Error| self.status(error))
@@ -58,7 +65,7 @@ fn result_to_wire(
     let base = list_offsets_response::Result { topic, partition, ..Default::default() };
     match found {
         Err(error) => list_offsets_response::Result { error: Some(error), ..base },
-        Ok(FoundOffset { offset, leader_epoch }) => list_offsets_response::Result {
+        Ok(FoundOffset { offset, leader_epoch, .. }) => list_offsets_response::Result {
             found: offset.is_some(),
             offset: offset.map_or(0, |(offset, _)| offset),
             timestamp_ms: offset.and_then(|(_, time)| time).unwrap_or_default(),
@@ -104,8 +111,13 @@ mod tests {
 
     #[test]
     fn not_found_differs_from_offset_0() {
-        let found =
-            |offset| result_to_wire("t".to_owned(), 1, Ok(FoundOffset { offset, leader_epoch: 3 }));
+        let found = |offset| {
+            result_to_wire(
+                "t".to_owned(),
+                1,
+                Ok(FoundOffset { offset, leader_epoch: 3, last_stable_offset: None }),
+            )
+        };
         let first = found(Some((0, Some(77))));
         assert_eq!((first.found, first.offset, first.timestamp_ms), (true, 0, 77));
         let none = found(None);

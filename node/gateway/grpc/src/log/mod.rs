@@ -1,12 +1,14 @@
 //! `kontiki.v1.Log`, with one file per method.
 //!
 //! `decode` converts record batches into individual records for clients that request that format.
+//! `isolation` parses the isolation level of a read.
 
 mod decode;
 mod delete_records;
 mod fetch;
 mod fetch_stream;
 mod init_producer;
+mod isolation;
 mod list_offsets;
 mod metadata;
 mod produce;
@@ -55,7 +57,8 @@ impl Log for Service {
 
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> RpcResult<v1::FetchResponse> {
         let deadline = Deadline::from_metadata(request.metadata());
-        self.handle_fetch(request.into_inner(), deadline).await.map(Response::new)
+        let isolation = isolation::parse(request.metadata()).map_err(|error| self.status(error))?;
+        self.handle_fetch(request.into_inner(), deadline, isolation).await.map(Response::new)
     }
 
     type FetchStreamStream = ReceiverStream<Result<v1::FetchStreamResponse, Status>>;
@@ -64,7 +67,8 @@ impl Log for Service {
         &self,
         request: Request<Streaming<v1::FetchStreamRequest>>,
     ) -> RpcResult<Self::FetchStreamStream> {
-        Ok(Response::new(self.handle_fetch_stream(request.into_inner())))
+        let isolation = isolation::parse(request.metadata()).map_err(|error| self.status(error))?;
+        Ok(Response::new(self.handle_fetch_stream(request.into_inner(), isolation)))
     }
 
     async fn list_offsets(
@@ -72,7 +76,8 @@ impl Log for Service {
         request: Request<v1::ListOffsetsRequest>,
     ) -> RpcResult<v1::ListOffsetsResponse> {
         let deadline = Deadline::from_metadata(request.metadata());
-        self.handle_list_offsets(request.into_inner(), deadline).await.map(Response::new)
+        let isolation = isolation::parse(request.metadata()).map_err(|error| self.status(error))?;
+        self.handle_list_offsets(request.into_inner(), deadline, isolation).await.map(Response::new)
     }
 
     async fn init_producer(

@@ -45,7 +45,7 @@ impl Api for DescribeProducers {
     }
 }
 
-/// Converts a producer's state; no producer has an open transaction.
+/// Converts a producer's state.
 fn producer(producer: ProducerInfo) -> ProducerState {
     ProducerState::default()
         .with_producer_id(ProducerId(producer.id.cast_signed()))
@@ -53,5 +53,7 @@ fn producer(producer: ProducerInfo) -> ProducerState {
         .with_last_sequence(producer.last_sequence)
         .with_last_timestamp(producer.last_append_ms)
         .with_coordinator_epoch(-1)
-        .with_current_txn_start_offset(-1)
+        .with_current_txn_start_offset(
+            producer.transaction_start_offset.map_or(-1, u64::cast_signed),
+        )
 }

@@ -11,8 +11,8 @@ use kontiki_broker::offsets::{FoundOffset, OffsetSpec, Query};
 use kontiki_broker::options::bounds;
 use kontiki_broker::{Error, Routing, Session};
 
-use super::check_epoch;
 use super::metadata::epoch_of_leader;
+use super::{READ_COMMITTED, check_epoch};
 use crate::api::{Api, RequestContext, Scheduling};
 use crate::error::code;
 
@@ -26,6 +26,7 @@ impl Api for ListOffsets {
     type Response = ListOffsetsResponse;
 
     async fn handle(call: RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
+        let read_committed = request.isolation_level == READ_COMMITTED;
         let mut queries = Vec::new();
         for topic in &request.topics {
             queries.extend(topic.partitions.iter().filter_map(|it| query(&topic.name, it)));
@@ -35,11 +36,13 @@ impl Api for ListOffsets {
         for topic in request.topics {
             let partition_response =
                 |requested: &ListOffsetsPartition| match parse_timestamp(requested.timestamp) {
-                    Some(_) => response(
-                        call.version,
-                        requested,
-                        outcomes.next().unwrap_or_else(missing_outcome),
-                    ),
+                    Some(at) => {
+                        let mut outcome = outcomes.next().unwrap_or_else(missing_outcome);
+                        if read_committed {
+                            outcome = outcome.map(|found| found.read_committed(at));
+                        }
+                        response(call.version, requested, outcome)
+                    }
                     // The request asks for an unsupported special offset, such as one in tiered
                     // storage. Report that there is none.
                     None => ListOffsetsPartitionResponse::default()
@@ -110,11 +113,12 @@ fn response(
         Ok(found) => found,
         Err(error) => return response.with_error_code(error.code()),
     };
-    // Only the latest offset is known to belong to the current leader epoch. For other offsets,
-    // report no epoch (-1), because a wrong one would mislead clients.
-    let is_end = parse_timestamp(requested.timestamp) == Some(OffsetSpec::Latest);
-    let epoch = if version >= 4 && is_end { epoch_of_leader(found.leader_epoch) } else { -1 };
     let Some((offset, timestamp_ms)) = found.offset else { return response };
+    // Only the high watermark is known to belong to the current leader epoch. For other offsets,
+    // report no epoch (-1), because a wrong one would mislead clients.
+    let is_end = parse_timestamp(requested.timestamp) == Some(OffsetSpec::Latest)
+        && found.last_stable_offset != Some(offset);
+    let epoch = if version >= 4 && is_end { epoch_of_leader(found.leader_epoch) } else { -1 };
     response
         .with_offset(i64::try_from(offset).unwrap_or(i64::MAX))
         .with_timestamp(timestamp_ms.unwrap_or(-1))

@@ -24,6 +24,9 @@ pub(crate) const APIS: &[ApiEntry] = &[
     ApiEntry::of::<offset_for_leader_epoch::OffsetForLeaderEpoch>(),
 ];
 
+/// The `isolation_level` of a consumer that reads only committed transactions.
+const READ_COMMITTED: i8 = 1;
+
 /// Checks the client's leader epoch against the current Raft term. A negative epoch skips the
 /// check.
 fn check_epoch(client_epoch: i32, term: u64) -> Result<(), ResponseError> {

@@ -25,6 +25,8 @@ use uuid::Uuid;
 use super::node::{Client, TestNode};
 use crate::Options;
 
+mod isolation;
+
 const TOPIC: &str = "orders";
 
 fn topic() -> TopicName {

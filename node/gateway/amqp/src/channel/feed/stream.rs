@@ -1,16 +1,16 @@
 //! Reads records for an AMQP stream consumer from partition 0 of a topic, starting at
-//! `x-stream-offset`.
+//! `x-stream-offset`. Records of open and aborted Kafka transactions are not delivered.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use amq_protocol::types::{AMQPValue, FieldTable};
 use bytes::Bytes;
-use kontiki_broker::fetch::{FetchPartition, Request};
+use kontiki_broker::fetch::{FetchPartition, FetchedRecords, Isolation, Request};
 use kontiki_broker::offsets::{OffsetSpec, Query};
 use kontiki_broker::options::bounds::{BATCH_BYTES_MAX, WAIT_MS_MAX};
 use kontiki_broker::{Code, Error, Routing, Session};
-use kontiki_records::{Batch, Limits, Record, RecordIter};
+use kontiki_records::{Batch, BatchHeader, Limits, Record, RecordIter};
 
 use super::FeedSink;
 use crate::channel::precondition_failed;
@@ -23,6 +23,8 @@ use crate::wire::fields::integer;
 const OFFSET: &str = "x-stream-offset";
 /// Size limit of one fetch; the first batch may exceed it.
 const FETCH_BYTES: u32 = 512 << 10;
+/// The search for the newest message doubles its range this many times, starting at one offset.
+const REWIND_DOUBLINGS: u32 = 16;
 
 /// Read position and filter of one stream consumer.
 pub(in crate::channel) struct StreamReader {
@@ -44,12 +46,15 @@ impl StreamReader {
         arguments: &FieldTable,
     ) -> Result<Self, AmqpError> {
         let argument = |name| arguments.inner().get(name);
-        let (at, rewind) =
+        let (at, rewinds) =
             parse_start_position(argument(OFFSET), session.wall_ms()).ok_or_else(|| {
                 let expected = "first, last, next, an offset, a timestamp or an interval like 7D";
                 precondition_failed(format_args!("invalid arg '{OFFSET}': expected {expected}"))
             })?;
-        let first = resolve_offset(session, topic, at).await?.saturating_sub(rewind);
+        let mut first = resolve_offset(session, topic, at).await?;
+        if rewinds {
+            first = Box::pin(last_message(session, topic, first)).await;
+        }
         let mut filter: Vec<_> = match argument("x-stream-filter") {
             Some(AMQPValue::FieldArray(all)) => all.as_slice().iter().map(header_text).collect(),
             one => one.into_iter().map(header_text).collect(),
@@ -106,15 +111,8 @@ impl StreamReader {
     }
 
     async fn fetch(&mut self, session: &Session) -> Result<(), Error> {
-        let (topic, offset, max_bytes) = (self.topic.clone(), self.next, FETCH_BYTES);
-        let request = Request {
-            partitions: vec![FetchPartition { topic, partition: 0, offset, max_bytes }],
-            min_bytes: 1,
-            max_bytes,
-            max_wait: Duration::from_millis(WAIT_MS_MAX.into()),
-            routing: Routing::Forward,
-        };
-        match session.fetch(request).await?.remove(0).outcome {
+        let (offset, max_wait) = (self.next, Duration::from_millis(WAIT_MS_MAX.into()));
+        match fetch_committed(session, &self.topic, offset, max_wait).await {
             Ok(fetched) => {
                 (self.first, self.next) = (offset, fetched.next_offset);
                 self.batches = fetched.batches.into();
@@ -130,6 +128,46 @@ impl StreamReader {
     }
 }
 
+async fn fetch_committed(
+    session: &Session,
+    topic: &str,
+    offset: u64,
+    max_wait: Duration,
+) -> Result<FetchedRecords, Error> {
+    let (topic, max_bytes) = (topic.to_owned(), FETCH_BYTES);
+    let request = Request {
+        partitions: vec![FetchPartition { topic, partition: 0, offset, max_bytes }],
+        min_bytes: 1,
+        max_bytes,
+        max_wait,
+        routing: Routing::Forward,
+        isolation: Isolation::Filtered,
+    };
+    session.fetch(request).await?.remove(0).outcome
+}
+
+/// Returns the offset of the newest message before `end`, which markers and aborted records can
+/// follow. If they exceed the size of a fetch, the result can be an older message, or none.
+async fn last_message(session: &Session, topic: &str, end: u64) -> u64 {
+    let mut from = end;
+    for doublings in 0..=REWIND_DOUBLINGS {
+        from = end.saturating_sub(1 << doublings);
+        // After an error, the consumer's first fetch retries or reports it.
+        let Ok(fetched) = fetch_committed(session, topic, from, Duration::ZERO).await else {
+            break;
+        };
+        let headers = fetched.batches.iter().filter_map(|batch| BatchHeader::peek(batch).ok());
+        let mut offsets = headers.map(|header| header.last_offset().cast_unsigned());
+        if let Some(last) = offsets.rfind(|offset| *offset < end) {
+            return last;
+        }
+        if from <= fetched.log_start_offset {
+            break;
+        }
+    }
+    from
+}
+
 fn records(batch: Bytes) -> Result<RecordIter, Error> {
     let limits = Limits { batch_bytes_max: BATCH_BYTES_MAX, ..Limits::default() };
     Ok(Batch::parse(batch, &limits)?.records(&limits)?)
@@ -140,33 +178,42 @@ async fn resolve_offset(session: &Session, topic: &str, at: OffsetSpec) -> Resul
     let query = |at| Query { topic: topic.to_owned(), partition: 0, at };
     // The end offset is the fallback if no record matches. Query it first, so that no record
     // appended between the two queries is skipped.
-    let queries = vec![query(OffsetSpec::Latest), query(at)];
-    for found in session.list_offsets(queries, Routing::Forward).await?.into_iter().rev() {
-        if let Some((offset, _)) = found?.offset {
+    let is_explicit = matches!(at, OffsetSpec::Offset(_));
+    // Only an explicit offset may start within an open transaction.
+    let specs = [if is_explicit { OffsetSpec::Latest } else { OffsetSpec::LastStable }, at];
+    let results = session.list_offsets(specs.map(query).into(), Routing::Forward).await?;
+    for (found, spec) in results.into_iter().zip(specs).rev() {
+        let found = if is_explicit { found? } else { found?.read_committed(spec) };
+        if let Some((offset, _)) = found.offset {
             return Ok(offset);
         }
     }
     Err(Error::internal("partition returned no end offset"))
 }
 
-/// Parses `x-stream-offset`. Returns a position in the log, and how many records before that
-/// position to start.
-fn parse_start_position(value: Option<&AMQPValue>, now_ms: i64) -> Option<(OffsetSpec, u64)> {
+/// Parses `x-stream-offset`. Returns a position in the log, and whether to start at the message
+/// before that position.
+fn parse_start_position(value: Option<&AMQPValue>, now_ms: i64) -> Option<(OffsetSpec, bool)> {
     let text = match value {
         None => "next".to_owned(),
         Some(AMQPValue::LongString(text)) => text.to_string(),
         Some(AMQPValue::Timestamp(seconds)) => {
-            return Some((OffsetSpec::Timestamp(seconds.checked_mul(1_000)?.try_into().ok()?), 0));
+            return Some((
+                OffsetSpec::Timestamp(seconds.checked_mul(1_000)?.try_into().ok()?),
+                false,
+            ));
         }
-        Some(number) => return Some((OffsetSpec::Offset(integer(number)?.try_into().ok()?), 0)),
+        Some(number) => {
+            return Some((OffsetSpec::Offset(integer(number)?.try_into().ok()?), false));
+        }
     };
     Some(match text.as_str() {
-        "first" => (OffsetSpec::Earliest, 0),
-        "last" => (OffsetSpec::Latest, 1),
-        "next" => (OffsetSpec::Latest, 0),
+        "first" => (OffsetSpec::Earliest, false),
+        "last" => (OffsetSpec::LastStable, true),
+        "next" => (OffsetSpec::LastStable, false),
         interval => (
             OffsetSpec::Timestamp(now_ms.saturating_sub(crate::topology::age_ms(interval)?).max(0)),
-            0,
+            false,
         ),
     })
 }

@@ -14,14 +14,14 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::FetchPartition as RequestedPartition;
 use kafka_protocol::messages::{ApiKey, FetchRequest};
 use kontiki_broker::access::Kind as ResourceKind;
-use kontiki_broker::fetch::{self, FetchPartition, FetchedPartition};
+use kontiki_broker::fetch::{self, FetchPartition, FetchedPartition, Isolation};
 use kontiki_broker::options::bounds;
 use kontiki_broker::{Error, Kind};
 use tokio::time::sleep;
 
 use self::response::{FetchResult, PartitionResult, TopicResult};
-use super::check_epoch;
 use super::leaders::Leaders;
+use super::{READ_COMMITTED, check_epoch};
 use crate::api::{Api, RequestContext, Scheduling};
 use crate::error::code;
 
@@ -40,7 +40,7 @@ impl Api for Fetch {
     async fn handle(call: RequestContext, mut request: FetchRequest) -> FetchResult {
         let response = FetchResult {
             throttle_ms: call.throttle_ms,
-            read_committed: request.isolation_level == 1,
+            read_committed: request.isolation_level == READ_COMMITTED,
             ..FetchResult::default()
         };
         if request.session_id != 0 {
@@ -119,6 +119,10 @@ async fn read(
         max_bytes: clamp_bytes(request.max_bytes),
         max_wait: Duration::from_millis(max_wait_ms.into()),
         routing: call.session.routing(),
+        isolation: match request.isolation_level {
+            READ_COMMITTED => Isolation::Committed,
+            _ => Isolation::Uncommitted,
+        },
     };
     let error = match chunked::fetch(&call.session, requested).await {
         Ok(fetched) => return fetched,
@@ -144,6 +148,10 @@ impl PartitionResult {
         match fetched {
             Ok(fetched) => {
                 self.high_watermark = offset(fetched.high_watermark);
+                self.last_stable = offset(fetched.last_stable_offset);
+                let aborted = fetched.aborted.into_iter();
+                self.aborted =
+                    aborted.map(|(id, first)| (id.cast_signed(), offset(first))).collect();
                 self.log_start = offset(fetched.log_start_offset);
                 self.batches = fetched.batches;
             }

@@ -17,8 +17,8 @@ const COMPACT_SINCE: i16 = 12;
 pub(crate) struct FetchResult {
     pub(super) throttle_ms: i32,
     pub(super) error: i16,
-    /// Whether the client asked for `read_committed`. The response then includes an empty list of
-    /// aborted transactions.
+    /// Whether the client asked for `read_committed`. Otherwise the lists of aborted transactions
+    /// are null.
     pub(super) read_committed: bool,
     pub(super) topics: Vec<TopicResult>,
     pub(super) endpoints: Vec<Endpoint>,
@@ -40,7 +40,10 @@ pub(super) struct PartitionResult {
     pub(super) index: i32,
     pub(super) error: i16,
     pub(super) high_watermark: i64,
+    pub(super) last_stable: i64,
     pub(super) log_start: i64,
+    /// The producer id and first offset of each aborted transaction, sorted by first offset.
+    pub(super) aborted: Vec<(i64, i64)>,
     /// The current leader and its epoch, if the client's metadata is stale.
     pub(super) leader: Option<(BrokerId, i32)>,
     pub(super) batches: Vec<Bytes>,
@@ -48,8 +51,16 @@ pub(super) struct PartitionResult {
 
 impl PartitionResult {
     pub(super) fn new(index: i32) -> Self {
-        let (high_watermark, log_start) = (-1, -1);
-        Self { index, error: 0, high_watermark, log_start, leader: None, batches: Vec::new() }
+        Self {
+            index,
+            error: 0,
+            high_watermark: -1,
+            last_stable: -1,
+            log_start: -1,
+            aborted: Vec::new(),
+            leader: None,
+            batches: Vec::new(),
+        }
     }
 
     pub(super) fn with_error(self, error: kafka_protocol::ResponseError) -> Self {
@@ -144,15 +155,19 @@ impl PartitionResult {
         to.put_i32(self.index);
         to.put_i16(self.error);
         to.put_i64(self.high_watermark);
-        // The last stable offset equals the high watermark, because there are no transactions.
-        to.put_i64(self.high_watermark);
+        to.put_i64(self.last_stable);
         if version >= 5 {
             to.put_i64(self.log_start);
         }
         if read_committed {
-            encoding.put_length(to, 0)
+            encoding.put_length(to, self.aborted.len());
+            for (producer, first_offset) in self.aborted {
+                to.put_i64(producer);
+                to.put_i64(first_offset);
+                encoding.put_tagged_fields(to, None);
+            }
         } else {
-            encoding.put_null(to)
+            encoding.put_null(to);
         }
         if version >= 11 {
             // No preferred read replica.
@@ -192,18 +207,22 @@ fn encode_endpoints(encoding: Encoding, endpoints: &[Endpoint]) -> BytesMut {
 #[cfg(test)]
 mod tests {
     use bytes::Buf as _;
-    use kafka_protocol::messages::FetchResponse;
     use kafka_protocol::messages::fetch_response::{
-        FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+        AbortedTransaction, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
     };
+    use kafka_protocol::messages::{FetchResponse, ProducerId};
     use kafka_protocol::protocol::{Encodable as _, StrBytes};
 
     use super::*;
 
+    const ABORTED: [(i64, i64); 2] = [(71, 2), (70, 4)];
+
     fn sample_response() -> FetchResult {
         let partition = |index, error, leader| PartitionResult {
             high_watermark: 9,
+            last_stable: 7,
             log_start: 1,
+            aborted: ABORTED.to_vec(),
             leader,
             batches: vec![Bytes::from(vec![1; 5_000]), Bytes::from_static(b"small")],
             error,
@@ -223,16 +242,21 @@ mod tests {
 
     /// Builds the expected response with the `kafka-protocol` crate, to compare with the
     /// hand-written encoding.
-    fn reference_response(version: i16) -> FetchResponse {
+    fn reference_response(version: i16, read_committed: bool) -> FetchResponse {
+        let aborted = ABORTED.map(|(producer, first_offset)| {
+            AbortedTransaction::default()
+                .with_producer_id(ProducerId(producer))
+                .with_first_offset(first_offset)
+        });
         let records = [&[1; 5_000][..], b"small"].concat();
         let partition = |index: i32, error| {
             let partition = PartitionData::default()
                 .with_partition_index(index)
                 .with_error_code(error)
                 .with_high_watermark(9)
-                .with_last_stable_offset(9)
+                .with_last_stable_offset(7)
                 .with_log_start_offset(if version >= 5 { 1 } else { -1 })
-                .with_aborted_transactions(None)
+                .with_aborted_transactions(read_committed.then(|| aborted.to_vec()))
                 .with_records(Some(Bytes::from(records.clone())));
             let leader = LeaderIdAndEpoch::default().with_leader_id(BrokerId(2));
             let has_leader = error != 0 && version >= 12;
@@ -260,13 +284,14 @@ mod tests {
 
     #[test]
     fn every_version_matches_the_reference_codec() {
-        for version in 4..=18 {
+        for (version, read_committed) in (4..=18).flat_map(|it| [(it, false), (it, true)]) {
             let mut frame = Frame::new(0, 0);
-            assert_eq!(sample_response().write(version, &mut frame), Ok(true));
+            let response = FetchResult { read_committed, ..sample_response() };
+            assert_eq!(response.write(version, &mut frame), Ok(true));
             let mut written = frame.finish();
             let written = written.copy_to_bytes(written.remaining()).split_off(8);
             let mut expected = BytesMut::new();
-            reference_response(version)
+            reference_response(version, read_committed)
                 .encode(&mut expected, version)
                 .expect("the response is encodable");
             assert!(written == expected, "version {version}");

@@ -1,0 +1,40 @@
+//! The isolation level of a read, from the call's metadata.
+
+use kontiki_broker::Error;
+use kontiki_broker::fetch::Isolation;
+use kontiki_proto::isolation::{KEY, READ_COMMITTED, READ_UNCOMMITTED};
+use tonic::metadata::MetadataMap;
+
+/// Returns the requested isolation. gRPC responses have no list of aborted transactions, so the
+/// node drops their records.
+pub(super) fn parse(metadata: &MetadataMap) -> Result<Isolation, Error> {
+    let Some(value) = metadata.get(KEY) else { return Ok(Isolation::Uncommitted) };
+    match value.to_str() {
+        Ok(READ_COMMITTED) => Ok(Isolation::Filtered),
+        Ok(READ_UNCOMMITTED) => Ok(Isolation::Uncommitted),
+        Ok(_) | Err(_) => {
+            let value = format!("{:?}", String::from_utf8_lossy(value.as_encoded_bytes()));
+            let expected = format!("{READ_COMMITTED} or {READ_UNCOMMITTED}");
+            Err(Error::invalid(&format!("the metadata {KEY}"), value, &expected))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_is_the_log_as_stored_and_an_unknown_level_is_refused() {
+        let parse_value = |value: &str| {
+            let mut metadata = MetadataMap::new();
+            metadata.insert("kontiki-isolation", value.parse().expect("a header value"));
+            parse(&metadata)
+        };
+        assert_eq!(parse(&MetadataMap::new()), Ok(Isolation::Uncommitted));
+        assert_eq!(parse_value("read_uncommitted"), Ok(Isolation::Uncommitted));
+        assert_eq!(parse_value("read_committed"), Ok(Isolation::Filtered));
+        let detail = parse_value("committed").expect_err("an unknown level").detail;
+        assert!(detail.starts_with("the metadata kontiki-isolation is \"committed\""), "{detail}");
+    }
+}
