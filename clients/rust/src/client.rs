@@ -18,13 +18,15 @@ use crate::metadata::MetadataCache;
 use crate::pool::{Connect, Pool, Tcp};
 use crate::security::Channel;
 use crate::{
-    Admin, Consumer, ConsumerOptions, Error, Options, Producer, ProducerOptions, Security,
+    Admin, Consumer, ConsumerOptions, Error, Isolation, Options, Producer, ProducerOptions,
+    Security,
 };
 
 /// A handle to a cluster. Clones are cheap and share connections and metadata.
 #[derive(Debug, Clone)]
 pub struct Client {
     shared: Arc<Shared>,
+    isolation: Isolation,
 }
 
 #[derive(Debug)]
@@ -87,7 +89,21 @@ impl Client {
         let pool = Arc::new(Pool::new(options.clone(), connect, security, metadata.clone()));
         let refreshing = AtomicBool::new(false);
         let availability = Availability::default();
-        Ok(Self { shared: Arc::new(Shared { options, pool, metadata, refreshing, availability }) })
+        let shared = Arc::new(Shared { options, pool, metadata, refreshing, availability });
+        Ok(Self { shared, isolation: Isolation::default() })
+    }
+
+    /// Returns a clone whose consumers and group consumers read with this isolation level. The
+    /// default is [`Isolation::ReadCommitted`], which subscriptions always use.
+    #[must_use]
+    pub fn with_isolation(&self, isolation: Isolation) -> Self {
+        Self { shared: Arc::clone(&self.shared), isolation }
+    }
+
+    /// Returns the isolation level of this client's consumers.
+    #[must_use]
+    pub fn isolation(&self) -> Isolation {
+        self.isolation
     }
 
     /// Returns a watch channel that reports when the cluster is unavailable.

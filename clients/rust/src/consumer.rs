@@ -36,8 +36,7 @@ pub struct Fetched {
     pub topic: Arc<str>,
     /// The partition of the records.
     pub partition: u32,
-    /// The records. Empty if the fetch contained only control records, which are hidden from
-    /// applications.
+    /// The records. Empty if the consumer has only skipped transaction markers or aborted records.
     pub records: Vec<ConsumedRecord>,
     /// The partition's high watermark at the time of the fetch. All records below it are stored by
     /// a quorum.

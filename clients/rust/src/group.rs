@@ -40,7 +40,8 @@ use crate::{Client, Consumer, ConsumerOptions, Error, Fetched, Position};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GroupEvent {
-    /// Records of one partition. They count as processed when the next event is requested.
+    /// Records of one partition. They count as processed when the next event is requested. There
+    /// are none if the position has only moved past transaction markers or aborted records.
     Records(Fetched),
     /// These partitions were assigned to the member. Fetching starts when the next event is
     /// requested, so [`seek`](GroupConsumer::seek) and [`pause`](GroupConsumer::pause) can be
@@ -141,6 +142,9 @@ impl GroupConsumer {
     /// returned records as processed; their offsets are committed within
     /// [`GroupOptions::commit_ms`].
     ///
+    /// Without auto-commit, the result has no records if the position has only moved past
+    /// transaction markers or aborted records. Commit it too, so that the group's lag reaches 0.
+    ///
     /// Call this regularly: a rebalance cannot take partitions from this member between calls.
     ///
     /// This method is cancel safe: no records are lost if the future is dropped.
@@ -150,7 +154,9 @@ impl GroupConsumer {
     /// if no node has responded for `retry_timeout_ms`; call again to keep retrying.
     pub async fn next(&mut self) -> Result<Fetched, Error> {
         loop {
-            if let GroupEvent::Records(fetched) = self.next_event().await? {
+            if let GroupEvent::Records(fetched) = self.next_event().await?
+                && (!fetched.records.is_empty() || self.options.commit_ms == 0)
+            {
                 return Ok(fetched);
             }
         }

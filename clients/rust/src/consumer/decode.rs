@@ -11,13 +11,13 @@ pub(crate) struct DecodedRecords {
     pub(crate) records: Vec<ConsumedRecord>,
     /// The next offset to read.
     pub(crate) next: u64,
-    /// Whether the first batch began after the expected offset. Either compaction has removed the
-    /// records in between, or the batches were fetched before a seek.
+    /// Whether the first batch began after the expected offset. Either the node has no
+    /// readable records in between, or the batches were fetched before a seek.
     pub(crate) gap: bool,
 }
 
 /// Decodes the records of one response from offset `start_offset` on. Gaps between its batches are
-/// always due to compaction.
+/// always due to compaction or to transactions.
 ///
 /// # Errors
 /// Returns INVALID if a batch is corrupt or its decompressed size exceeds the limit.

@@ -47,7 +47,7 @@ pub(crate) async fn find_all(
     };
     let queries = partitions.iter().map(query).collect();
     let request = v1::ListOffsetsRequest { queries, routing: v1::Routing::Forward.into() };
-    match client.admin().list_offsets(request).await {
+    match client.list_offsets(request).await {
         Ok(response) => {
             let found = response.results.into_iter().map(|result| match result.error {
                 Some(error) => Err(error.into()),
@@ -74,7 +74,7 @@ async fn query_offset(
         let query = Query { topic: topic.to_owned(), partition, at: Some(at) };
         let routing = v1::Routing::Forward.into();
         let request = v1::ListOffsetsRequest { queries: vec![query], routing };
-        let response = client.admin().list_offsets(request).await?;
+        let response = client.list_offsets(request).await?;
         let result = response.results.into_iter().next().ok_or_else(|| {
             let message = format!("offset response has no result for {topic}/{partition}");
             Error::new(v1::ErrorKind::Internal, message)

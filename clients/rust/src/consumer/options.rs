@@ -10,7 +10,9 @@ use crate::options::in_range;
 pub enum Position {
     /// The oldest retained record.
     Earliest,
-    /// The end of the partition: only records written from now on are read.
+    /// The end of the partition: only records written from now on are read. With
+    /// [`Isolation::ReadCommitted`](crate::Isolation), this is the last stable offset, so that no
+    /// record of an open transaction is missed.
     Latest,
     /// The given offset.
     Offset(u64),

@@ -5,9 +5,10 @@
 //! partition must resume, and exits.
 //!
 //! A response does not identify the request that opened its partition. If it starts after the
-//! expected offset, either compaction has removed records, or it was fetched before a seek. Such a
-//! gap is accepted only if no earlier position can have responses in flight. Otherwise the task
-//! ends the stream, and its partitions resume on a new one, where the gap is unambiguous.
+//! expected offset, either the node has skipped offsets (of compacted or aborted records, or of
+//! transaction markers), or it was fetched before a seek. Such a gap is accepted only if no earlier
+//! position can have responses in flight. Otherwise the task ends the stream, and its partitions
+//! resume on a new one, where the gap is unambiguous.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -140,7 +141,8 @@ impl Reader {
         let _ = requests.try_send(session.grant(self.options.credit_bytes, true));
         let mut log = self.client.log(channel);
         let to_error = |status: tonic::Status| Error::from_status(&status, &self.address);
-        let opening = log.fetch_stream(ReceiverStream::new(outgoing));
+        let request = tonic::Request::new(ReceiverStream::new(outgoing));
+        let opening = log.fetch_stream(self.client.isolation().apply(request));
         let timeout = std::time::Duration::from_millis(self.client.options().request_timeout_ms);
         let opened = tokio::time::timeout(timeout, opening).await.map_err(|_| {
             let ms = timeout.as_millis();
@@ -306,6 +308,8 @@ impl FetchSession {
             return FetchOutput::Nothing;
         };
         let FetchPosition { generation, next, may_be_stale } = position;
+        // A response without batches does not show where it starts.
+        let only_skips = part.batches.is_empty() && part.next_offset > next;
         let decoded = match part.error {
             Some(error) => Err(error.into()),
             None => decode::decode(part.batches, next, &self.limits, &mut self.decompressor),
@@ -323,9 +327,10 @@ impl FetchSession {
                 });
             }
         };
-        if gap && may_be_stale {
+        if (gap || only_skips) && may_be_stale {
             return FetchOutput::Restart;
         }
+        let next = next.max(part.next_offset);
         let advanced = next > position.next;
         self.positions.insert(key.clone(), FetchPosition { next, ..position });
         if !advanced {

@@ -91,6 +91,40 @@ async fn a_gap_after_a_seek_restarts_the_stream_without_skipping() {
     }
 }
 
+fn skipping_to(next_offset: u64, mut response: v1::FetchStreamResponse) -> v1::FetchStreamResponse {
+    response.partition.as_mut().unwrap().next_offset = next_offset;
+    response
+}
+
+fn without_batches() -> v1::FetchStreamResponse {
+    let mut response = message(0, 1, 0);
+    response.partition.as_mut().unwrap().batches.clear();
+    response
+}
+
+#[tokio::test]
+async fn offsets_that_the_node_skips_advance_the_position() {
+    let mut session = session();
+    open(&mut session, 1, 0);
+    for (response, expected) in
+        [(skipping_to(3, message(0, 2, 1)), (2, 3)), (skipping_to(8, without_batches()), (0, 8))]
+    {
+        let FetchOutput::Item(item) = session.handle_response(response) else { panic!("an item") };
+        let PrefetchItem::Fetched { fetched, .. } = *item else { panic!("records") };
+        assert_eq!((fetched.records.len(), fetched.next_offset), expected);
+    }
+}
+
+#[tokio::test]
+async fn skipped_offsets_from_before_a_seek_do_not_advance_the_position() {
+    let mut session = session();
+    open(&mut session, 1, 50);
+    open(&mut session, 2, 7);
+    let output = session.handle_response(skipping_to(60, without_batches()));
+    assert!(matches!(output, FetchOutput::Restart));
+    assert_eq!(session.positions[&key()].next, 7);
+}
+
 #[tokio::test]
 async fn an_error_closes_the_partition() {
     let mut session = session();

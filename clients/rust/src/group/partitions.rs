@@ -180,10 +180,6 @@ impl GroupConsumer {
         let Some(partition) = self.partitions.get_mut(&key) else { return Ok(None) };
         partition.next = Some(fetched.next_offset);
         self.last_returned = Some((key, fetched.next_offset));
-        if fetched.records.is_empty() {
-            self.mark_processed();
-            return Ok(None);
-        }
         Ok(Some(fetched))
     }
 

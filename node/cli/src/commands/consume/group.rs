@@ -1,6 +1,7 @@
 //! Reads records as a member of a consumer group.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use kontiki_client::v1::list_offsets_request::query::At;
 use kontiki_client::{Begin, Client, Fetched, GroupConsumer, GroupEvent, GroupOptions, Position};
@@ -9,6 +10,10 @@ use super::sink::Sink;
 use super::{ConsumeArgs, offsets, partitions};
 use crate::commands::position::Start;
 use crate::commands::{CommandError, output};
+
+/// Interval between checks for the end with `--until-end`. A partition that starts at its end, such
+/// as one with only an open transaction, causes no event.
+const END_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Joins the group, writes its records to `sink`, and leaves the group.
 pub(super) async fn run(
@@ -71,6 +76,7 @@ async fn consume_records(
             event = consumer.next_event() => event?,
             _ = &mut interrupt => break,
             () = &mut stdout_closed => break,
+            () = tokio::time::sleep(END_CHECK_INTERVAL), if ends.is_some() => continue,
         };
         match event {
             GroupEvent::Records(fetched) => {

@@ -7,7 +7,9 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kontiki_client::{Client, Consumer, ConsumerOptions, Fetched, OutOfRange, Position, v1};
+use kontiki_client::{
+    Client, Consumer, ConsumerOptions, Fetched, Isolation, OutOfRange, Position, v1,
+};
 
 use super::position::Start;
 use super::{CommandError, Globals, output};
@@ -46,7 +48,7 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "NUMBER,...", value_delimiter = ',')]
     partition: Vec<u32>,
     /// Start position: earliest, latest, an offset, last:5 or -5 (the last 5 records of each
-    /// partition; fewer if compaction has removed some), a date or time (2026-01-31,
+    /// partition; fewer after compaction or transactions), a date or time (2026-01-31,
     /// 2026-01-31T12:00:00+01:00; UTC by default), a duration ago (15m, 2h, 7d), or @MILLISECONDS
     /// since 1970 [default: latest; earliest with --until-end]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
@@ -57,6 +59,10 @@ pub struct ConsumeArgs {
     /// Exit at the current end of the topic instead of waiting for new records
     #[arg(long)]
     until_end: bool,
+    /// Also print the records of open and aborted Kafka transactions; by default, a partition ends
+    /// at its oldest open transaction
+    #[arg(long)]
+    read_uncommitted: bool,
     /// Print each record's key and this separator before its value
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<String>,
@@ -90,7 +96,10 @@ pub(super) async fn run(args: ConsumeArgs, globals: &Globals) -> Result<(), Comm
     if let Some(hint) = args.output_file.as_deref().and_then(format_hint) {
         output::notice(&hint);
     }
-    let client = globals.client()?;
+    let mut client = globals.client()?;
+    if args.read_uncommitted {
+        client = client.with_isolation(Isolation::ReadUncommitted);
+    }
     if let Some(group) = &args.group {
         let mut sink = Sink::new(&args, globals.is_json())?;
         group::run(&client, &args, group, &mut sink).await?;
@@ -235,7 +244,7 @@ async fn offsets(
             at: Some(at),
         });
         let request = v1::ListOffsetsRequest { queries: queries.collect(), routing: 0 };
-        for result in client.admin().list_offsets(request).await?.results {
+        for result in client.list_offsets(request).await?.results {
             if let Some(error) = result.error {
                 let error = CommandError::from(kontiki_client::Error::from(error));
                 return Err(error.context(format!("{topic}/{}", result.partition)));

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use kontiki_client::v1::list_offsets_request::{Query, query::At};
-use kontiki_client::{Admin, Client, Error, Position, v1};
+use kontiki_client::{Admin, Client, Error, Isolation, Position, v1};
 use serde_json::{Value, json};
 
 use super::{committed, describe};
@@ -140,9 +140,11 @@ async fn target_offsets(
             .collect(),
     };
     let keys: Vec<PartitionKey> = requested.keys().cloned().collect();
-    let (starts, ends) = (
+    let uncommitted = client.with_isolation(Isolation::ReadUncommitted);
+    let (starts, stable_ends, ends) = (
         list_offsets(client, &keys, At::Earliest(true)).await?,
         list_offsets(client, &keys, At::Latest(true)).await?,
+        list_offsets(&uncommitted, &keys, At::Latest(true)).await?,
     );
     let found = match args.from {
         Some(Start::At(Position::Earliest)) => Some(starts.clone()),
@@ -154,10 +156,14 @@ async fn target_offsets(
     let offset = |(key, from_file): (PartitionKey, Option<u64>)| {
         let start = starts.get(&key).copied().unwrap_or(0);
         let end = ends.get(&key).copied().unwrap_or(start).max(start);
+        // Only an explicit offset or shift may move the group into an open transaction.
+        let stable = stable_ends.get(&key).copied().unwrap_or(end);
         let offset = match (&args.from, args.by) {
             (Some(Start::At(Position::Offset(offset))), _) => *offset,
-            (Some(Start::Last(count)), _) => end.saturating_sub(*count),
-            (Some(_), _) => found.as_ref().and_then(|found| found.get(&key)).map_or(end, |at| *at),
+            (Some(Start::Last(count)), _) => stable.saturating_sub(*count),
+            (Some(_), _) => {
+                found.as_ref().and_then(|found| found.get(&key)).map_or(stable, |at| *at)
+            }
             (None, Some(by)) => {
                 let before = previous.get(&key).copied().unwrap_or(start);
                 before.saturating_add_signed(by)
@@ -213,7 +219,7 @@ async fn list_offsets(
         };
         let queries = chunk.iter().map(query).collect();
         let request = v1::ListOffsetsRequest { queries, routing: 0 };
-        let results = client.admin().list_offsets(request).await?.results;
+        let results = client.list_offsets(request).await?.results;
         for (key, result) in chunk.iter().zip(results) {
             if let Some(error) = result.error {
                 let error = CommandError::from(Error::from(error));
