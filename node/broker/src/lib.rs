@@ -41,6 +41,7 @@ pub use kontiki_shards::{
     Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, error, memory, options,
 };
 pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKey, host};
+pub use kontiki_state::partition::ProducerEpoch;
 pub use kontiki_topics as topics;
 pub use kontiki_topics::metadata;
 

@@ -1,4 +1,4 @@
-//! The table of all APIs, and the dispatch of a request to its handler.
+//! The interface of an API, and the dispatch of a request to its handler.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -12,15 +12,13 @@ use kontiki_broker::Session;
 use uuid::Uuid;
 
 use crate::connection::CloseReason;
+use crate::connection::state::ConnectionState;
 use crate::frame::{EncodedResponse, Frame};
 use crate::topic_id::ClusterId;
-use crate::{Options, admin, data, decode, groups, login};
+use crate::{Options, decode};
 
-/// The lists of supported Kafka APIs, one from each module.
-const TABLES: [&[ApiEntry]; 4] = [login::APIS, data::APIS, groups::APIS, admin::APIS];
-
-/// The handler of one API, implemented by a file in `data`, `groups` or `admin`. It must be listed
-/// in the `APIS` table of its module.
+/// The handler of one API, implemented by a file in `data`, `groups`, `transactions` or `admin`.
+/// It must be listed in the `APIS` table of its module.
 pub(crate) trait Api: 'static {
     /// The API key.
     const KEY: ApiKey;
@@ -58,6 +56,8 @@ pub(crate) struct RequestContext {
     pub(crate) session: Session,
     /// The Kafka gateway's limits and settings.
     pub(crate) options: Arc<Options>,
+    /// The state of the client's connection.
+    pub(crate) connection: Arc<ConnectionState>,
     /// The API version of the request.
     pub(crate) version: i16,
     /// The `client.id` from the request header.
@@ -143,28 +143,4 @@ fn dispatch<A: Api>(call: RequestContext, bytes: &Bytes) -> Result<ResponseFutur
             Err(reason) => Err(CloseReason(format!("{:?} version {version}: {reason}", A::KEY))),
         }
     }))
-}
-
-/// Returns all supported Kafka APIs, sorted by API key.
-pub(crate) fn all() -> Vec<&'static ApiEntry> {
-    let mut all: Vec<&ApiEntry> = TABLES.into_iter().flatten().collect();
-    all.sort_unstable_by_key(|row| row.key as i16);
-    all
-}
-
-/// Looks up a table entry by API key.
-pub(crate) fn find(key: i16) -> Option<&'static ApiEntry> {
-    TABLES.into_iter().flatten().find(|row| row.key as i16 == key)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn api_keys_are_unique_and_version_ranges_are_valid() {
-        let keys: Vec<i16> = all().iter().map(|row| row.key as i16).collect();
-        assert!(keys.is_sorted_by(|one, next| one < next), "{keys:?}");
-        assert!(all().iter().all(|row| row.versions.0 <= row.versions.1));
-    }
 }

@@ -22,10 +22,6 @@ mod rejection {
     pub(super) const PARTITIONS_DECREASED: Code = Code(227);
 }
 
-/// The error code for transactional requests. librdkafka treats every other code as transient and
-/// retries indefinitely.
-pub(crate) const NO_TRANSACTIONS: ResponseError = ResponseError::TransactionalIdAuthorizationFailed;
-
 /// Returns the Kafka error code for a broker error. `resource` is the kind of resource concerned,
 /// which selects among the not-found and authorization codes.
 pub(crate) fn code(error: &Error, resource: ResourceKind) -> ResponseError {
@@ -52,6 +48,7 @@ pub(crate) fn code(error: &Error, resource: ResourceKind) -> ResponseError {
                 | ResourceKind::Subscription,
             ) => ResponseError::TopicAuthorizationFailed,
             (_, ResourceKind::Group) => ResponseError::GroupAuthorizationFailed,
+            (_, ResourceKind::Transaction) => ResponseError::TransactionalIdAuthorizationFailed,
             (_, ResourceKind::Cluster | ResourceKind::Access) => {
                 ResponseError::ClusterAuthorizationFailed
             }
@@ -60,6 +57,7 @@ pub(crate) fn code(error: &Error, resource: ResourceKind) -> ResponseError {
         Kind::Conflict => match error.code {
             rejection::UNKNOWN_PRODUCER => ResponseError::UnknownProducerId,
             rejection::LEADER_CHANGED => ResponseError::NotLeaderOrFollower,
+            Code::NOT_IN_TRANSACTION => ResponseError::InvalidTxnState,
             _ => ResponseError::OutOfOrderSequenceNumber,
         },
         Kind::NotLeader => ResponseError::NotLeaderOrFollower,

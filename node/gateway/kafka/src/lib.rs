@@ -8,13 +8,14 @@
 //! | `login` | authentication and API version negotiation |
 //! | `data` | records: metadata, produce, fetch, offsets |
 //! | `groups` | consumer groups |
+//! | `transactions` | transactions |
 //! | `admin` | topic, config and cluster administration |
 //!
 //! Shared modules:
 //!
 //! | module | contents |
 //! |---|---|
-//! | `api` | the API table and request dispatch |
+//! | `api`, `table` | request dispatch, and the table of all APIs |
 //! | `connection` | reads requests and writes responses, in order |
 //! | `frame`, `decode` | response encoding and request decoding |
 //! | `retired` | rejects the versions that Kafka 4 has removed |
@@ -40,10 +41,13 @@ mod login;
 mod operations;
 pub mod options;
 mod retired;
+mod table;
 #[cfg(test)]
 mod tests;
 mod topic_id;
+mod transactions;
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
@@ -53,6 +57,7 @@ use tokio::sync::watch;
 
 pub use self::options::Options;
 use self::topic_id::ClusterId;
+use self::transactions::connections::ProducerConnections;
 
 /// State shared by all connections of a listener.
 struct Gateway {
@@ -60,6 +65,9 @@ struct Gateway {
     listener: Listener,
     options: Arc<Options>,
     cluster: OnceLock<ClusterId>,
+    /// The number of the next connection.
+    next_connection: AtomicU64,
+    producers: Arc<ProducerConnections>,
 }
 
 impl Gateway {
@@ -91,7 +99,9 @@ pub fn serve<'a>(
     Box::pin(async move {
         let listener = Listener { protocol: Protocol::Kafka, name: listener.map(Arc::from) };
         let (options, cluster) = (Arc::new(options.clone()), OnceLock::new());
-        let gateway = Arc::new(Gateway { broker, listener, options, cluster });
+        let (next_connection, producers) = (AtomicU64::new(0), Arc::default());
+        let gateway =
+            Arc::new(Gateway { broker, listener, options, cluster, next_connection, producers });
         let stopped = async {
             // An error means that the sender of `stop` was dropped, which also stops the listener.
             let _ = stop.wait_for(|stop| *stop).await;

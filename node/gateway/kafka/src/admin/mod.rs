@@ -3,7 +3,6 @@
 //! | module | contents |
 //! |---|---|
 //! | `configs` | topic and broker configs, under their Kafka names |
-//! | `transactions` | the transaction APIs, which report that transactions are not supported |
 //! | `placement` | validation of replication factors and replica assignments |
 
 mod configs;
@@ -19,7 +18,6 @@ mod placement;
 mod producers;
 mod reassign;
 mod topic_partitions;
-mod transactions;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
@@ -47,12 +45,6 @@ pub(crate) const APIS: &[ApiEntry] = &[
     ApiEntry::of::<reassign::AlterPartitionReassignments>(),
     ApiEntry::of::<list_reassignments::ListPartitionReassignments>(),
     ApiEntry::of::<producers::DescribeProducers>(),
-    ApiEntry::of::<transactions::list::ListTransactions>(),
-    ApiEntry::of::<transactions::describe::DescribeTransactions>(),
-    ApiEntry::of::<transactions::add_partitions::AddPartitionsToTxn>(),
-    ApiEntry::of::<transactions::add_offsets::AddOffsetsToTxn>(),
-    ApiEntry::of::<transactions::end::EndTxn>(),
-    ApiEntry::of::<transactions::commit_offsets::TxnOffsetCommit>(),
 ];
 
 /// The error of a failed admin operation.

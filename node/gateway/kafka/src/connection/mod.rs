@@ -1,9 +1,10 @@
 //! A client connection. Requests are read and started in order, and responses are sent in the same
 //! order; several requests may be in flight.
 //!
-//! `read` decodes the requests, `write` sends the responses.
+//! `read` decodes the requests, `write` sends the responses, and `state` is shared by the handlers.
 
 mod read;
+pub(crate) mod state;
 mod write;
 
 use std::pin::pin;

@@ -12,10 +12,11 @@ use tokio::io::{AsyncReadExt as _, ReadHalf};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::state::ConnectionState;
 use super::{CloseReason, InFlightRequest};
-use crate::api::{self, ApiEntry, RequestContext, Scheduling};
+use crate::api::{ApiEntry, RequestContext, Scheduling};
 use crate::login::{Caller, api_versions};
-use crate::{Gateway, decode, retired};
+use crate::{Gateway, decode, retired, table};
 
 /// Maximum request size before authentication.
 const UNAUTHENTICATED_BYTES_MAX: usize = 64 << 10;
@@ -36,6 +37,7 @@ pub(super) struct RequestReader {
     gateway: Arc<Gateway>,
     reader: ReadHalf<Connection>,
     caller: Caller,
+    state: Arc<ConnectionState>,
     memory: Arc<Memory>,
     /// Some requests must run one at a time. Resolves when the most recent of those has completed.
     serial_tail: Option<oneshot::Receiver<()>>,
@@ -76,12 +78,14 @@ impl RequestReader {
         client_closed: Arc<Notify>,
     ) -> Self {
         let memory = gateway.broker.memory();
+        let state = Arc::new(ConnectionState::new(gateway));
         let gateway = Arc::clone(gateway);
         let (serial_tail, muted_until, closed, in_flight) = (None, None, false, Arc::default());
         Self {
             gateway,
             reader,
             caller,
+            state,
             memory,
             serial_tail,
             muted_until,
@@ -100,6 +104,7 @@ impl RequestReader {
         if self.closed {
             return None;
         }
+        self.state.wait_until_resumed().await;
         let next = self.read().await.transpose();
         match &next {
             Some(Ok(_)) => {}
@@ -128,7 +133,7 @@ impl RequestReader {
         let mut head = [0; HEADER_PREFIX_BYTES];
         self.read_exact(&mut head).await?;
         let HeaderPrefix { key, version, correlation_id } = HeaderPrefix::of(&head);
-        let row = api::find(key);
+        let row = table::find(key);
         let row = row.ok_or_else(|| CloseReason(format!("API key {key} is not supported")))?;
         let (limit, purpose) = self.limit(row)?;
         check_size(size, limit, &format!("{:?}", row.key))?;
@@ -193,6 +198,7 @@ impl RequestReader {
             cluster: self.gateway.cluster(&session),
             session,
             options: Arc::clone(&self.gateway.options),
+            connection: Arc::clone(&self.state),
             version,
             client_id: header.client_id,
             peer_address: self.caller.peer_address(),

@@ -1,9 +1,12 @@
 //! `Produce`: appends record batches, which are stored as received.
 
+mod transactional;
+
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::time::Duration;
 
+use futures_util::future::Either;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::produce_response::{
@@ -46,46 +49,59 @@ impl Api for Produce {
         call: RequestContext,
         request: ProduceRequest,
     ) -> impl Future<Output = ProduceOutcome> + Send + 'static {
-        let ProduceRequest { acks, timeout_ms, topic_data, .. } = request;
-        let mut plan = ProducePlan::default();
+        let ProduceRequest { transactional_id, acks, timeout_ms, topic_data, .. } = request;
+        let mut plan = ProducePlan { acks, timeout_ms, ..ProducePlan::default() };
         for topic in topic_data {
-            plan.add(&call, acks, topic.name, topic.topic_id, topic.partition_data);
+            plan.add(&call, topic.name, topic.topic_id, topic.partition_data);
+        }
+        if let Some(producer) = transactional::producer_of(&plan.records) {
+            return Either::Left(transactional::handle(call, transactional_id, producer, plan));
         }
         // Submit the batches before returning the future, so that they keep the request order.
         let records = std::mem::take(&mut plan.records);
-        let submitted: Vec<_> = split(records, bounds::PARTITIONS_MAX)
-            .into_iter()
-            .map(|chunk| {
-                (chunk.len(), call.session.produce(broker_request(&call, acks, timeout_ms, chunk)))
-            })
-            .collect();
-        async move {
-            let mut outcomes = Vec::new();
-            for (count, submitted) in submitted {
-                match submitted {
-                    Ok(writing) => outcomes.extend(writing.await),
-                    Err(error) => outcomes.extend(vec![Err(error); count]),
-                }
+        let submitted = submit(&call, &plan, records);
+        Either::Right(async move {
+            let outcomes = submitted.await.into_iter();
+            plan.into_outcome(&call, outcomes.map(|outcome| outcome.map_err(PartitionError::from)))
+        })
+    }
+}
+
+/// Submits batches, which fixes their order. The future yields an outcome for each.
+fn submit(
+    call: &RequestContext,
+    plan: &ProducePlan,
+    records: Vec<PartitionRecords>,
+) -> impl Future<Output = Vec<Result<ProduceAck, Error>>> + Send + use<> {
+    let submitted: Vec<_> = split(records, bounds::PARTITIONS_MAX)
+        .into_iter()
+        .map(|chunk| (chunk.len(), call.session.produce(broker_request(call, plan, chunk))))
+        .collect();
+    async move {
+        let mut outcomes = Vec::new();
+        for (count, submitted) in submitted {
+            match submitted {
+                Ok(writing) => outcomes.extend(writing.await),
+                Err(error) => outcomes.extend(vec![Err(error); count]),
             }
-            plan.into_outcome(&call, acks, outcomes)
         }
+        outcomes
     }
 }
 
 fn broker_request(
     call: &RequestContext,
-    acks: i16,
-    timeout_ms: i32,
+    plan: &ProducePlan,
     partitions: Vec<PartitionRecords>,
 ) -> produce::Request {
-    let timeout_ms = match u32::try_from(timeout_ms) {
+    let timeout_ms = match u32::try_from(plan.timeout_ms) {
         Ok(0) | Err(_) => bounds::TIMEOUT_MS_DEFAULT,
         Ok(timeout) => timeout.min(bounds::TIMEOUT_MS_MAX),
     };
     let has_leader_hints = call.version >= LEADERS_SINCE;
     produce::Request {
         // `acks=1` also needs the offsets, so it is handled like `acks=all`.
-        acks: if acks == 0 { Acks::None } else { Acks::Quorum },
+        acks: if plan.acks == 0 { Acks::None } else { Acks::Quorum },
         timeout: Duration::from_millis(timeout_ms.into()),
         routing: if has_leader_hints { call.session.routing() } else { Routing::Forward },
         partitions,
@@ -143,6 +159,8 @@ struct Topic {
 /// A validated produce request.
 #[derive(Default)]
 struct ProducePlan {
+    acks: i16,
+    timeout_ms: i32,
     topics: Vec<Topic>,
     records: Vec<PartitionRecords>,
 }
@@ -151,7 +169,6 @@ impl ProducePlan {
     fn add(
         &mut self,
         call: &RequestContext,
-        acks: i16,
         name: TopicName,
         id: Uuid,
         partitions: Vec<PartitionProduceData>,
@@ -160,7 +177,7 @@ impl ProducePlan {
             if call.version < IDS_SINCE { Some(name.to_string()) } else { call.topic_name(id) };
         let topic = resolved_name.clone().unwrap_or_default();
         let mut begin = |data: PartitionProduceData| {
-            if !(-1..=1).contains(&acks) {
+            if !(-1..=1).contains(&self.acks) {
                 let text = "acks must be 0, 1 or -1 (all)";
                 return Some(PartitionError::new(ResponseError::InvalidRequiredAcks, text));
             }
@@ -183,11 +200,8 @@ impl ProducePlan {
     fn into_outcome(
         self,
         call: &RequestContext,
-        acks: i16,
-        outcomes: Vec<Result<ProduceAck, Error>>,
+        mut outcomes: impl Iterator<Item = Result<ProduceAck, PartitionError>>,
     ) -> ProduceOutcome {
-        let mut outcomes =
-            outcomes.into_iter().map(|outcome| outcome.map_err(PartitionError::from));
         let mut topics: Vec<(Topic, Vec<Result<ProduceAck, PartitionError>>)> = Vec::new();
         for mut topic in self.topics {
             let outcome =
@@ -198,7 +212,7 @@ impl ProducePlan {
             let outcomes = topic.partitions.iter_mut().map(outcome).collect();
             topics.push((topic, outcomes));
         }
-        if acks == 0 {
+        if self.acks == 0 {
             let failed =
                 topics.into_iter().flat_map(|(_, outcomes)| outcomes).find_map(Result::err);
             return failed.map_or(ProduceOutcome::NoResponse, |rejection| {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
@@ -21,6 +22,8 @@ pub(crate) struct OffsetFetch;
 
 /// Requested topics with their partition numbers; `None`: all committed offsets.
 type RequestedPartitions = Option<Vec<(TopicName, Vec<i32>)>>;
+/// A position, and whether it is withheld because a transaction has a pending offset there.
+type Fetched = (Position, bool);
 
 impl Api for OffsetFetch {
     const KEY: ApiKey = ApiKey::OffsetFetch;
@@ -33,14 +36,14 @@ impl Api for OffsetFetch {
         if call.version >= 8 {
             let mut groups = Vec::with_capacity(request.groups.len());
             for group in request.groups {
-                groups.push(fetch_group(&call, group).await);
+                groups.push(fetch_group(&call, group, request.require_stable).await);
             }
             return response.with_groups(groups);
         }
         let requested = request.topics.map(|topics| {
             topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect()
         });
-        match read(&call, &request.group_id.0, &requested).await {
+        match read(&call, &request.group_id.0, &requested, request.require_stable).await {
             Ok(found) => {
                 let topics = found.into_iter().map(|(name, positions)| {
                     let partitions = positions.into_iter().map(legacy_partition).collect();
@@ -76,6 +79,7 @@ impl Api for OffsetFetch {
 async fn fetch_group(
     call: &RequestContext,
     group: OffsetFetchRequestGroup,
+    require_stable: bool,
 ) -> OffsetFetchResponseGroup {
     let response = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
     let requested = group.topics.map(|topics| {
@@ -93,7 +97,7 @@ async fn fetch_group(
             return response.with_error_code(code(&error).code());
         }
     }
-    match read(call, &group.group_id.0, &requested).await {
+    match read(call, &group.group_id.0, &requested, require_stable).await {
         Ok(found) => {
             let topics = found.into_iter().map(|(name, positions)| {
                 let partitions = positions.into_iter().map(partition).collect();
@@ -110,50 +114,69 @@ async fn read(
     call: &RequestContext,
     group: &StrBytes,
     requested: &RequestedPartitions,
-) -> Result<Vec<(TopicName, Vec<Position>)>, Error> {
+    require_stable: bool,
+) -> Result<Vec<(TopicName, Vec<Fetched>)>, Error> {
     let named = requested.as_ref().map(|topics| {
         let each = topics.iter().flat_map(|(name, numbers)| {
             numbers.iter().map(|number| (name.to_string(), number.cast_unsigned()))
         });
         each.collect()
     });
-    let mut found =
-        call.session.committed_offsets(group, named, call.session.routing()).await?.into_iter();
+    let (session, routing) = (&call.session, call.session.routing());
+    let found: Vec<Fetched> = if require_stable {
+        session.fetch_stable_offsets(group, named, routing).await?
+    } else {
+        let committed = session.committed_offsets(group, named, routing).await?;
+        committed.into_iter().map(|position| (position, false)).collect()
+    };
+    let mut found = found.into_iter();
     if let Some(topics) = requested {
         let each = topics
             .iter()
             .map(|(name, numbers)| (name.clone(), found.by_ref().take(numbers.len()).collect()));
         return Ok(each.collect());
     }
-    let mut topics: BTreeMap<String, Vec<Position>> = BTreeMap::new();
-    for position in found {
-        topics.entry(position.topic.clone()).or_default().push(position);
+    let mut topics: BTreeMap<String, Vec<Fetched>> = BTreeMap::new();
+    for (position, is_pending) in found {
+        topics.entry(position.topic.clone()).or_default().push((position, is_pending));
     }
     Ok(topics.into_iter().map(|(name, positions)| (text(name).into(), positions)).collect())
 }
 
-/// Returns partition, offset, leader epoch and metadata; -1 if nothing is committed.
-fn position_fields(position: Position) -> (i32, i64, i32, Option<StrBytes>) {
+/// Returns partition, offset, leader epoch and metadata; -1 if nothing is committed, or the offset
+/// is withheld.
+fn position_fields((position, is_pending): Fetched) -> (i32, i64, i32, Option<StrBytes>) {
     let number = position.partition.cast_signed();
-    let Some(committed) = position.committed else { return (number, -1, -1, Some(text(""))) };
+    let Some(committed) = position.committed.filter(|_| !is_pending) else {
+        return (number, -1, -1, Some(text("")));
+    };
     let offset = i64::try_from(committed.offset).unwrap_or(i64::MAX);
     let epoch = committed.leader_epoch.map_or(-1, u32::cast_signed);
     (number, offset, epoch, Some(text(committed.metadata)))
 }
 
-fn partition(position: Position) -> OffsetFetchResponsePartitions {
-    let (number, offset, epoch, metadata) = position_fields(position);
+/// Returns the error code of a position. The client retries until no offset is pending (KIP-447).
+fn position_code((_, is_pending): &Fetched) -> i16 {
+    if *is_pending { ResponseError::UnstableOffsetCommit.code() } else { 0 }
+}
+
+fn partition(fetched: Fetched) -> OffsetFetchResponsePartitions {
+    let error_code = position_code(&fetched);
+    let (number, offset, epoch, metadata) = position_fields(fetched);
     OffsetFetchResponsePartitions::default()
         .with_partition_index(number)
+        .with_error_code(error_code)
         .with_committed_offset(offset)
         .with_committed_leader_epoch(epoch)
         .with_metadata(metadata)
 }
 
-fn legacy_partition(position: Position) -> OffsetFetchResponsePartition {
-    let (number, offset, epoch, metadata) = position_fields(position);
+fn legacy_partition(fetched: Fetched) -> OffsetFetchResponsePartition {
+    let error_code = position_code(&fetched);
+    let (number, offset, epoch, metadata) = position_fields(fetched);
     OffsetFetchResponsePartition::default()
         .with_partition_index(number)
+        .with_error_code(error_code)
         .with_committed_offset(offset)
         .with_committed_leader_epoch(epoch)
         .with_metadata(metadata)

@@ -1,18 +1,16 @@
-//! `FindCoordinator`: the node that coordinates a group.
+//! `FindCoordinator`: the node that coordinates a group or a transactional ID.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{ApiKey, BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
+use kontiki_broker::{Code, Error};
 
 use super::error::code;
 use super::text;
 use crate::api::{Api, RequestContext, Scheduling};
 use crate::data::metadata::{broker_id, host_and_port};
-use crate::error::NO_TRANSACTIONS;
-
-const NO_TRANSACTIONS_MESSAGE: &str = "transactions are not supported: remove transactional.id; an \
-                                   idempotent producer avoids duplicates without it";
+use crate::transactions;
 
 /// The `key_type` values of a `FindCoordinator` request.
 const GROUP: i8 = 0;
@@ -50,21 +48,19 @@ impl Api for FindCoordinator {
 fn find(call: &RequestContext, key_type: i8, key: StrBytes) -> Coordinator {
     let session = &call.session;
     let found = match key_type {
-        GROUP => match session.group_coordinator(&key) {
-            Ok(Some(node)) => Ok(node),
-            Ok(None) => Err((
-                ResponseError::CoordinatorNotAvailable,
-                "the group's shard currently has no leader",
-            )),
-            Err(error) => return coordinator_error(key, code(&error), &error.to_string()),
-        },
-        TRANSACTION => Err((no_transactions(call.version), NO_TRANSACTIONS_MESSAGE)),
-        _ => Err((ResponseError::InvalidRequest, "only group coordinators are supported")),
+        GROUP => session.group_coordinator(&key).map_err(|error| (code(&error), error.to_string())),
+        TRANSACTION => session
+            .transaction_coordinator(&key)
+            .map_err(|error| (transaction_code(&error, call.version), error.to_string())),
+        _ => {
+            let reason = "only group and transaction coordinators are supported";
+            Err((ResponseError::InvalidRequest, reason.to_owned()))
+        }
     };
     match found {
-        Ok(node) => {
+        Ok(Some(node)) => {
             // If the coordinator advertises no address for this client's listener, name this node
-            // instead; it forwards the group's requests.
+            // instead; it forwards the requests.
             let (node, address) = match session.client_address(node) {
                 Some(address) => (node, address),
                 None => {
@@ -76,15 +72,25 @@ fn find(call: &RequestContext, key_type: i8, key: StrBytes) -> Coordinator {
             let found = Coordinator::default().with_key(key).with_node_id(broker_id(node.0));
             found.with_host(host).with_port(port)
         }
-        Err((code, reason)) => coordinator_error(key, code, reason),
+        Ok(None) => {
+            let reason = "the coordinator's shard currently has no leader";
+            coordinator_error(key, ResponseError::CoordinatorNotAvailable, reason)
+        }
+        Err((code, reason)) => coordinator_error(key, code, &reason),
     }
 }
 
-/// Returns the error code that rejects transactions, chosen so that the client gives up and shows
-/// the reason. librdkafka, which sends request versions up to 2, needs [`NO_TRANSACTIONS`]. The
-/// Java client needs a code that it does not expect.
-fn no_transactions(version: i16) -> ResponseError {
-    if version <= 2 { NO_TRANSACTIONS } else { ResponseError::UnsupportedVersion }
+/// Returns the error code for a transactional ID. If the error is permanent, the code makes the
+/// client give up and show the reason: librdkafka, which sends versions up to 2, needs a specific
+/// one, and the Java client needs one that it does not expect.
+fn transaction_code(error: &Error, version: i16) -> ResponseError {
+    if version <= 2 && !error.is_retryable() {
+        transactions::error::CANNOT_START
+    } else if error.code == Code::UNSUPPORTED {
+        ResponseError::UnsupportedVersion
+    } else {
+        transactions::error::code(error, ApiKey::FindCoordinator, version)
+    }
 }
 
 fn coordinator_error(key: StrBytes, code: ResponseError, reason: &str) -> Coordinator {

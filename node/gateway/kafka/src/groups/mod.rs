@@ -44,7 +44,8 @@ pub(crate) fn text(text: impl Into<String>) -> StrBytes {
     StrBytes::from_string(text.into())
 }
 
-fn optional_string(text: &Option<StrBytes>) -> Option<String> {
+/// Converts a nullable string of the codec.
+pub(crate) fn optional_string(text: &Option<StrBytes>) -> Option<String> {
     text.as_ref().map(|text| text.to_string())
 }
 

@@ -1,16 +1,25 @@
-//! `ApiVersions`: the supported APIs and their version ranges.
+//! `ApiVersions`: the supported APIs, their version ranges, and the cluster's features.
 //!
 //! The ranges match a single Kafka release, 4.1, because clients infer the release from individual
 //! version numbers.
 
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::api_versions_response::{
+    ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
+};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
-use kafka_protocol::protocol::Encodable as _;
+use kafka_protocol::protocol::{Encodable as _, StrBytes};
+use kontiki_broker::FeatureLevel;
 
-use crate::api::{self, Api, ApiEntry, RequestContext, Scheduling};
+use crate::api::{Api, ApiEntry, RequestContext, Scheduling};
 use crate::frame::{EncodedResponse, Frame};
+use crate::table;
+
+/// The version of the transaction protocol that clients may use (KIP-890).
+const TRANSACTION_VERSION: i16 = 2;
+/// The first version in which a supported feature's range may start at 0.
+const FEATURE_ZERO_SINCE: i16 = 4;
 
 pub(crate) struct ApiVersions;
 
@@ -29,10 +38,34 @@ impl Api for ApiVersions {
             version = %request.client_software_version,
             "Kafka client connected"
         );
-        ApiVersionsResponse::default()
-            .with_api_keys(api::all().into_iter().map(version).collect())
-            .with_throttle_time_ms(call.throttle_ms)
+        let response = ApiVersionsResponse::default()
+            .with_api_keys(table::all().into_iter().map(version).collect())
+            .with_throttle_time_ms(call.throttle_ms);
+        if !call.session.has_feature_level(FeatureLevel::TRANSACTIONS) {
+            return response;
+        }
+        with_transaction_feature(response, call.version)
     }
+}
+
+/// Adds the feature `transaction.version`. A client that connected before the feature level was
+/// raised has not seen it, and uses version 1. That works, because the version ranges of the APIs
+/// do not depend on the level.
+fn with_transaction_feature(response: ApiVersionsResponse, version: i16) -> ApiVersionsResponse {
+    let name = StrBytes::from_static_str("transaction.version");
+    let supported = SupportedFeatureKey::default()
+        .with_name(name.clone())
+        .with_min_version(if version >= FEATURE_ZERO_SINCE { 0 } else { 1 })
+        .with_max_version(TRANSACTION_VERSION);
+    let finalized = FinalizedFeatureKey::default()
+        .with_name(name)
+        .with_min_version_level(TRANSACTION_VERSION)
+        .with_max_version_level(TRANSACTION_VERSION);
+    // Clients use the features with the highest epoch that any node has reported.
+    response
+        .with_supported_features(vec![supported])
+        .with_finalized_features_epoch(FeatureLevel::TRANSACTIONS.0.into())
+        .with_finalized_features(vec![finalized])
 }
 
 fn version(row: &ApiEntry) -> ApiVersion {

@@ -1,16 +1,13 @@
-//! Tests of the config APIs, and of the rejection of transactions.
+//! Tests of the config APIs.
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterConfigsRequest, DescribeConfigsRequest,
-    DescribeTransactionsRequest, EndTxnRequest, FindCoordinatorRequest,
-    IncrementalAlterConfigsRequest, ListConfigResourcesRequest, ListTransactionsRequest,
-    TxnOffsetCommitRequest, add_partitions_to_txn_request, alter_configs_request,
-    incremental_alter_configs_request, txn_offset_commit_request,
+    AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    ListConfigResourcesRequest, alter_configs_request, incremental_alter_configs_request,
 };
 
-use super::admin::{config, create, new_topic, topic};
+use super::admin::{config, create, new_topic};
 use super::node::{Client, TestNode};
 use crate::Options;
 use crate::groups::text;
@@ -185,6 +182,8 @@ async fn broker_configs_are_read_only() {
         ("min.insync.replicas", "1", 5),
         ("offsets.retention.minutes", "10080", 5),
         ("delete.topic.enable", "true", 5),
+        ("transaction.max.timeout.ms", "900000", 5),
+        ("transaction.state.log.min.isr", "1", 4),
     ] {
         let (value, from, _) = value(&configs, name);
         assert_eq!((value, from), (expected, source), "{name}");
@@ -209,64 +208,4 @@ async fn broker_configs_are_read_only() {
     assert!(
         client.call(0, &ListConfigResourcesRequest::default()).await.config_resources.is_empty()
     );
-}
-
-#[tokio::test]
-async fn transactions_are_rejected() {
-    const REJECTED: i16 = 53;
-    let node = TestNode::start(Options::default()).await;
-    let mut client = node.connect().await;
-    for version in 1..=6 {
-        let request = FindCoordinatorRequest::default().with_key_type(1);
-        let request = match version {
-            ..=3 => request.with_key(text("t")),
-            4.. => request.with_coordinator_keys(vec![text("t")]),
-        };
-        let found = client.call(version, &request).await;
-        let (code, message) = match found.coordinators.into_iter().next() {
-            Some(one) => (one.error_code, one.error_message),
-            None => (found.error_code, found.error_message),
-        };
-        assert_eq!(code, if version <= 2 { REJECTED } else { 35 }, "version {version}");
-        assert!(message.expect("the error has a message").contains("transactional.id"));
-    }
-    for version in 0..=5 {
-        let topics = vec![
-            add_partitions_to_txn_request::AddPartitionsToTxnTopic::default()
-                .with_name(topic("orders"))
-                .with_partitions(vec![0]),
-        ];
-        let request = AddPartitionsToTxnRequest::default();
-        let transaction = add_partitions_to_txn_request::AddPartitionsToTxnTransaction::default();
-        let request = match version {
-            ..=3 => request.with_v3_and_below_topics(topics),
-            4.. => request.with_transactions(vec![transaction.with_topics(topics)]),
-        };
-        let response = client.call(version, &request).await;
-        let topics = match version {
-            ..=3 => &response.results_by_topic_v3_and_below,
-            4.. => &response.results_by_transaction[0].topic_results,
-        };
-        assert_eq!(topics[0].results_by_partition[0].partition_error_code, REJECTED);
-        assert_eq!(client.call(version, &EndTxnRequest::default()).await.error_code, REJECTED);
-        let partition = txn_offset_commit_request::TxnOffsetCommitRequestPartition::default();
-        let topic = txn_offset_commit_request::TxnOffsetCommitRequestTopic::default()
-            .with_name(topic("orders"))
-            .with_partitions(vec![partition]);
-        let request = TxnOffsetCommitRequest::default().with_topics(vec![topic]);
-        let response = client.call(version, &request).await;
-        assert_eq!(response.topics[0].partitions[0].error_code, REJECTED);
-        let request = AddOffsetsToTxnRequest::default();
-        assert_eq!(client.call(version.min(4), &request).await.error_code, REJECTED);
-    }
-    for version in 0..=2 {
-        let request = ListTransactionsRequest::default()
-            .with_state_filters(vec![text("Ongoing"), text("Sleeping")]);
-        let listed = client.call(version, &request).await;
-        assert_eq!((listed.error_code, listed.transaction_states.len()), (0, 0));
-        assert_eq!(listed.unknown_state_filters, [text("Sleeping")]);
-    }
-    let request =
-        DescribeTransactionsRequest::default().with_transactional_ids(vec![text("t").into()]);
-    assert_eq!(client.call(0, &request).await.transaction_states[0].error_code, 105);
 }

@@ -43,7 +43,12 @@ async fn setup() -> (TestNode, Client) {
     (node, client)
 }
 
-async fn join(client: &mut Client, version: i16, name: &str, member: &str) -> JoinGroupResponse {
+pub(super) async fn join(
+    client: &mut Client,
+    version: i16,
+    name: &str,
+    member: &str,
+) -> JoinGroupResponse {
     let protocol = JoinGroupRequestProtocol::default()
         .with_name(text("range"))
         .with_metadata(Bytes::from_static(b"what it reads"));

@@ -7,3 +7,4 @@ mod groups;
 mod logins;
 mod node;
 mod records;
+mod transactions;

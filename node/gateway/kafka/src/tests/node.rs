@@ -44,12 +44,20 @@ impl TestNode {
     }
 
     pub(super) async fn start_with(options: Options, access: access::Options) -> Self {
+        Self::start_configured(options, |config| config.access = access).await
+    }
+
+    pub(super) async fn start_configured(
+        options: Options,
+        configure: impl FnOnce(&mut BrokerConfig),
+    ) -> Self {
         let limits = AcceptOptions::new(64, 60_000);
         let bound =
             Acceptor::bind("kafka", "127.0.0.1:0", limits, ConnectionMetrics::default()).await;
         let acceptor = bound.expect("a port is free");
         let address = acceptor.address().expect("the listener is bound");
-        let mut start = BrokerConfig { access, ..testing::start(&Disk::new(), now_ms()) };
+        let mut start = testing::start(&Disk::new(), now_ms());
+        configure(&mut start);
         start.spec.listeners.insert(KAFKA_LISTENER.to_owned(), address.to_string());
         start.spec.rack = Some("a".to_owned());
         let base = testing::TestNode::start(start).await;

@@ -231,9 +231,6 @@ async fn an_idempotent_producer_stores_each_batch_once() {
     let next = batch(&["c"], Compression::None, Some(producer));
     assert_eq!(produce_batch(&mut client, 9, next).await.base_offset, 10);
     assert_eq!(produce_batch(&mut client, 9, numbered(10)).await.error_code, 47, "stale epoch");
-    let transactional = InitProducerIdRequest::default()
-        .with_transactional_id(Some(StrBytes::from_static_str("t").into()));
-    assert_eq!(client.call(4, &transactional).await.error_code, 53);
 }
 
 #[tokio::test]

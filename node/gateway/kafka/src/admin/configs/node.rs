@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
+use kontiki_broker::FeatureLevel;
 use kontiki_broker::metadata::TopicSelector;
-use kontiki_broker::options::GroupOptions;
+use kontiki_broker::options::{GroupOptions, TransactionOptions};
 use kontiki_broker::topics::settings;
 
 use super::entry::{self, ConfigEntry, ConfigSource};
@@ -48,6 +49,9 @@ pub(super) fn settings(call: &RequestContext, name: &str) -> Result<Vec<ConfigEn
     ];
     all.extend(gateway_configs(&call.options));
     all.extend(group_configs(&options.groups));
+    if call.session.has_feature_level(FeatureLevel::TRANSACTIONS) {
+        all.extend(transaction_configs(&options.transactions, &placement));
+    }
     all.extend(topic_defaults(placement.quorum())?);
     all.sort_unstable_by_key(|one| one.name);
     Ok(all)
@@ -111,6 +115,25 @@ fn group_configs(options: &GroupOptions) -> Vec<ConfigEntry> {
         ]
     };
     with_defaults(rows(options), rows(&GroupOptions::default()))
+}
+
+fn transaction_configs(options: &TransactionOptions, placement: &Placement) -> Vec<ConfigEntry> {
+    const CHECK_INTERVAL: &str = "transaction.abort.timed.out.transaction.cleanup.interval.ms";
+    let rows = |options: &TransactionOptions| {
+        [
+            (CHECK_INTERVAL, ConfigType::Int, options.check_ms.to_string()),
+            ("transaction.max.timeout.ms", ConfigType::Int, options.timeout_ms_max.to_string()),
+            ("transactional.id.expiration.ms", ConfigType::Long, options.id_expiry_ms.to_string()),
+        ]
+    };
+    let count = |name, count: u32| static_config(name, ConfigType::Int, &count.to_string());
+    let mut all = with_defaults(rows(options), rows(&TransactionOptions::default()));
+    all.extend([
+        count("transaction.state.log.replication.factor", placement.replicas),
+        count("transaction.state.log.min.isr", placement.quorum()),
+        fixed_config("transaction.partition.verification.enable", "true"),
+    ]);
+    all
 }
 
 fn with_defaults<const N: usize>(

@@ -1,0 +1,62 @@
+//! The state that the requests of one connection share.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+use crate::Gateway;
+use crate::transactions::added::AddedPartitions;
+use crate::transactions::connections::ProducerConnections;
+
+/// The state of a connection that request handlers use.
+pub(crate) struct ConnectionState {
+    /// A later connection of the same listener has a higher number.
+    pub(crate) number: u64,
+    /// Shared by all connections of the listener.
+    pub(crate) producers: Arc<ProducerConnections>,
+    added: Mutex<AddedPartitions>,
+    is_paused: AtomicBool,
+    resumed: Notify,
+}
+
+impl ConnectionState {
+    pub(super) fn new(gateway: &Gateway) -> Self {
+        Self {
+            number: gateway.next_connection.fetch_add(1, Ordering::Relaxed),
+            producers: Arc::clone(&gateway.producers),
+            added: Mutex::default(),
+            is_paused: AtomicBool::new(false),
+            resumed: Notify::new(),
+        }
+    }
+
+    /// Returns the partitions that `Produce` requests have added to a transaction.
+    pub(crate) fn added(&self) -> MutexGuard<'_, AddedPartitions> {
+        self.added.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Delays the next request until the guard is dropped. Call it before a handler returns its
+    /// future, so that at most one guard exists.
+    pub(crate) fn pause_reading(self: &Arc<Self>) -> ReadPause {
+        self.is_paused.store(true, Ordering::Release);
+        ReadPause(Arc::clone(self))
+    }
+
+    /// Waits until no [`ReadPause`] exists.
+    pub(super) async fn wait_until_resumed(&self) {
+        while self.is_paused.load(Ordering::Acquire) {
+            self.resumed.notified().await;
+        }
+    }
+}
+
+/// While this guard exists, its connection starts no further request.
+pub(crate) struct ReadPause(Arc<ConnectionState>);
+
+impl Drop for ReadPause {
+    fn drop(&mut self) {
+        self.0.is_paused.store(false, Ordering::Release);
+        self.0.resumed.notify_one();
+    }
+}
