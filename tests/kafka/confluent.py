@@ -107,14 +107,15 @@ found = done(admin.list_consumer_group_offsets([wanted]))["porters"].topic_parti
 assert [(one.partition, one.offset) for one in found] == [(2, 7)], found
 done(admin.delete_consumer_groups(["porters"]))
 
-# Transactions are refused at once, with the reason. A client that retried
+# A transaction timeout above the limit is refused at once. A client that retried
 # would wait for the whole timeout, and then report an error that is not fatal.
 try:
-    Producer({**servers, "transactional.id": "t"}).init_transactions(600)
-    raise AssertionError("there are transactions")
+    too_long = {"transactional.id": "t", "transaction.timeout.ms": 900_001}
+    Producer({**servers, **too_long}).init_transactions(600)
+    raise AssertionError("the timeout is accepted")
 except KafkaException as error:
     why = error.args[0]
-    assert why.fatal() and "transactions are not supported" in why.str(), why
+    assert why.fatal() and why.code() == KafkaError.INVALID_TRANSACTION_TIMEOUT, why
 
 done(admin.delete_topics(["parcels"]))
 assert "parcels" not in admin.list_topics(timeout=30).topics

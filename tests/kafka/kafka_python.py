@@ -66,7 +66,6 @@ assert found["broker"][number]["default.replication.factor"]["value"] == "3"
 for partition in admin.elect_leaders(0, {"orders": [0, 1]}).replica_election_results:
     assert partition.topic == "orders"
 assert admin.list_partition_reassignments() == {}
-assert admin.list_transactions() == {} or not any(admin.list_transactions().values())
 
 # Records.
 producer = KafkaProducer(bootstrap_servers=sys.argv[1])
@@ -116,10 +115,6 @@ admin.delete_group_offsets("readers", [letters])
 admin.alter_group_offsets("readers", {letters: OffsetAndMetadata(5, "", -1)})
 admin.delete_groups(["readers"])
 assert "readers" not in {group["group_id"] for group in admin.list_groups()}
-
-# Transactions are refused at once.
-began = KafkaProducer(bootstrap_servers=sys.argv[1], transactional_id="t")
-refused(errors.KafkaError, began.init_transactions)
 
 admin.delete_topics(["orders", "letters"])
 assert not {"orders", "letters"} & set(admin.list_topics())
