@@ -2,7 +2,7 @@
 
 use kontiki_group::{StageOffsets, TopicPartition};
 use kontiki_partition::Append;
-use kontiki_queue::{Enqueue, StageSettle};
+use kontiki_queue::{ConsumerWakeup, Enqueue, StageSettle};
 use kontiki_storage::id::{PartitionId, ProducerId, ShardId};
 use minicbor::{Decode, Encode};
 
@@ -15,6 +15,24 @@ pub struct Command {
     /// The steps, at least one.
     #[n(0)]
     pub steps: Vec<Step>,
+}
+
+impl Command {
+    /// Whether the command may be proposed again after a lost response.
+    #[must_use]
+    pub fn is_idempotent(&self) -> bool {
+        !self.steps.iter().any(|step| matches!(step, Step::Execute { .. }))
+    }
+
+    /// Returns the first queue to which this command sends messages directly, if there is one.
+    #[must_use]
+    pub fn consumer_wakeup(&self) -> Option<ConsumerWakeup> {
+        let Some(Step::Execute { writes, .. }) = self.steps.first() else { return None };
+        writes.iter().find_map(|write| {
+            let Write::Send(enqueue) = write else { return None };
+            Some(ConsumerWakeup::Messages(enqueue.queue))
+        })
+    }
 }
 
 /// One step of the commit protocol.
@@ -62,7 +80,7 @@ pub enum Step {
         deadline_ms: i64,
         /// For a unit of work, the number of this step among those of the part, from 0. A repeat
         /// changes nothing, and a gap is refused. `None` for the writes of a Kafka transaction,
-        /// which are idempotent themselves.
+        /// which are idempotent themselves: any number of `Open`s, then at most one `Offsets`.
         #[n(2)]
         piece: Option<u32>,
         /// The writes.
@@ -194,7 +212,8 @@ pub const EPOCH_MAX: i16 = i16::MAX - 1;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Decider {
-    /// The node that staged the unit of work. It can decide an open unit.
+    /// The node that staged the unit of work. It can decide an open unit, but not a prepared one,
+    /// whose outcome an outside database may already have recorded.
     #[n(0)]
     Proposer,
     /// A client or operator, who can commit only a prepared unit, and abort any transaction.

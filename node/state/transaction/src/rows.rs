@@ -1,9 +1,66 @@
-//! The rows that services read: transactions, transactional ids and idempotency keys.
+//! The rows that services read: transactions, transactional ids, idempotency keys and counters.
 
+use bytes::Bytes;
 use kontiki_group::TopicPartition;
+use kontiki_storage::Error;
+use kontiki_storage::id::ProducerId;
+use kontiki_storage::key::Space;
 use minicbor::{Decode, Encode};
 
-use crate::{Decision, Participant, ProducerIdentity, TransactionId};
+use crate::{Decision, Participant, ProducerIdentity, TransactionId, codec};
+
+const VERSION: u8 = 1;
+
+/// Returns the bytes of a row.
+pub(crate) fn encode(row: &impl Encode<()>) -> Bytes {
+    codec::encode(VERSION, row)
+}
+
+/// Decodes the output of [`encode`].
+pub(crate) fn decode<T: for<'b> Decode<'b, ()>>(space: Space, row: &[u8]) -> Result<T, Error> {
+    codec::decode(VERSION, row).map_err(|error| corrupt(space, &error.to_string()))
+}
+
+/// Returns the error for a corrupt row.
+pub(crate) fn corrupt(space: Space, problem: &str) -> Error {
+    Error::corrupt_row(space.shard, "transaction", problem.to_owned())
+}
+
+/// Returns the bucket that lists an unfinished transaction: the first random byte of its id. With
+/// one index row for each id, every scan would cross the tombstones of all recent transactions.
+pub(crate) fn bucket_of(id: TransactionId) -> u8 {
+    id.0[4]
+}
+
+/// The counters of a shard.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Totals {
+    /// Number of transactions that this shard coordinates and that are not complete.
+    #[n(0)]
+    pub unfinished: u64,
+    /// Number of those that are prepared.
+    #[n(1)]
+    pub prepared: u64,
+    /// Number of idempotency keys, including expired ones that are not removed yet.
+    #[n(2)]
+    pub keys: u64,
+    /// Number of transactional ids.
+    #[n(3)]
+    pub transactional_ids: u64,
+    /// Total size of the staged batches.
+    #[n(4)]
+    pub staged_bytes: u64,
+    /// The slot of the next staged batch.
+    #[n(5)]
+    pub(crate) next_slot: u64,
+    /// The time of the first entry of the expiry index. Scans start there, after the tombstones of
+    /// the removed entries.
+    #[n(6)]
+    pub(crate) next_expiry_ms: Option<i64>,
+    /// Number of times that these rows were restored from a backup.
+    #[n(7)]
+    pub(crate) restores: u32,
+}
 
 /// The coordinator's row of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -32,6 +89,14 @@ pub struct Transaction {
     /// For a unit of work that was prepared, how long its outcome is kept.
     #[n(7)]
     pub retention_ms: Option<i64>,
+}
+
+impl Transaction {
+    /// Whether the transaction is open although its deadline has passed.
+    #[must_use]
+    pub fn is_overdue(&self, now_ms: i64) -> bool {
+        self.state == State::Open && now_ms >= self.deadline_ms
+    }
 }
 
 /// The two forms of a transaction.
@@ -91,6 +156,36 @@ pub struct ProducerRow {
     /// The outcome of that transaction; `None` while it is open, and after `InitProducerId`.
     #[n(3)]
     pub outcome: Option<Decision>,
+    /// The identity before the epoch was last raised, if its holder may still retry or recover.
+    #[n(4)]
+    pub(crate) previous: Option<(ProducerIdentity, EpochChange)>,
+    /// The spare producer id of the last `Init`, which identifies that request.
+    #[cbor(n(5), with = "crate::codec::id")]
+    pub(crate) last_init: ProducerId,
+    /// The time of the last use.
+    #[n(6)]
+    pub(crate) used_ms: i64,
+    /// How long the row is kept after its last use.
+    #[n(7)]
+    pub(crate) expiry_ms: i64,
+    /// The value of [`Totals::restores`] at the last `Init`. The producer is fenced if it differs.
+    #[n(8)]
+    pub(crate) restores: u32,
+}
+
+/// The reason why a producer's epoch was raised.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub(crate) enum EpochChange {
+    /// The producer asked for a new epoch (KIP-360).
+    #[n(0)]
+    Init,
+    /// The producer ended a transaction (KIP-890).
+    #[n(1)]
+    End,
+    /// The producer's transaction timed out (KIP-588).
+    #[n(2)]
+    Timeout,
 }
 
 /// The row of an idempotency key.
@@ -108,6 +203,14 @@ pub struct KeyRow {
     /// The value that a repeat gets.
     #[cbor(n(3), with = "minicbor::bytes")]
     pub result: Vec<u8>,
+}
+
+impl KeyRow {
+    /// Whether the key's retention has ended. Such a key counts as absent, although its row exists.
+    #[must_use]
+    pub fn is_expired(&self, now_ms: i64) -> bool {
+        matches!(self.state, KeyState::Committed { expires_ms } if now_ms >= expires_ms)
+    }
 }
 
 /// The state of an idempotency key.

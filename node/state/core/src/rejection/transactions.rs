@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use minicbor::{Decode, Encode};
 
 use super::Rejection;
@@ -74,9 +74,7 @@ pub enum TransactionRejection {
     #[n(309)]
     Limit(#[n(0)] TransactionLimit, #[n(1)] u64),
     /// A newer producer uses the transactional id, or the transaction timed out.
-    #[error(
-        "{1} of transactional id {0:?} is fenced by a newer producer or a timeout: close it"
-    )]
+    #[error("{1} of transactional id {0:?} is fenced by a newer producer or a timeout: close it")]
     #[n(310)]
     Fenced(#[n(0)] String, #[n(1)] ProducerIdentity),
     /// The transactional id does not exist, or belongs to another producer id.
@@ -106,6 +104,11 @@ pub enum TransactionRejection {
     #[error("the previous transaction {0} is still finishing: retry shortly")]
     #[n(315)]
     PreviousUnfinished(#[n(0)] TransactionId),
+    /// The shard has not adopted the feature level of transactions. Shards follow the cluster's
+    /// level with a short delay.
+    #[error("shard {0} has not yet reached the feature level of transactions: retry shortly")]
+    #[n(316)]
+    FeatureLevelTooLow(#[cbor(n(0), with = "crate::codec::id")] ShardId),
 }
 
 /// A limit on the transactional state of one shard.
@@ -178,6 +181,7 @@ impl TransactionRejection {
             Self::NotInTransaction(..) => 313,
             Self::NotPrepared(_) => 314,
             Self::PreviousUnfinished(_) => 315,
+            Self::FeatureLevelTooLow(_) => 316,
         }
     }
 }

@@ -1,0 +1,95 @@
+//! The row of a transaction on a participant: its staged writes, and later their results.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kontiki_group::TopicPartition;
+use kontiki_partition::Append;
+use kontiki_queue::{Enqueue, Reservation, StageSettle};
+use kontiki_storage::id::PartitionId;
+use minicbor::{Decode, Encode};
+
+use crate::{Decision, WriteResult};
+
+/// The writes of one transaction on one shard. Once all are finished, the row is a stub, which
+/// refuses delayed writes and answers a repeated `Finish`.
+#[derive(Debug, Default, Encode, Decode)]
+pub(crate) struct Part {
+    /// Number of `Stage` steps of a unit of work that were applied.
+    #[n(0)]
+    pub pieces: u32,
+    /// The unfinished writes of a unit of work, in staging order.
+    #[n(1)]
+    pub writes: Vec<StagedWrite>,
+    /// The partitions in which a Kafka transaction is open, in ascending order.
+    #[cbor(n(2), with = "crate::codec::id")]
+    pub partitions: Vec<PartitionId>,
+    /// For each group, the partitions in which a Kafka transaction has pending offsets.
+    #[n(3)]
+    pub offsets: BTreeMap<String, BTreeSet<TopicPartition>>,
+    /// The decision of the first `Finish`.
+    #[n(4)]
+    pub decision: Option<Decision>,
+    /// The results of the committed outputs.
+    #[n(5)]
+    pub results: Vec<WriteResult>,
+}
+
+impl Part {
+    /// Whether no write remains to be finished.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.writes.is_empty() && self.partitions.is_empty() && self.offsets.is_empty()
+    }
+}
+
+/// A write of a unit of work that has passed its checks.
+#[derive(Debug, Encode, Decode)]
+pub(crate) enum StagedWrite {
+    /// A batch for a topic's partition.
+    #[n(0)]
+    Produce {
+        #[n(0)]
+        append: Append,
+        #[n(1)]
+        wall_ms: Option<i64>,
+        /// The staged batch's slot; `None` if the payload is still that of the current command.
+        #[n(2)]
+        slot: Option<u64>,
+    },
+    /// A batch for a queue, with reserved capacity.
+    #[n(1)]
+    Send {
+        #[n(0)]
+        enqueue: Enqueue,
+        #[n(1)]
+        reservation: Reservation,
+        /// As in `Produce`.
+        #[n(2)]
+        slot: Option<u64>,
+    },
+    /// Pinned leases.
+    #[n(2)]
+    Settle(#[n(0)] StageSettle),
+    /// Pending offsets. Their values are in the group's rows.
+    #[n(3)]
+    Offsets {
+        #[n(0)]
+        group: String,
+        #[n(1)]
+        partitions: Vec<TopicPartition>,
+    },
+    /// A claimed idempotency key.
+    #[n(4)]
+    Key {
+        #[n(0)]
+        name: String,
+        #[n(1)]
+        retention_ms: i64,
+    },
+}
+
+impl StagedWrite {
+    /// See [`Write::is_output`](crate::Write::is_output).
+    pub(crate) fn is_output(&self) -> bool {
+        matches!(self, Self::Produce { .. } | Self::Send { .. })
+    }
+}
