@@ -52,6 +52,7 @@ impl Node {
             shard::Reply::Catalog(_)
             | shard::Reply::Queue(_)
             | shard::Reply::Group(_)
+            | shard::Reply::Transaction(_)
             | shard::Reply::Restored(_) => {
                 Err(Error::internal("unexpected reply to a partition command"))
             }
@@ -104,6 +105,7 @@ impl Node {
             shard::Reply::Partition(_)
             | shard::Reply::Queue(_)
             | shard::Reply::Group(_)
+            | shard::Reply::Transaction(_)
             | shard::Reply::Restored(_) => {
                 Err(Error::internal("unexpected reply to a catalog command"))
             }
@@ -140,6 +142,7 @@ impl Node {
                 shard::Reply::Partition(_)
                 | shard::Reply::Catalog(_)
                 | shard::Reply::Group(_)
+                | shard::Reply::Transaction(_)
                 | shard::Reply::Restored(_) => {
                     Err(Error::internal("unexpected reply to a queue command"))
                 }
@@ -165,10 +168,34 @@ impl Node {
                 shard::Reply::Partition(_)
                 | shard::Reply::Catalog(_)
                 | shard::Reply::Queue(_)
+                | shard::Reply::Transaction(_)
                 | shard::Reply::Restored(_) => {
                     Err(Error::internal("unexpected reply to a consumer group command"))
                 }
             }
+        }
+    }
+
+    /// Proposes steps of transactions to a shard. The command's order in the shard is fixed when
+    /// this function returns, before the future is polled. A refused step is part of the reply, not
+    /// an error.
+    pub fn call_transaction(
+        &self,
+        shard: ShardId,
+        command: transaction::Command,
+        payloads: Vec<Bytes>,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<transaction::Reply, Error>> + Send + use<> {
+        let retries = if command.is_idempotent() { Retries::Safe } else { Retries::Unsafe };
+        let options = ProposeOptions::applied_by(deadline).fail_fast().with_retries(retries);
+        let options = ProposeOptions { brings: command.consumer_wakeup(), ..options };
+        let command = shard::Command::from(command).encode();
+        let request = self.call(shard, command, payloads, options);
+        async move {
+            let shard::Reply::Transaction(reply) = request.await? else {
+                return Err(Error::internal("unexpected reply to a transaction command"));
+            };
+            Ok(reply)
         }
     }
 
@@ -190,6 +217,7 @@ impl Node {
             shard::Reply::Partition(_)
             | shard::Reply::Catalog(_)
             | shard::Reply::Group(_)
+            | shard::Reply::Transaction(_)
             | shard::Reply::Queue(_) => {
                 Err(Error::internal("unexpected reply to a restore command"))
             }

@@ -6,8 +6,11 @@ use kontiki_proto::node::Failure;
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{FeatureLevel, FeatureRange, NodeState, PlacementVersion};
 use kontiki_state::partition::{ProducerEpoch, Sequence};
-use kontiki_state::rejection::{BatchFault, Policy, TopicNameFault};
+use kontiki_state::rejection::{
+    BatchFault, Policy, TopicNameFault, TransactionLimit, TransactionRejection,
+};
 use kontiki_state::settings::{Compression, SettingName};
+use kontiki_state::transaction::{Decision, ProducerIdentity, TransactionId};
 use kontiki_storage::id::{Offset, PartitionId, ProducerId, ReplicaId, ShardId, TopicId};
 
 use super::*;
@@ -132,6 +135,40 @@ fn every_rejection_keeps_its_code_and_message_and_has_a_kind() {
         assert!(codes.insert(rejection.code()), "{rejection:?} is in the tables twice");
     }
     assert_eq!(codes.len(), 44, "a rejection is missing from the tables");
+}
+
+#[test]
+fn every_transaction_rejection_has_a_named_code_and_a_kind() {
+    use TransactionRejection as R;
+    let (id, name) = (TransactionId::new(S, [7; 12]), || "a".to_owned());
+    let producer = ProducerIdentity { id: ProducerId(4), epoch: ProducerEpoch(1) };
+    let table = [
+        (Code::UNKNOWN_TRANSACTION, Kind::NotFound, R::Unknown(id)),
+        (Code::TRANSACTION_DECIDED, Kind::Conflict, R::Decided(id, Decision::Abort)),
+        (Code::TRANSACTION_TIMED_OUT, Kind::Conflict, R::TimedOut(id)),
+        (Code::TRANSACTION_CONTENDED, Kind::Unavailable, R::Contended(name())),
+        (Code::TRANSACTION_LEASE_ENDED, Kind::Conflict, R::LeaseEnded(P, Offset(3))),
+        (
+            Code::OFFSET_CHANGED,
+            Kind::Conflict,
+            R::OffsetChanged { group: name(), partition: 1, current: None, expected: Some(2) },
+        ),
+        (Code::GROUP_CHANGED, Kind::Unavailable, R::GroupChanged(name())),
+        (Code::KEY_COMMITTED, Kind::Conflict, R::KeyCommitted(name())),
+        (Code::FINGERPRINT_MISMATCH, Kind::Conflict, R::FingerprintMismatch(name())),
+        (Code::TRANSACTION_LIMIT, Kind::Throttled, R::Limit(TransactionLimit::Open, 1)),
+        (Code::TRANSACTION_FENCED, Kind::Fenced, R::Fenced(name(), producer)),
+        (Code::PRODUCER_MISMATCH, Kind::Conflict, R::ProducerMismatch(name(), producer)),
+        (Code::TRANSACTION_NOT_OPEN, Kind::Conflict, R::NotOpen(name())),
+        (Code::NOT_IN_TRANSACTION, Kind::Conflict, R::NotInTransaction(P, producer)),
+        (Code::NOT_PREPARED, Kind::Conflict, R::NotPrepared(id)),
+        (Code::PREVIOUS_UNFINISHED, Kind::Unavailable, R::PreviousUnfinished(id)),
+        (Code::TRANSACTIONS_NOT_READY, Kind::Unavailable, R::FeatureLevelTooLow(S)),
+    ];
+    for (code, kind, rejection) in table {
+        let error = Error::from(Rejection::from(rejection.clone()));
+        assert_eq!((error.code, error.kind, error.detail), (code, kind, rejection.to_string()));
+    }
 }
 
 #[test]

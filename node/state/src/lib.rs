@@ -13,6 +13,7 @@
 //! * [`catalog`], [`partition`]: the machines, and [`partition::read`] for concurrent readers
 //! * [`group`]: consumer groups, their members and committed offsets
 //! * [`queue`]: leases, delays, priorities, message groups, expiry and dead-lettering
+//! * [`transaction`]: Kafka transactions, units of work and idempotency keys
 //! * [`settings`]: topic settings
 //! * [`filter`]: the source text of content filters and patterns
 //! * [`rejection`]: committed rejections with stable codes
@@ -32,6 +33,7 @@ pub use kontiki_state_core::stamp::Stamp;
 pub use kontiki_state_core::{
     codec, effect, era, filter, hash, mutant, rejection, restore, settings, stamp,
 };
+pub use kontiki_transaction as transaction;
 
 #[cfg(test)]
 mod tests;

@@ -25,6 +25,7 @@ fn apply(machine: &mut ShardMachine, engine: &MemoryEngine, command: Command) ->
         reply @ (shard::Reply::Partition(_)
         | shard::Reply::Queue(_)
         | shard::Reply::Group(_)
+        | shard::Reply::Transaction(_)
         | shard::Reply::Restored(_)) => panic!("{reply:?}"),
     }
 }

@@ -13,6 +13,40 @@ impl Code {
         self < Self::INVALID_FIELD
     }
 
+    /// The transaction does not exist, or its outcome has expired.
+    pub const UNKNOWN_TRANSACTION: Self = Self(300);
+    /// The transaction is already committed or aborted.
+    pub const TRANSACTION_DECIDED: Self = Self(301);
+    /// The transaction's deadline has passed, so it is aborted.
+    pub const TRANSACTION_TIMED_OUT: Self = Self(302);
+    /// Another unfinished transaction holds a lease, offset, key or partition that is needed.
+    pub const TRANSACTION_CONTENDED: Self = Self(303);
+    /// A lease that a unit of work settles has ended.
+    pub const TRANSACTION_LEASE_ENDED: Self = Self(304);
+    /// A group's committed offset is not the expected one.
+    pub const OFFSET_CHANGED: Self = Self(305);
+    /// A group's members changed while a transaction committed its offsets.
+    pub const GROUP_CHANGED: Self = Self(306);
+    /// An earlier unit of work committed with the same idempotency key.
+    pub const KEY_COMMITTED: Self = Self(307);
+    /// The idempotency key was committed with a different fingerprint.
+    pub const FINGERPRINT_MISMATCH: Self = Self(308);
+    /// A limit on transactions, idempotency keys or transactional ids is reached.
+    pub const TRANSACTION_LIMIT: Self = Self(309);
+    /// A newer producer uses the transactional id, or the producer's transaction timed out.
+    pub const TRANSACTION_FENCED: Self = Self(310);
+    /// The transactional id does not exist, or belongs to another producer id.
+    pub const PRODUCER_MISMATCH: Self = Self(311);
+    /// The request needs an open transaction, or contradicts the last one's outcome.
+    pub const TRANSACTION_NOT_OPEN: Self = Self(312);
+    /// The batch does not match an open transaction in its partition.
+    pub const NOT_IN_TRANSACTION: Self = Self(313);
+    /// Only a prepared unit of work can be committed by its id.
+    pub const NOT_PREPARED: Self = Self(314);
+    /// The producer's previous transaction is still finishing.
+    pub const PREVIOUS_UNFINISHED: Self = Self(315);
+    /// A shard has not yet adopted the cluster's feature level, which transactions need.
+    pub const TRANSACTIONS_NOT_READY: Self = Self(316);
     /// A request field has an invalid value.
     pub const INVALID_FIELD: Self = Self(1000);
     /// A record batch is malformed or inconsistent.
@@ -131,6 +165,10 @@ impl Code {
     pub const OFFSET_METADATA: Self = Self(1114);
     /// The partition is not, or no longer, assigned to the member.
     pub const GROUP_NOT_ASSIGNED: Self = Self(1115);
+    /// The requested timeout of a transaction is out of range.
+    pub const TRANSACTION_TIMEOUT: Self = Self(1120);
+    /// The unit of work is too large.
+    pub const UNIT_TOO_LARGE: Self = Self(1121);
     /// An internal error, which indicates a bug.
     pub const INTERNAL: Self = Self(1060);
 }

@@ -1,7 +1,7 @@
 //! Converts a state machine's committed rejection into an [`Error`].
 
 use kontiki_state::Rejection;
-use kontiki_state::rejection::{AccessRejection, ExchangeRejection};
+use kontiki_state::rejection::{AccessRejection, ExchangeRejection, TransactionRejection};
 
 use super::{Code, Error, Kind};
 
@@ -47,6 +47,7 @@ fn kind(rejection: &Rejection) -> Kind {
     match rejection {
         Rejection::Exchange(rejection) => exchange_kind(rejection),
         Rejection::Access(rejection) => access_kind(rejection),
+        Rejection::Transaction(rejection) => transaction_kind(rejection),
         Rejection::InvalidArgument { .. }
         | Rejection::InvalidSetting { .. }
         | Rejection::UnsupportedSetting { .. }
@@ -121,5 +122,27 @@ fn access_kind(rejection: &AccessRejection) -> Kind {
         AccessRejection::InUse { .. } | AccessRejection::FeatureLevelTooLow { .. } => {
             Kind::Conflict
         }
+    }
+}
+
+fn transaction_kind(rejection: &TransactionRejection) -> Kind {
+    match rejection {
+        TransactionRejection::Unknown(_) => Kind::NotFound,
+        TransactionRejection::Decided(..)
+        | TransactionRejection::TimedOut(_)
+        | TransactionRejection::LeaseEnded(..)
+        | TransactionRejection::OffsetChanged { .. }
+        | TransactionRejection::KeyCommitted(_)
+        | TransactionRejection::FingerprintMismatch(_)
+        | TransactionRejection::NotOpen(_)
+        | TransactionRejection::NotInTransaction(..)
+        | TransactionRejection::NotPrepared(_)
+        | TransactionRejection::ProducerMismatch(..) => Kind::Conflict,
+        TransactionRejection::Contended(_)
+        | TransactionRejection::GroupChanged(_)
+        | TransactionRejection::PreviousUnfinished(_)
+        | TransactionRejection::FeatureLevelTooLow(_) => Kind::Unavailable,
+        TransactionRejection::Limit(..) => Kind::Throttled,
+        TransactionRejection::Fenced(..) => Kind::Fenced,
     }
 }

@@ -17,6 +17,7 @@ use crate::queue::{self, Queues};
 use crate::rejection::Rejection;
 use crate::restore::RestoreCommand;
 use crate::stamp::Stamp;
+use crate::transaction;
 
 /// Notifications from a shard's state machine to the local node, for example to wake a long poll.
 /// The catalog uses one list, and data shards use the other.
@@ -104,12 +105,26 @@ impl ShardMachine {
                 begin(partitions, queues, context.batch);
                 group::apply(partitions.space(), context, &command)?.map(Reply::Group)
             }
+            (Ok(Command::Transaction(command)), Self::Partitions(partitions, queues)) => {
+                begin(partitions, queues, context.batch);
+                transaction::apply(partitions, queues, context, &command)?.map(Reply::Transaction)
+            }
             (
-                Ok(Command::Partition(_) | Command::Queue(_) | Command::Group(_)),
+                Ok(
+                    Command::Partition(_)
+                    | Command::Queue(_)
+                    | Command::Group(_)
+                    | Command::Transaction(_),
+                ),
                 Self::Restoring(restoring),
             ) => Err(Rejection::Restoring(restoring.space.shard)),
             (
-                Ok(Command::Partition(_) | Command::Queue(_) | Command::Group(_)),
+                Ok(
+                    Command::Partition(_)
+                    | Command::Queue(_)
+                    | Command::Group(_)
+                    | Command::Transaction(_),
+                ),
                 Self::Catalog(catalog),
             ) => Err(Rejection::WrongShard { shard: catalog.space().shard }),
             (Ok(Command::Catalog(_)), Self::Partitions(partitions, _)) => {

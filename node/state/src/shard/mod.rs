@@ -2,7 +2,7 @@
 //! applies them.
 //!
 //! The Raft layer sees only bytes and [`ShardMachine`]. Shard 0 runs the catalog's state machine;
-//! all other shards run the one for partitions, queues and groups.
+//! all other shards run the one for partitions, queues, groups and transactions.
 
 mod era;
 mod machine;
@@ -16,7 +16,7 @@ pub use self::restore::{ShardRestore, is_restoring};
 use crate::codec::{self, Undecodable};
 use crate::rejection::Rejection;
 use crate::restore::{RestoreCommand, RestoreStatus};
-use crate::{catalog, group, partition, queue};
+use crate::{catalog, group, partition, queue, transaction};
 
 /// The version byte that precedes an encoded command.
 pub const COMMAND_VERSION: u8 = 1;
@@ -43,6 +43,10 @@ pub enum Command {
     /// [`GROUPS`](crate::catalog::FeatureLevel::GROUPS).
     #[n(4)]
     Group(#[n(0)] group::Command),
+    /// Steps of transactions on a data shard. Requires feature level
+    /// [`TRANSACTIONS`](crate::catalog::FeatureLevel::TRANSACTIONS).
+    #[n(5)]
+    Transaction(#[n(0)] transaction::Command),
 }
 
 impl Command {
@@ -84,6 +88,12 @@ impl From<group::Command> for Command {
     }
 }
 
+impl From<transaction::Command> for Command {
+    fn from(command: transaction::Command) -> Self {
+        Self::Transaction(command)
+    }
+}
+
 impl From<RestoreCommand> for Command {
     fn from(command: RestoreCommand) -> Self {
         Self::Restore(command)
@@ -108,6 +118,9 @@ pub enum Reply {
     /// The reply to a consumer group command.
     #[n(4)]
     Group(#[n(0)] group::Reply),
+    /// The reply to a transaction command.
+    #[n(5)]
+    Transaction(#[n(0)] transaction::Reply),
 }
 
 /// The result of applying a command: a reply or a rejection.

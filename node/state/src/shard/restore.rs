@@ -21,6 +21,7 @@ use crate::partition::{EpochStart, PartitionState, Partitions};
 use crate::queue::Queues;
 use crate::rejection::Rejection;
 use crate::restore::{Progress, RestoreCommand, RestoreStatus, RestoredRow, Step, invalid_row};
+use crate::transaction;
 
 /// The state of a data shard that is being restored from a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +83,7 @@ pub(super) fn apply(
             }
             // Clear the shard's feature level: the backup brings its own, or else level 1 applies.
             batch.delete(Family::State, key::level(space));
+            transaction::restore::begin(view, batch, space)?;
             *machine = ShardMachine::Restoring(ShardRestore { space, progress });
         }
         (Step::StorePart, RestoreCommand::Part { rows, .. }) => {
@@ -98,6 +100,7 @@ pub(super) fn apply(
             if let Some(new) = progress.era {
                 era::enter(view, batch, space, new, stamp.time_ms)?;
             }
+            transaction::restore::finish(view, batch, space)?;
             let partitions = Partitions::load_with(view, batch, space)?;
             let queues = Queues::load(&MergedView::new(view, batch), space)?;
             *machine = ShardMachine::Partitions(partitions, queues);
@@ -184,7 +187,13 @@ fn convert_row(
     } else if key::group::row_of(&full_key) == Some(key::group::Row::Pending) {
         group::restore_pending(space, &value).map_err(|_| invalid_row("a corrupt offset"))?
     } else {
-        for check in [Partitions::check_row, group::check_row, Queues::check_row] {
+        let checks = [
+            Partitions::check_row,
+            group::check_row,
+            Queues::check_row,
+            transaction::restore::check_row,
+        ];
+        for check in checks {
             check(space, &full_key, &value).map_err(|_| invalid_row("corrupt"))?;
         }
         value

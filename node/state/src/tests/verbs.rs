@@ -95,6 +95,7 @@ fn format_outcome(outcome: shard::Outcome) -> Vec<String> {
             other @ (shard::Reply::Catalog(_)
             | shard::Reply::Queue(_)
             | shard::Reply::Group(_)
+            | shard::Reply::Transaction(_)
             | shard::Reply::Restored(_)),
         ) => panic!("{other:?}"),
         Err(rejection) => return format_rejection(&rejection),

@@ -339,6 +339,7 @@ impl PartitionWrite {
                     | shard::Reply::Catalog(_)
                     | shard::Reply::Queue(_)
                     | shard::Reply::Group(_)
+                    | shard::Reply::Transaction(_)
                     | shard::Reply::Restored(_)) => {
                         Err(Error::internal(format!("unexpected reply to an append: {other:?}")))
                     }

@@ -108,6 +108,7 @@ impl Fixture {
             other @ (shard::Reply::Partition(_)
             | shard::Reply::Catalog(_)
             | shard::Reply::Group(_)
+            | shard::Reply::Transaction(_)
             | shard::Reply::Restored(_)) => panic!("{other:?}"),
         })
     }
