@@ -7,6 +7,7 @@ mod partitions;
 mod queues;
 mod restoring;
 mod subscriptions;
+mod transactions;
 mod verbs;
 
 use std::collections::BTreeMap;
