@@ -9863,6 +9863,8 @@ pub struct Rule {
     pub deny: bool,
     #[prost(enumeration = "Right", repeated, tag = "4")]
     pub rights: ::prost::alloc::vec::Vec<i32>,
+    /// Holds the number of any `ResourceKind`. Read it as one: a client that maps numbers outside
+    /// `ThingKind` to 0 would mistake a rule of a newer type for a rule on all types.
     #[prost(enumeration = "ThingKind", tag = "5")]
     pub kind: i32,
     /// Resource name, or a name prefix if `prefix` is set.
@@ -10022,6 +10024,60 @@ impl ThingKind {
             "THING_KIND_GROUP" => Some(Self::Group),
             "THING_KIND_CLUSTER" => Some(Self::Cluster),
             "THING_KIND_ACCESS" => Some(Self::Access),
+            _ => None,
+        }
+    }
+}
+/// The type of a resource: the values of `ThingKind`, with the same numbers, and newer ones.
+/// `ThingKind` is not extended, because programs match it exhaustively.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ResourceKind {
+    /// Any resource type.
+    Unspecified = 0,
+    Topic = 1,
+    Queue = 2,
+    Exchange = 3,
+    Subscription = 4,
+    Group = 5,
+    /// The cluster itself. The resource name is `cluster`.
+    Cluster = 6,
+    /// Users, roles and rules. The resource name is `access`.
+    Access = 7,
+    /// A Kafka transactional id or an idempotency key. Requires feature level 8.
+    Transaction = 8,
+}
+impl ResourceKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RESOURCE_KIND_UNSPECIFIED",
+            Self::Topic => "RESOURCE_KIND_TOPIC",
+            Self::Queue => "RESOURCE_KIND_QUEUE",
+            Self::Exchange => "RESOURCE_KIND_EXCHANGE",
+            Self::Subscription => "RESOURCE_KIND_SUBSCRIPTION",
+            Self::Group => "RESOURCE_KIND_GROUP",
+            Self::Cluster => "RESOURCE_KIND_CLUSTER",
+            Self::Access => "RESOURCE_KIND_ACCESS",
+            Self::Transaction => "RESOURCE_KIND_TRANSACTION",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RESOURCE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "RESOURCE_KIND_TOPIC" => Some(Self::Topic),
+            "RESOURCE_KIND_QUEUE" => Some(Self::Queue),
+            "RESOURCE_KIND_EXCHANGE" => Some(Self::Exchange),
+            "RESOURCE_KIND_SUBSCRIPTION" => Some(Self::Subscription),
+            "RESOURCE_KIND_GROUP" => Some(Self::Group),
+            "RESOURCE_KIND_CLUSTER" => Some(Self::Cluster),
+            "RESOURCE_KIND_ACCESS" => Some(Self::Access),
+            "RESOURCE_KIND_TRANSACTION" => Some(Self::Transaction),
             _ => None,
         }
     }

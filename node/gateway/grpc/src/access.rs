@@ -204,14 +204,15 @@ const RIGHTS: [(v1::Right, Right); 6] = [
 ];
 
 /// Maps each resource kind in the API to the kind in a stored rule.
-const KINDS: [(v1::ThingKind, Kind); 7] = [
-    (v1::ThingKind::Topic, Kind::Topic),
-    (v1::ThingKind::Queue, Kind::Queue),
-    (v1::ThingKind::Exchange, Kind::Exchange),
-    (v1::ThingKind::Subscription, Kind::Subscription),
-    (v1::ThingKind::Group, Kind::Group),
-    (v1::ThingKind::Cluster, Kind::Cluster),
-    (v1::ThingKind::Access, Kind::Access),
+const KINDS: [(v1::ResourceKind, Kind); 8] = [
+    (v1::ResourceKind::Topic, Kind::Topic),
+    (v1::ResourceKind::Queue, Kind::Queue),
+    (v1::ResourceKind::Exchange, Kind::Exchange),
+    (v1::ResourceKind::Subscription, Kind::Subscription),
+    (v1::ResourceKind::Group, Kind::Group),
+    (v1::ResourceKind::Cluster, Kind::Cluster),
+    (v1::ResourceKind::Access, Kind::Access),
+    (v1::ResourceKind::Transaction, Kind::Transaction),
 ];
 
 fn rule_from_wire(rule: v1::Rule) -> Result<Rule, Error> {
@@ -228,8 +229,8 @@ fn rule_from_wire(rule: v1::Rule) -> Result<Rule, Error> {
             }
         };
     }
-    let kind = match v1::ThingKind::try_from(kind) {
-        Ok(v1::ThingKind::Unspecified) => None,
+    let kind = match v1::ResourceKind::try_from(kind) {
+        Ok(v1::ResourceKind::Unspecified) => None,
         Ok(wire) => KINDS.iter().find(|(known, _)| *known == wire).map(|(_, kind)| *kind),
         Err(_) => {
             return Err(Error::invalid("rule.kind", kind, "a known resource kind"));
@@ -265,7 +266,7 @@ fn rule_to_wire(row: &RuleRow) -> v1::list_rules_response::Numbered {
         },
         deny: !allow,
         rights,
-        kind: wire.unwrap_or(v1::ThingKind::Unspecified).into(),
+        kind: wire.unwrap_or(v1::ResourceKind::Unspecified).into(),
         name,
         prefix,
     };
@@ -283,7 +284,7 @@ mod tests {
             who: Some(v1::rule::Who::Role("crew".to_owned())),
             deny: true,
             rights: vec![v1::Right::All.into()],
-            kind: v1::ThingKind::Queue.into(),
+            kind: v1::ResourceKind::Queue.into(),
             name: "jobs.".to_owned(),
             prefix: true,
         };
@@ -291,12 +292,29 @@ mod tests {
             who: None,
             deny: false,
             rights: vec![v1::Right::Read.into(), v1::Right::Describe.into()],
-            kind: v1::ThingKind::Unspecified.into(),
+            kind: v1::ResourceKind::Unspecified.into(),
             name: "jobs".to_owned(),
             prefix: false,
         };
         for rule in [all, some] {
             let parsed = rule_from_wire(rule.clone()).expect("a valid rule");
+            let row = RuleRow { number: 7, rule: parsed, created_ms: 5 };
+            assert_eq!(rule_to_wire(&row).rule, Some(rule));
+        }
+    }
+
+    #[test]
+    fn every_kind_round_trips_and_keeps_its_released_number() {
+        assert_eq!(KINDS.map(|(_, kind)| kind), Kind::ALL);
+        for (wire, kind) in KINDS {
+            let rights = vec![v1::Right::Write.into()];
+            let rule = v1::Rule { rights, kind: wire.into(), ..Default::default() };
+            if kind != Kind::Transaction {
+                let released = rule.kind().as_str_name().replace("THING", "RESOURCE");
+                assert_eq!(released, wire.as_str_name());
+            }
+            let parsed = rule_from_wire(rule.clone()).expect("a valid rule");
+            assert_eq!(parsed.kind, Some(kind));
             let row = RuleRow { number: 7, rule: parsed, created_ms: 5 };
             assert_eq!(rule_to_wire(&row).rule, Some(rule));
         }

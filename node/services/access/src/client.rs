@@ -141,7 +141,12 @@ impl Client {
         let resource = match kind {
             Kind::Cluster => "the cluster".to_owned(),
             Kind::Access => "users, roles and rules".to_owned(),
-            Kind::Topic | Kind::Queue | Kind::Exchange | Kind::Subscription | Kind::Group => {
+            Kind::Topic
+            | Kind::Queue
+            | Kind::Exchange
+            | Kind::Subscription
+            | Kind::Group
+            | Kind::Transaction => {
                 format!("{kind} {name:?}")
             }
         };

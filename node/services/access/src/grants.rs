@@ -356,6 +356,9 @@ mod tests {
         assert!(!reader.allow(Right::Write, Kind::Topic, "t"));
         assert!(writer.allow(Right::Write, Kind::Queue, "q"));
         assert!(!writer.allow(Right::Create, Kind::Queue, "q"));
+        assert!(writer.allow(Right::Write, Kind::Transaction, "key"));
+        assert!(!writer.allow(Right::Alter, Kind::Transaction, "key"));
+        assert!(!reader.allow(Right::Write, Kind::Transaction, "key"));
         assert!(writer.allow(Right::Describe, Kind::Cluster, "cluster"));
         assert!(!writer.allow(Right::Read, Kind::Cluster, "cluster"));
         assert!(!writer.allow(Right::Describe, Kind::Access, "access"));

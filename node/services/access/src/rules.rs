@@ -5,7 +5,7 @@
 
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
 use kontiki_state::catalog::access::{Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
-use kontiki_state::catalog::{Catalog, host};
+use kontiki_state::catalog::{Catalog, FeatureLevel, host};
 
 use crate::Scope;
 
@@ -33,12 +33,26 @@ fn pattern(names: &ResourceNames) -> String {
     }
 }
 
+/// Rejects a rule that the nodes of an older release could not decode.
+pub(crate) fn check_level(rule: &Rule, current: FeatureLevel) -> Result<(), Error> {
+    let needed = FeatureLevel::TRANSACTIONS;
+    if rule.kind != Some(Kind::Transaction) || current >= needed {
+        return Ok(());
+    }
+    let detail = format!(
+        "rules for transactions require feature level {needed}, but the cluster is at {current}: \
+         upgrade all nodes, then run `kontiki cluster raise-feature-level`"
+    );
+    Err(Error::new(ErrorKind::Conflict, Code::UNSUPPORTED, detail))
+}
+
 /// Rejects a deny rule that would have no effect because it can never match. `exists` returns
 /// whether the rule matches an existing resource.
 pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result<(), Error> {
     let (ResourceNames::Exact(text) | ResourceNames::Prefix(text)) = &rule.names;
     let has_plain_names = rule.kind == Some(Kind::Subscription)
         || rule.kind == Some(Kind::Topic) && !text.starts_with(host::NATIVE_PREFIX);
+    let has_any_names = matches!(rule.kind, Some(Kind::Group | Kind::Transaction));
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let reason = match rule.kind.and_then(Scope::of) {
         _ if rule.allow => return Ok(()),
@@ -59,7 +73,7 @@ pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result
         None if has_plain_names && !text.bytes().all(is_plain) => {
             format!("names of this kind contain only a-z A-Z 0-9 . _ -; {SYNTAX}")
         }
-        None if rule.kind != Some(Kind::Group) && text.chars().any(char::is_control) => {
+        None if !has_any_names && text.chars().any(char::is_control) => {
             format!("names cannot contain control characters; {SYNTAX}")
         }
         None => return Ok(()),
@@ -106,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_deny_rule_that_matches_nothing_is_rejected() {
-        for kind in ["topic", "queue", "exchange", "subscription", "group", "any"] {
+        for kind in ["topic", "queue", "exchange", "subscription", "group", "transaction", "any"] {
             for pattern in ["*.private", "a.*.b*", "a.#", "a.>", "a?", "^a.*", "a$", "", "**"] {
                 let error = check_effect(&deny(kind, pattern), || false).expect_err(pattern);
                 assert!(error.detail.contains("matches nothing"), "{error}");
@@ -122,6 +136,7 @@ mod tests {
             ("subscription", "a b*", false),
             ("queue", "a b#1", true),
             ("queue", "a\n", false),
+            ("transaction", "a\n", true),
             ("exchange", "amq.default", false),
             ("access", "ann", false),
             ("access", "access", true),

@@ -22,7 +22,12 @@ impl Scope {
         match kind {
             Kind::Cluster => Some(Self::Cluster),
             Kind::Access => Some(Self::Access),
-            Kind::Topic | Kind::Queue | Kind::Exchange | Kind::Subscription | Kind::Group => None,
+            Kind::Topic
+            | Kind::Queue
+            | Kind::Exchange
+            | Kind::Subscription
+            | Kind::Group
+            | Kind::Transaction => None,
         }
     }
 

@@ -104,6 +104,9 @@ named! {
         Cluster = 5 "cluster",
         /// Users, roles and rules; the resource name is `access`.
         Access = 6 "access",
+        /// A Kafka transactional id or an idempotency key. Rules of this kind require feature level
+        /// [`TRANSACTIONS`](crate::FeatureLevel::TRANSACTIONS): older releases cannot decode them.
+        Transaction = 7 "transaction",
     }
 }
 

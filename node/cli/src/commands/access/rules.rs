@@ -103,9 +103,9 @@ wire! {
 
 wire! {
     /// A resource type.
-    Kind as ThingKind {
+    Kind as ResourceKind {
         Topic Topic, Queue Queue, Exchange Exchange, Subscription Subscription, Group Group,
-        Cluster Cluster, Access Access, Any Unspecified,
+        Transaction Transaction, Cluster Cluster, Access Access, Any Unspecified,
     }
 }
 
@@ -154,8 +154,9 @@ fn rule_words(rule: &v1::Rule) -> [String; 5] {
     let decision = if rule.deny { "deny" } else { "allow" };
     let rights: Vec<String> = rule.rights().map(Right::shown).collect();
     let star = if rule.prefix { "*" } else { "" };
-    let (kind, name) = (Kind::shown(rule.kind()), format!("{}{star}", rule.name));
-    [decision.to_owned(), who, rights.join(","), kind, name]
+    // `Rule::kind` would show a type that it does not know as `any`.
+    let kind = v1::ResourceKind::try_from(rule.kind).map_or_else(|_| "?".to_owned(), Kind::shown);
+    [decision.to_owned(), who, rights.join(","), kind, format!("{}{star}", rule.name)]
 }
 
 async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
@@ -203,6 +204,7 @@ mod tests {
         for words in [
             ["ann", "read,write", "topic", "orders.*"],
             ["role:crew", "all", "queue", "jobs"],
+            ["ann", "write,alter", "transaction", "orders-*"],
             ["everybody", "describe", "any", "*"],
         ] {
             assert_eq!(rule_words(&parse_rule(&words))[1..], words);
@@ -212,5 +214,10 @@ mod tests {
             parse_rule(&["ann", "alter", "cluster", "*"])
         );
         assert!(TestCli::try_parse_from(["rule", "ann", "fly", "topic"]).is_err());
+    }
+
+    #[test]
+    fn an_unknown_resource_type_is_not_shown_as_any() {
+        assert_eq!(rule_words(&v1::Rule { kind: 99, ..v1::Rule::default() })[3], "?");
     }
 }

@@ -3,8 +3,8 @@
 use kontiki_storage::batch::WriteBatch;
 
 use crate::access::{
-    ADMINISTRATOR, Access, AccessKey, KEYS_MAX, PRINCIPAL_BYTES_MAX, ROLES, ROLES_MAX, RULES_MAX,
-    ResourceNames, Role, Rule, RuleRow, RuleSubject, USERS_MAX, User,
+    ADMINISTRATOR, Access, AccessKey, KEYS_MAX, Kind, PRINCIPAL_BYTES_MAX, ROLES, ROLES_MAX,
+    RULES_MAX, ResourceNames, Role, Rule, RuleRow, RuleSubject, USERS_MAX, User,
 };
 use crate::command::{AlterUser, CreateUser};
 use crate::rejection::{AccessRejection, Rejection};
@@ -162,6 +162,9 @@ pub(super) fn add_rule(
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
     let access = require_access(catalog)?;
+    if rule.kind == Some(Kind::Transaction) {
+        require_level(catalog, FeatureLevel::TRANSACTIONS)?;
+    }
     match &rule.subject {
         RuleSubject::User(name) => check_name("user", name)?,
         RuleSubject::Role(name) if name == ADMINISTRATOR => {
@@ -202,13 +205,16 @@ pub(super) fn delete_rule(
 
 /// Returns the access data, or a rejection if the feature level does not support users yet.
 fn require_access(catalog: &Catalog) -> Result<&Access, Rejection> {
-    let current = catalog.require_cluster()?.feature_level;
-    if current < FeatureLevel::ACCESS {
-        return Err(
-            AccessRejection::FeatureLevelTooLow { current, needed: FeatureLevel::ACCESS }.into()
-        );
-    }
+    require_level(catalog, FeatureLevel::ACCESS)?;
     Ok(catalog.access())
+}
+
+fn require_level(catalog: &Catalog, needed: FeatureLevel) -> Result<(), Rejection> {
+    let current = catalog.require_cluster()?.feature_level;
+    if current < needed {
+        return Err(AccessRejection::FeatureLevelTooLow { current, needed }.into());
+    }
+    Ok(())
 }
 
 /// Checks that all the roles exist, and returns them sorted and deduplicated.
