@@ -7,6 +7,7 @@
 //! * [`produce`], [`fetch`], [`offsets`], [`records`], [`subscriptions`]: the log
 //! * [`queues`], [`exchanges`], [`requests`]: messaging
 //! * [`groups`]: consumer groups
+//! * [`transactions`]: units of work and Kafka transactions
 //! * [`cluster`]: node membership and shard placement
 //! * [`access`]: authentication and authorization
 //! * [`backup`]: backup of all shards, and restore into a new cluster
@@ -44,6 +45,7 @@ pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKe
 pub use kontiki_state::partition::ProducerEpoch;
 pub use kontiki_topics as topics;
 pub use kontiki_topics::metadata;
+pub use kontiki_transactions as transactions;
 
 pub use self::broker::{Broker, BrokerConfig, StartError};
 pub use self::peer::PeerService;

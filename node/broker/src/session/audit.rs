@@ -37,6 +37,7 @@ impl Verb {
             | Self::DeleteExchange
             | Self::Bind
             | Self::Unbind => Some("exchange"),
+            Self::DecideTransaction => Some("transaction"),
             Self::SetParameter | Self::ClearParameter => Some("parameter"),
             // A backup changes nothing, but is audited like a change because it exposes all data.
             Self::BeginBackup
@@ -65,6 +66,9 @@ impl Verb {
             | Self::ListQueues | Self::Send | Self::Receive | Self::Settle | Self::Peek
             | Self::ListRedrives | Self::DescribeExchange | Self::ListExchanges
             | Self::ListBindings | Self::Publish | Self::Request | Self::Reply
+            | Self::CommitUnit | Self::PrepareUnit | Self::DescribeTransaction
+            | Self::ListTransactions | Self::InitTransactions | Self::AddToTransaction
+            | Self::CommitTransactionalOffsets | Self::EndTransaction
             | Self::DescribeCluster | Self::KeepBackup | Self::ReadBackup
             | Self::EndBackup | Self::WhoAmI | Self::ListUsers | Self::ListRoles
             | Self::ListRules | Self::Overview | Self::Activity => None,

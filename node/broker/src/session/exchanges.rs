@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kontiki_access::{Kind, Right};
 use kontiki_queues::exchanges::{
     self, AlterExchange, BindingInfo, BindingQuery, BindingSpec, BindingTarget, CreateExchange,
-    Description, Exchange, Publish, PublishOutcome,
+    Description, Exchange, Publication, Publish, PublishOutcome,
 };
 use kontiki_shards::{Error, Node};
 use kontiki_state::catalog::host;
@@ -205,24 +205,30 @@ impl Publisher {
     }
 }
 
-/// Checks that the caller may publish. For a default exchange, permission to send to each target
-/// queue is sufficient.
 fn check_publish(node: &Node, caller: &Caller, publish: &Publish) -> Result<(), Error> {
     caller.admit()?;
+    check_publications(node, caller, &publish.exchange, &publish.messages)
+}
+
+/// Checks that the caller may publish these messages. For a default exchange, permission to send to
+/// each target queue is sufficient.
+pub(super) fn check_publications(
+    node: &Node,
+    caller: &Caller,
+    exchange: &str,
+    messages: &[Publication],
+) -> Result<(), Error> {
     caller.client.require_current_rights()?;
-    let host = host::of_default_exchange(&publish.exchange);
-    if host.is_none() && !publish.exchange.is_empty() {
-        caller.authorize_verb(Verb::Publish, &publish.exchange)?;
+    let host = host::of_default_exchange(exchange);
+    if host.is_none() && !exchange.is_empty() {
+        caller.authorize_verb(Verb::Publish, exchange)?;
     } else if !caller.client.may_do_everything()
         && !host.as_ref().is_some_and(|host| caller.client.may_use_default_exchange(host))
     {
-        for one in &publish.messages {
+        for one in messages {
             let mut keys = one.cc.iter().chain(&one.bcc).chain([&one.routing_key]);
             keys.try_for_each(|key| caller.check_routing_key(node, host.as_deref(), key))?;
         }
     }
-    headers::check_all(
-        caller.protocol,
-        publish.messages.iter().map(|publication| &publication.message),
-    )
+    headers::check_all(caller.protocol, messages.iter().map(|publication| &publication.message))
 }

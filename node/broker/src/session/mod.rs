@@ -8,6 +8,7 @@
 //! | `replies` | reply addresses that accept many replies |
 //! | `groups` | consumer groups and their offsets |
 //! | `exchanges` | exchanges, bindings and publishing |
+//! | `transactions` | units of work and Kafka transactions |
 //! | `hosts` | virtual hosts, their permissions and policies |
 //! | `cluster` | nodes and shards |
 //! | `access` | users, roles and rules |
@@ -34,6 +35,7 @@ mod revocation;
 mod routes;
 mod suspended;
 mod topics;
+mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -239,4 +241,6 @@ fn session_futures_are_send(
     assert_send(session.publisher().publish(publish));
     assert_send(session.delete_exchange("a", true));
     assert_send(session.request(request));
+    assert_send(session.commit_unit(Default::default()));
+    assert_send(session.list_transactions(Default::default()));
 }

@@ -233,7 +233,7 @@ impl Session {
         )))
     }
 
-    fn denied(&self, action: std::fmt::Arguments<'_>) -> Error {
+    pub(super) fn denied(&self, action: std::fmt::Arguments<'_>) -> Error {
         let detail = format!("{} may not {action}", self.client().principal());
         Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail)
     }

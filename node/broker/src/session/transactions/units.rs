@@ -1,0 +1,75 @@
+//! Commits and prepares units of work. A unit counts as one request, and each of its writes passes
+//! the checks of the same request outside a unit.
+
+use kontiki_access::{Kind, Right};
+use kontiki_shards::Error;
+use kontiki_transactions::unit::{Unit, UnitOutcome, UnitWrite};
+
+use crate::counters::Verb;
+use crate::headers;
+use crate::session::Session;
+use crate::session::exchanges::check_publications;
+
+impl Session {
+    /// Commits a unit of work, and returns once all its writes are visible.
+    ///
+    /// # Errors
+    /// A write or the key is denied or refused, or a shard is unavailable. Unless the kind is
+    /// [`Unknown`](crate::Kind::Unknown), none of the writes is or will be visible.
+    pub async fn commit_unit(&self, unit: Unit) -> Result<UnitOutcome, Error> {
+        let result = match self.check_unit(Verb::CommitUnit, &unit) {
+            Ok(()) => Box::pin(self.services.transactions.commit_unit(unit)).await,
+            Err(error) => Err(error),
+        };
+        self.caller.finish(Verb::CommitUnit, result)
+    }
+
+    /// Stages a unit of work, which then waits without a deadline for
+    /// [`decide_transaction`](Self::decide_transaction).
+    ///
+    /// # Errors
+    /// As [`Session::commit_unit`]; also if the unit has no idempotency key.
+    pub async fn prepare_unit(&self, unit: Unit) -> Result<UnitOutcome, Error> {
+        let result = match self.check_unit(Verb::PrepareUnit, &unit) {
+            Ok(()) => Box::pin(self.services.transactions.prepare_unit(unit)).await,
+            Err(error) => Err(error),
+        };
+        self.caller.finish(Verb::PrepareUnit, result)
+    }
+
+    fn check_unit(&self, verb: Verb, unit: &Unit) -> Result<(), Error> {
+        self.caller.admit()?;
+        if let Some(key) = &unit.key {
+            self.caller.authorize_verb(verb, &key.name)?;
+            // A prepared unit also claims its key, and gets the stored result if it is a duplicate.
+            if verb == Verb::PrepareUnit {
+                self.caller.authorize_for(verb, Right::Write, Kind::Transaction, &key.name)?;
+            }
+        }
+        for (index, write) in unit.writes.iter().enumerate() {
+            let about = |error: Error| error.about(format_args!("write {index}"));
+            self.check_unit_write(write).map_err(about)?;
+        }
+        Ok(())
+    }
+
+    fn check_unit_write(&self, write: &UnitWrite) -> Result<(), Error> {
+        let caller = &self.caller;
+        match write {
+            // The log service checks the headers of records when it encodes or parses their batch.
+            UnitWrite::Produce { topic, .. } => caller.authorize_verb(Verb::Produce, topic),
+            UnitWrite::Send { queue, messages } => {
+                caller.authorize_verb(Verb::Send, queue)?;
+                headers::check_all(caller.protocol, messages)
+            }
+            UnitWrite::Publish { exchange, messages } => {
+                check_publications(&self.services.node, caller, exchange, messages)
+            }
+            UnitWrite::Settle { queue, .. } => caller.authorize_verb(Verb::Settle, queue),
+            UnitWrite::Offsets { group, offsets, .. } => {
+                caller.authorize_verb(Verb::CommitOffsets, group)?;
+                offsets.iter().try_for_each(|it| caller.authorize_verb(Verb::Fetch, &it.0.topic))
+            }
+        }
+    }
+}
