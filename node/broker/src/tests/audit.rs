@@ -6,11 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use kontiki_access::{Credentials, NewUser, UserChange};
-use kontiki_storage::id::{NodeId, ShardId};
+use kontiki_state::partition::ProducerEpoch;
+use kontiki_storage::id::{NodeId, ProducerId, ShardId};
 
 use super::exchanges::{bound, publication};
 use super::node::at;
 use super::routes::{create, rule};
+use super::transactions::pipeline::keyed;
 use crate::backup::{BackupContents, BackupId};
 use crate::counters::Verb;
 use crate::exchanges::{AlterExchange, CreateExchange, ExchangeKind, Publish};
@@ -19,6 +21,7 @@ use crate::produce::{Acks, Data, PartitionRecords, RecordSet};
 use crate::queues::{Receive, Redrive, Send};
 use crate::requests::{Reply, Request};
 use crate::testing::{self, AuditFile, Disk};
+use crate::transactions::{Decision, ProducerIdentity, TransactionId};
 use crate::{
     Broker, BrokerConfig, Client, Component, Listener, Parameter, ParameterKey, Protocol, Routing,
     Session, fetch, offsets, produce, records, subscriptions, topics,
@@ -167,6 +170,28 @@ async fn read_and_write(session: &Session) {
     }
 }
 
+/// Prepares a unit of work, because a decision is authorized only for an existing transaction.
+async fn prepared(broker: &Broker) -> TransactionId {
+    let session = broker.session(Listener::unnamed(Protocol::Grpc), Client::anonymous());
+    session.prepare_unit(keyed("prepared")).await.expect("the key is new").id
+}
+
+async fn use_transactions(session: &Session, prepared: TransactionId) {
+    let producer = ProducerIdentity { id: ProducerId(1), epoch: ProducerEpoch(0) };
+    let by = Committer::default();
+    call! {
+        session.commit_unit(keyed("x"));
+        session.prepare_unit(keyed("y"));
+        session.describe_transaction(prepared);
+        session.list_transactions(Default::default());
+        session.decide_transaction(prepared, Decision::Abort);
+        session.init_transactions("x", None, 1_000);
+        session.add_group_to_transaction("x", producer, "x");
+        session.commit_transactional_offsets("x", producer, false, "x", by, Vec::new());
+        session.end_transaction("x", producer, Decision::Abort, false);
+    }
+}
+
 /// Returns the operation names in these audit log entries, and asserts that none occurs twice.
 fn verbs(entries: &[String]) -> BTreeSet<&str> {
     let verbs: BTreeSet<_> = entries.iter().filter_map(|entry| entry.split(' ').nth(2)).collect();
@@ -187,11 +212,13 @@ async fn every_denial_is_logged_once_in_every_protocol() {
         .await
         .unwrap()
         .client;
+    let prepared = prepared(&broker).await;
     for protocol in Protocol::ALL {
         let session = broker.session(Listener::unnamed(protocol), eve.clone());
         Box::pin(change_data(&session)).await;
         Box::pin(change_cluster(&session)).await;
         Box::pin(read_and_write(&session)).await;
+        Box::pin(use_transactions(&session, prepared)).await;
         assert!(session.add_node(NodeId(9), "").await.is_err());
         let entries = file.take(&broker);
         let is_checked = |verb: Verb| {
@@ -214,6 +241,7 @@ async fn every_change_and_nothing_else_is_logged_once_in_every_protocol() {
         let session = broker.session(Listener::unnamed(protocol), Client::anonymous());
         Box::pin(change_data(&session)).await;
         Box::pin(read_and_write(&session)).await;
+        Box::pin(use_transactions(&session, prepared(&broker).await)).await;
         Box::pin(change_cluster(&session)).await;
         // `AddNode` is not exercised, because this test has only one node.
         let expected = names(|verb| verb.changed_kind().is_some() && verb != Verb::AddNode);

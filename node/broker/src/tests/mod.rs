@@ -44,5 +44,6 @@ mod row_cleanup;
 mod sqs_amqp;
 mod stale_catalog;
 mod subscribing;
+mod transactions;
 mod transfers;
 mod unit_writes;

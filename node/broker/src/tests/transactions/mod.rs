@@ -1,0 +1,11 @@
+//! Units of work and Kafka transactions, from a session down to the rows of the shards.
+
+mod failures;
+mod kafka;
+mod keys;
+mod operations;
+pub(super) mod pipeline;
+mod prepared;
+mod producer;
+mod rights;
+mod units;
