@@ -9682,6 +9682,1163 @@ pub mod topics_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Writes that take effect together or not at all.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Unit {
+    /// The writes, at most 32 MiB in total; each copy of a published message counts. Outputs to the
+    /// same partition or queue are stored in this order. An error names the write that caused it.
+    #[prost(message, repeated, tag = "1")]
+    pub writes: ::prost::alloc::vec::Vec<UnitWrite>,
+    /// If set, a later unit with the same key writes nothing.
+    #[prost(message, optional, tag = "2")]
+    pub key: ::core::option::Option<IdempotencyKey>,
+    /// Time within which the unit must be committed or prepared, or else it is aborted; 0 means
+    /// 10,000.
+    #[prost(uint32, tag = "3")]
+    pub timeout_ms: u32,
+}
+/// One write of a unit of work. It needs the same permission as the call that it corresponds to.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UnitWrite {
+    #[prost(oneof = "unit_write::Write", tags = "1, 2, 3, 4, 5")]
+    pub write: ::core::option::Option<unit_write::Write>,
+}
+/// Nested message and enum types in `UnitWrite`.
+pub mod unit_write {
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Send {
+        /// Queue name.
+        #[prost(string, tag = "1")]
+        pub queue: ::prost::alloc::string::String,
+        /// 1 to 1,000 messages.
+        #[prost(message, repeated, tag = "2")]
+        pub messages: ::prost::alloc::vec::Vec<super::OutgoingMessage>,
+    }
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Publish {
+        /// Exchange name. Empty: the default exchange.
+        #[prost(string, tag = "1")]
+        pub exchange: ::prost::alloc::string::String,
+        /// 1 to 1,000 messages. An unroutable message that is `mandatory` fails the unit.
+        #[prost(message, repeated, tag = "2")]
+        pub messages: ::prost::alloc::vec::Vec<super::Publication>,
+    }
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Settle {
+        /// Name of the queue that the messages were received from.
+        #[prost(string, tag = "1")]
+        pub queue: ::prost::alloc::string::String,
+        /// 1 to 1,000 settlements. `extend` and `even_if_ended` are not allowed.
+        #[prost(message, repeated, tag = "2")]
+        pub settlements: ::prost::alloc::vec::Vec<super::Settlement>,
+    }
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Offsets {
+        /// Group name.
+        #[prost(string, tag = "1")]
+        pub group: ::prost::alloc::string::String,
+        /// The member that commits. The unit fails unless the member has owned each partition since its
+        /// `epoch`. Absent: membership is not checked.
+        #[prost(message, optional, tag = "2")]
+        pub member: ::core::option::Option<Member>,
+        /// 1 to 10,000 offsets.
+        #[prost(message, repeated, tag = "3")]
+        pub offsets: ::prost::alloc::vec::Vec<Offset>,
+    }
+    /// A member of a consumer group.
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Member {
+        /// The member id, from `JoinGroupResponse.Assignment`.
+        #[prost(string, tag = "1")]
+        pub member_id: ::prost::alloc::string::String,
+        /// The epoch of the assignment under which the records were read.
+        #[prost(int32, tag = "2")]
+        pub epoch: i32,
+    }
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Offset {
+        /// The partition and its new offset.
+        #[prost(message, optional, tag = "1")]
+        pub offset: ::core::option::Option<super::GroupOffset>,
+        /// A condition on the group's committed offset. If it does not hold, the unit fails with
+        /// CONFLICT (code 305). Absent: the offset is committed unconditionally.
+        #[prost(oneof = "offset::Expected", tags = "2, 3")]
+        pub expected: ::core::option::Option<offset::Expected>,
+    }
+    /// Nested message and enum types in `Offset`.
+    pub mod offset {
+        /// A condition on the group's committed offset. If it does not hold, the unit fails with
+        /// CONFLICT (code 305). Absent: the offset is committed unconditionally.
+        #[non_exhaustive]
+        #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+        pub enum Expected {
+            /// The committed offset must be this one.
+            #[prost(uint64, tag = "2")]
+            ExpectedOffset(u64),
+            /// The group must have no committed offset in the partition. Must be true.
+            #[prost(bool, tag = "3")]
+            ExpectedNone(bool),
+        }
+    }
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Write {
+        /// Appends records to a partition, as one batch. They must not name a producer.
+        #[prost(message, tag = "1")]
+        Produce(super::PartitionRecords),
+        /// Sends messages to a queue. Delays, expiry and deduplication start at the commit.
+        #[prost(message, tag = "2")]
+        Send(Send),
+        /// Publishes messages to an exchange. They are routed when the request arrives.
+        #[prost(message, tag = "3")]
+        Publish(Publish),
+        /// Settles leased messages. The unit fails with CONFLICT (code 304) if a lease has ended.
+        #[prost(message, tag = "4")]
+        Settle(Settle),
+        /// Commits offsets of a consumer group.
+        #[prost(message, tag = "5")]
+        Offsets(Offsets),
+    }
+}
+/// Makes a unit of work safe to repeat. The key is stored only if its unit commits.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdempotencyKey {
+    /// The key, 1 to 255 bytes. All clients share one namespace of keys.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// A digest of the request, at most 64 bytes. A repeat with a different fingerprint fails with
+    /// CONFLICT (code 308).
+    #[prost(bytes = "bytes", tag = "2")]
+    pub fingerprint: ::prost::bytes::Bytes,
+    /// A value that is stored with the key and returned to repeats, at most 4,096 bytes.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub result: ::prost::bytes::Bytes,
+    /// Time for which the key is kept after the commit; 0 means the node's default, 24 hours.
+    #[prost(uint64, tag = "4")]
+    pub retention_ms: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitUnitRequest {
+    /// The unit to commit.
+    #[prost(message, optional, tag = "1")]
+    pub unit: ::core::option::Option<Unit>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitUnitResponse {
+    /// Transaction id: 32 hexadecimal digits. For a duplicate, the id of the unit that committed the
+    /// key.
+    #[prost(string, tag = "1")]
+    pub transaction_id: ::prost::alloc::string::String,
+    /// Set if an earlier unit committed the same key, to the result that it stored. This unit has then
+    /// written nothing, and has not settled its messages or committed its offsets.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub duplicate: ::core::option::Option<::prost::bytes::Bytes>,
+    /// One for each write, in order. Empty for a duplicate, and if the results would exceed the size
+    /// limit of a response (4 MiB).
+    #[prost(message, repeated, tag = "3")]
+    pub results: ::prost::alloc::vec::Vec<UnitWriteResult>,
+}
+/// The result of one write of a committed unit.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UnitWriteResult {
+    /// Absent for settlements and offsets, and if the write's target was deleted during the commit.
+    #[prost(oneof = "unit_write_result::Result", tags = "1, 2, 3")]
+    pub result: ::core::option::Option<unit_write_result::Result>,
+}
+/// Nested message and enum types in `UnitWriteResult`.
+pub mod unit_write_result {
+    /// Absent for settlements and offsets, and if the write's target was deleted during the commit.
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Result {
+        /// For `produce`: the offset of the first record. The others follow consecutively.
+        #[prost(uint64, tag = "1")]
+        BaseOffset(u64),
+        /// For `send`: the message ids.
+        #[prost(message, tag = "2")]
+        Sent(super::SendResponse),
+        /// For `publish`: the copies of each message. No result has an error.
+        #[prost(message, tag = "3")]
+        Published(super::PublishResponse),
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PrepareUnitRequest {
+    /// The unit to prepare. It must have a key.
+    #[prost(message, optional, tag = "1")]
+    pub unit: ::core::option::Option<Unit>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrepareUnitResponse {
+    /// The id to pass to `Decide`. For a duplicate, the id of the unit that committed the key.
+    #[prost(string, tag = "1")]
+    pub transaction_id: ::prost::alloc::string::String,
+    /// Set if an earlier unit committed the same key, to the result that it stored. Nothing was
+    /// prepared then.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub duplicate: ::core::option::Option<::prost::bytes::Bytes>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DecideTransactionRequest {
+    /// Transaction id: 32 hexadecimal digits.
+    #[prost(string, tag = "1")]
+    pub transaction_id: ::prost::alloc::string::String,
+    /// The outcome to apply.
+    #[prost(enumeration = "TransactionDecision", tag = "2")]
+    pub decision: i32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DecideTransactionResponse {
+    /// The transaction after the decision.
+    #[prost(message, optional, tag = "1")]
+    pub transaction: ::core::option::Option<TransactionDescription>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeTransactionRequest {
+    #[prost(oneof = "describe_transaction_request::Subject", tags = "1, 2")]
+    pub subject: ::core::option::Option<describe_transaction_request::Subject>,
+}
+/// Nested message and enum types in `DescribeTransactionRequest`.
+pub mod describe_transaction_request {
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Subject {
+        /// A transaction id. Fails with NOT_FOUND (code 300) if the transaction is not stored. A
+        /// finished unit is stored until its timeout at most, or as long as its key if it was prepared.
+        #[prost(string, tag = "1")]
+        TransactionId(::prost::alloc::string::String),
+        /// An idempotency key. A key that is not stored is not an error.
+        #[prost(string, tag = "2")]
+        Key(::prost::alloc::string::String),
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeTransactionResponse {
+    /// Set if the request named a transaction id.
+    #[prost(message, optional, tag = "1")]
+    pub transaction: ::core::option::Option<TransactionDescription>,
+    /// Set if the request named a key, and a committed or unfinished unit holds it.
+    #[prost(message, optional, tag = "2")]
+    pub key: ::core::option::Option<IdempotencyKeyDescription>,
+}
+/// A unit of work or a Kafka transaction.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionDescription {
+    /// Transaction id: 32 hexadecimal digits.
+    #[prost(string, tag = "1")]
+    pub transaction_id: ::prost::alloc::string::String,
+    /// The idempotency key of a unit of work (empty if it has none), or the Kafka transactional id.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The transaction's progress.
+    #[prost(enumeration = "TransactionState", tag = "3")]
+    pub state: i32,
+    /// Time at which the transaction began, in milliseconds since 1970.
+    #[prost(int64, tag = "4")]
+    pub started_ms: i64,
+    /// Time at which an open transaction is aborted, in milliseconds since 1970. Absent in all other
+    /// states.
+    #[prost(int64, optional, tag = "5")]
+    pub deadline_ms: ::core::option::Option<i64>,
+    /// The shards that the transaction writes to.
+    #[prost(uint32, repeated, tag = "6")]
+    pub shards: ::prost::alloc::vec::Vec<u32>,
+    /// The producer id of a Kafka transaction. Absent for a unit of work.
+    #[prost(uint64, optional, tag = "7")]
+    pub producer_id: ::core::option::Option<u64>,
+    /// The producer epoch of a Kafka transaction.
+    #[prost(uint32, tag = "8")]
+    pub producer_epoch: u32,
+    /// The partitions of a Kafka transaction.
+    #[prost(message, repeated, tag = "9")]
+    pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdempotencyKeyDescription {
+    /// Id of the unit of work that holds the key.
+    #[prost(string, tag = "1")]
+    pub transaction_id: ::prost::alloc::string::String,
+    /// Whether that unit has committed. If false, it is unfinished and may still be aborted.
+    #[prost(bool, tag = "2")]
+    pub committed: bool,
+    /// Time at which a committed key expires, in milliseconds since 1970; otherwise 0.
+    #[prost(int64, tag = "3")]
+    pub expires_ms: i64,
+    /// The result that was stored with a committed key.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub result: ::prost::bytes::Bytes,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTransactionsRequest {
+    /// Return only transactions whose name starts with this.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Return only prepared units of work.
+    #[prost(bool, tag = "2")]
+    pub only_prepared: bool,
+    /// Return only transactions whose id sorts after this one; empty: start at the first.
+    #[prost(string, tag = "3")]
+    pub after: ::prost::alloc::string::String,
+    /// Page size; 0 means the node's default.
+    #[prost(uint32, tag = "4")]
+    pub limit: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTransactionsResponse {
+    /// The transactions that the caller may describe.
+    #[prost(message, repeated, tag = "1")]
+    pub transactions: ::prost::alloc::vec::Vec<TransactionDescription>,
+    /// Whether more transactions follow this page.
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchStableOffsetsRequest {
+    /// Group name.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// 1 to 1,024 partitions.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchStableOffsetsResponse {
+    /// One for each partition, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub positions: ::prost::alloc::vec::Vec<fetch_stable_offsets_response::Position>,
+}
+/// Nested message and enum types in `FetchStableOffsetsResponse`.
+pub mod fetch_stable_offsets_response {
+    #[non_exhaustive]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Position {
+        /// The committed offset. Absent if there is none.
+        #[prost(uint64, optional, tag = "1")]
+        pub offset: ::core::option::Option<u64>,
+        /// Whether an unfinished transaction has an offset for this partition. If so, `offset` may be
+        /// about to change: repeat the call shortly.
+        #[prost(bool, tag = "2")]
+        pub pending: bool,
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TransactionDecision {
+    /// Invalid in a request.
+    Unspecified = 0,
+    /// All writes take effect.
+    Commit = 1,
+    /// No write takes effect. Leases, offsets and the key are freed.
+    Abort = 2,
+}
+impl TransactionDecision {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TRANSACTION_DECISION_UNSPECIFIED",
+            Self::Commit => "TRANSACTION_DECISION_COMMIT",
+            Self::Abort => "TRANSACTION_DECISION_ABORT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRANSACTION_DECISION_UNSPECIFIED" => Some(Self::Unspecified),
+            "TRANSACTION_DECISION_COMMIT" => Some(Self::Commit),
+            "TRANSACTION_DECISION_ABORT" => Some(Self::Abort),
+            _ => None,
+        }
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TransactionState {
+    /// Not used.
+    Unspecified = 0,
+    /// Undecided. The transaction is aborted at its deadline.
+    Open = 1,
+    /// The unit of work waits for `Decide`, without a deadline.
+    Prepared = 2,
+    /// The transaction is committed, but some writes may not be visible yet.
+    Committing = 3,
+    /// The transaction is aborted, but may still hold leases, offsets or its key.
+    Aborting = 4,
+    /// All writes have taken effect.
+    Committed = 5,
+    /// All writes are discarded.
+    Aborted = 6,
+}
+impl TransactionState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TRANSACTION_STATE_UNSPECIFIED",
+            Self::Open => "TRANSACTION_STATE_OPEN",
+            Self::Prepared => "TRANSACTION_STATE_PREPARED",
+            Self::Committing => "TRANSACTION_STATE_COMMITTING",
+            Self::Aborting => "TRANSACTION_STATE_ABORTING",
+            Self::Committed => "TRANSACTION_STATE_COMMITTED",
+            Self::Aborted => "TRANSACTION_STATE_ABORTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRANSACTION_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "TRANSACTION_STATE_OPEN" => Some(Self::Open),
+            "TRANSACTION_STATE_PREPARED" => Some(Self::Prepared),
+            "TRANSACTION_STATE_COMMITTING" => Some(Self::Committing),
+            "TRANSACTION_STATE_ABORTING" => Some(Self::Aborting),
+            "TRANSACTION_STATE_COMMITTED" => Some(Self::Committed),
+            "TRANSACTION_STATE_ABORTED" => Some(Self::Aborted),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod transactions_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
+    ///
+    /// A unit of work is a list of writes that take effect together or not at all. Its outputs are
+    /// records and messages; its inputs are settlements and group offsets. No write is visible before
+    /// the commit. Outputs become visible before inputs, and different shards a moment apart.
+    ///
+    /// A unit never waits for another. If an unfinished transaction holds one of its leases, offsets or
+    /// its key, it fails with UNAVAILABLE (code 303) and can be retried.
+    #[derive(Debug, Clone)]
+    pub struct TransactionsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> TransactionsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TransactionsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TransactionsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Commits a unit of work, and returns when all its writes are visible. After any error except
+        /// UNKNOWN, no write is or will be visible. After UNKNOWN, a retry is safe if the unit has an
+        /// idempotency key, a settlement, or an offset with an expected value.
+        pub async fn commit(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CommitUnitRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CommitUnitResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Transactions/Commit",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Transactions", "Commit"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Validates and stores a unit of work without making it visible: the first phase of a two-phase
+        /// commit. The unit must have an idempotency key. A prepared unit can always be committed. It
+        /// never expires, and holds its leases, offsets and key until `Decide`. After UNKNOWN, find the
+        /// unit with `Describe` by key.
+        pub async fn prepare(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PrepareUnitRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PrepareUnitResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Transactions/Prepare",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Transactions", "Prepare"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Commits a prepared unit of work, or aborts any undecided transaction. Returns when the decision
+        /// has taken effect on all shards. Repeating a decision succeeds; the opposite one fails with
+        /// CONFLICT (code 301).
+        pub async fn decide(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DecideTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DecideTransactionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Transactions/Decide",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Transactions", "Decide"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Describes a transaction or an idempotency key.
+        pub async fn describe(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTransactionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Transactions/Describe",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Transactions", "Describe"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists unfinished transactions in id order, with pagination.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTransactionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Transactions/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Transactions", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns committed offsets of a consumer group, and whether an unfinished transaction may still
+        /// change them. Use it to find the position to resume from after a unit has failed.
+        pub async fn fetch_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchStableOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchStableOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Transactions/FetchOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Transactions", "FetchOffsets"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod transactions_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with TransactionsServer.
+    #[async_trait]
+    pub trait Transactions: std::marker::Send + std::marker::Sync + 'static {
+        /// Commits a unit of work, and returns when all its writes are visible. After any error except
+        /// UNKNOWN, no write is or will be visible. After UNKNOWN, a retry is safe if the unit has an
+        /// idempotency key, a settlement, or an offset with an expected value.
+        async fn commit(
+            &self,
+            request: tonic::Request<super::CommitUnitRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CommitUnitResponse>,
+            tonic::Status,
+        >;
+        /// Validates and stores a unit of work without making it visible: the first phase of a two-phase
+        /// commit. The unit must have an idempotency key. A prepared unit can always be committed. It
+        /// never expires, and holds its leases, offsets and key until `Decide`. After UNKNOWN, find the
+        /// unit with `Describe` by key.
+        async fn prepare(
+            &self,
+            request: tonic::Request<super::PrepareUnitRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PrepareUnitResponse>,
+            tonic::Status,
+        >;
+        /// Commits a prepared unit of work, or aborts any undecided transaction. Returns when the decision
+        /// has taken effect on all shards. Repeating a decision succeeds; the opposite one fails with
+        /// CONFLICT (code 301).
+        async fn decide(
+            &self,
+            request: tonic::Request<super::DecideTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DecideTransactionResponse>,
+            tonic::Status,
+        >;
+        /// Describes a transaction or an idempotency key.
+        async fn describe(
+            &self,
+            request: tonic::Request<super::DescribeTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTransactionResponse>,
+            tonic::Status,
+        >;
+        /// Lists unfinished transactions in id order, with pagination.
+        async fn list(
+            &self,
+            request: tonic::Request<super::ListTransactionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        >;
+        /// Returns committed offsets of a consumer group, and whether an unfinished transaction may still
+        /// change them. Use it to find the position to resume from after a unit has failed.
+        async fn fetch_offsets(
+            &self,
+            request: tonic::Request<super::FetchStableOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchStableOffsetsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
+    ///
+    /// A unit of work is a list of writes that take effect together or not at all. Its outputs are
+    /// records and messages; its inputs are settlements and group offsets. No write is visible before
+    /// the commit. Outputs become visible before inputs, and different shards a moment apart.
+    ///
+    /// A unit never waits for another. If an unfinished transaction holds one of its leases, offsets or
+    /// its key, it fails with UNAVAILABLE (code 303) and can be retried.
+    #[derive(Debug)]
+    pub struct TransactionsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> TransactionsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for TransactionsServer<T>
+    where
+        T: Transactions,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/kontiki.v1.Transactions/Commit" => {
+                    #[allow(non_camel_case_types)]
+                    struct CommitSvc<T: Transactions>(pub Arc<T>);
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::CommitUnitRequest>
+                    for CommitSvc<T> {
+                        type Response = super::CommitUnitResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CommitUnitRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Transactions>::commit(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CommitSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Transactions/Prepare" => {
+                    #[allow(non_camel_case_types)]
+                    struct PrepareSvc<T: Transactions>(pub Arc<T>);
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::PrepareUnitRequest>
+                    for PrepareSvc<T> {
+                        type Response = super::PrepareUnitResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PrepareUnitRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Transactions>::prepare(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PrepareSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Transactions/Decide" => {
+                    #[allow(non_camel_case_types)]
+                    struct DecideSvc<T: Transactions>(pub Arc<T>);
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::DecideTransactionRequest>
+                    for DecideSvc<T> {
+                        type Response = super::DecideTransactionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DecideTransactionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Transactions>::decide(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DecideSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Transactions/Describe" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeSvc<T: Transactions>(pub Arc<T>);
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::DescribeTransactionRequest>
+                    for DescribeSvc<T> {
+                        type Response = super::DescribeTransactionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeTransactionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Transactions>::describe(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Transactions/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: Transactions>(pub Arc<T>);
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::ListTransactionsRequest>
+                    for ListSvc<T> {
+                        type Response = super::ListTransactionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTransactionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Transactions>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Transactions/FetchOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchOffsetsSvc<T: Transactions>(pub Arc<T>);
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::FetchStableOffsetsRequest>
+                    for FetchOffsetsSvc<T> {
+                        type Response = super::FetchStableOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchStableOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Transactions>::fetch_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for TransactionsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Transactions";
+    impl<T> tonic::server::NamedService for TransactionsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WhoAmIRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

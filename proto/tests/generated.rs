@@ -5,7 +5,7 @@ use std::path::Path;
 
 use prost::Message as _;
 
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "kontiki/v1/backup.proto",
     "kontiki/v1/errors.proto",
     "kontiki/v1/exchange.proto",
@@ -15,6 +15,7 @@ const FILES: [&str; 12] = [
     "kontiki/v1/queue.proto",
     "kontiki/v1/requests.proto",
     "kontiki/v1/topics.proto",
+    "kontiki/v1/transactions.proto",
     "kontiki/v1/access.proto",
     "kontiki/v1/cluster.proto",
     "kontiki/node/v1/node.proto",
