@@ -268,7 +268,7 @@ impl Client {
     }
 
     /// Returns the timeout of one attempt.
-    fn request_timeout(&self) -> Duration {
+    pub(crate) fn request_timeout(&self) -> Duration {
         Duration::from_millis(self.options().request_timeout_ms)
     }
 
@@ -310,7 +310,7 @@ impl Client {
     }
 
     /// Like [`Client::call`], but with `timeout` for each attempt.
-    async fn call_within<Q, A, F, Fut>(
+    pub(crate) async fn call_within<Q, A, F, Fut>(
         &self,
         queue: Option<&str>,
         timeout: Duration,

@@ -318,6 +318,13 @@ impl GroupConsumer {
         result
     }
 
+    /// Returns the member's id and epoch, or `None` if the member has lost the partitions that
+    /// [`assignment`](Self::assignment) returns.
+    pub(crate) fn member(&self) -> Option<(String, i32)> {
+        let assignment = self.assignments.borrow();
+        (assignment.incarnation == self.incarnation).then(|| assignment.member.clone())
+    }
+
     /// Returns the key of a partition, or CONFLICT if it is not assigned to this member.
     fn key(&self, topic: &str, partition: u32) -> Result<PartitionKey, Error> {
         let key: PartitionKey = (Arc::from(topic), partition);

@@ -1,5 +1,6 @@
 //! The Rust client for Kontiki: an idempotent producer, a prefetching consumer, consumer groups,
-//! subscriptions, queue workers, exchange publishers, request/reply messaging and administration.
+//! subscriptions, queue workers, exchange publishers, request/reply messaging, [`transactions`] and
+//! administration.
 //!
 //! Start with [`Client`]. See `docs/clients/rust.md` for examples.
 //!
@@ -36,6 +37,7 @@ mod requests;
 mod security;
 mod sender;
 mod subscription;
+pub mod transactions;
 mod worker;
 
 pub use admin::{Admin, BackupParts};

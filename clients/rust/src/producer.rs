@@ -17,7 +17,7 @@ mod adaptive_linger;
 mod delivery;
 mod identity;
 mod options;
-mod partitioner;
+pub(crate) mod partitioner;
 mod pipeline;
 mod produce_stream;
 mod response;

@@ -107,7 +107,7 @@ impl Failure {
     }
 
     /// Truncates and sanitizes the fields so that a node accepts them.
-    fn sanitize(self) -> Self {
+    pub(crate) fn sanitize(self) -> Self {
         let Self { class, mut error } = self;
         let is_valid = |one: char| one.is_ascii_alphanumeric() || "._-".contains(one);
         let class = class.chars().take(CLASS_BYTES_MAX);
@@ -151,7 +151,7 @@ const VERDICTS_MAX: usize = 1_000;
 /// Maximum number of attempts to send a reply.
 const REPLY_ATTEMPTS_MAX: u32 = 3;
 /// Time to wait for an in-flight receive request when the worker stops.
-const LAST_RECEIVE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const LAST_RECEIVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A message's receipt and the action that settles it.
 struct Settlement {
@@ -388,7 +388,7 @@ impl MessageTask {
 
 type ReceiveFuture = BoxFuture<'static, Result<v1::ReceiveResponse, Error>>;
 
-async fn stopped(stop: &mut watch::Receiver<bool>) {
+pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
     // A dropped sender also stops the worker.
     let _ = stop.wait_for(|stop| *stop).await;
 }
@@ -471,7 +471,7 @@ async fn send_reply(
 }
 
 impl WorkerOptions {
-    fn validate(&self) -> Result<(), Error> {
+    pub(crate) fn validate(&self) -> Result<(), Error> {
         let invalid = |message: &str| Err(Error::new(v1::ErrorKind::Invalid, message));
         if self.concurrency == 0 {
             return invalid("worker: concurrency is 0, expected at least 1");

@@ -183,7 +183,7 @@ impl Member {
             *assignment = MemberAssignment {
                 version,
                 incarnation: assignment.incarnation + 1,
-                partitions: Arc::default(),
+                ..MemberAssignment::default()
             };
         });
         loop {
@@ -379,12 +379,10 @@ impl Member {
         self.assignments.send_if_modified(|current| {
             let is_new = current.version == 0 || *current.partitions != all;
             if is_new {
-                *current = MemberAssignment {
-                    version: current.version + 1,
-                    incarnation: current.incarnation,
-                    partitions: all.into(),
-                };
+                current.version += 1;
+                current.partitions = all.into();
             }
+            current.member = (self.id.clone(), self.epoch);
             is_new
         });
     }

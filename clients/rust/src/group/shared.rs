@@ -22,6 +22,8 @@ pub(crate) struct MemberAssignment {
     pub(crate) incarnation: u64,
     /// The assigned partitions, each with its committed offset at the time of assignment, if any.
     pub(crate) partitions: Arc<BTreeMap<PartitionKey, Option<u64>>>,
+    /// The member's id and latest epoch. A change of these alone does not change `version`.
+    pub(crate) member: (String, i32),
 }
 
 /// An offset that is to be committed.
