@@ -9694,7 +9694,7 @@ pub struct Unit {
     #[prost(message, optional, tag = "2")]
     pub key: ::core::option::Option<IdempotencyKey>,
     /// Time within which the unit must be committed or prepared, or else it is aborted; 0 means
-    /// 10,000.
+    /// 10,000. At most the node's `broker.transactions.timeout_ms_max`, by default 900,000.
     #[prost(uint32, tag = "3")]
     pub timeout_ms: u32,
 }
@@ -9733,7 +9733,8 @@ pub mod unit_write {
         /// Name of the queue that the messages were received from.
         #[prost(string, tag = "1")]
         pub queue: ::prost::alloc::string::String,
-        /// 1 to 1,000 settlements. `extend` and `even_if_ended` are not allowed.
+        /// 1 to 1,000 settlements. `extend` and `unattempted` are not allowed, and `even_if_ended` is
+        /// ignored.
         #[prost(message, repeated, tag = "2")]
         pub settlements: ::prost::alloc::vec::Vec<super::Settlement>,
     }
@@ -9822,7 +9823,8 @@ pub struct IdempotencyKey {
     /// A value that is stored with the key and returned to repeats, at most 4,096 bytes.
     #[prost(bytes = "bytes", tag = "3")]
     pub result: ::prost::bytes::Bytes,
-    /// Time for which the key is kept after the commit; 0 means the node's default, 24 hours.
+    /// Time for which the key is kept after the commit; 0 means the node's default, 24 hours. At most
+    /// the node's `broker.transactions.key_retention_ms_max`, by default 30 days.
     #[prost(uint64, tag = "4")]
     pub retention_ms: u64,
 }
@@ -10000,7 +10002,7 @@ pub struct ListTransactionsRequest {
     /// Return only transactions whose id sorts after this one; empty: start at the first.
     #[prost(string, tag = "3")]
     pub after: ::prost::alloc::string::String,
-    /// Page size; 0 means the node's default.
+    /// Page size, at most 1,000; 0 means 100.
     #[prost(uint32, tag = "4")]
     pub limit: u32,
 }
