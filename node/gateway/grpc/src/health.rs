@@ -16,6 +16,7 @@ use kontiki_proto::v1::pub_sub_server::PubSubServer;
 use kontiki_proto::v1::queue_server::QueueServer;
 use kontiki_proto::v1::requests_server::RequestsServer;
 use kontiki_proto::v1::topics_server::TopicsServer;
+use kontiki_proto::v1::transactions_server::TransactionsServer;
 use tonic::server::NamedService;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -25,13 +26,14 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use super::Service;
 
 /// The service names that can be checked. The empty name stands for the whole node.
-const NAMES: [&str; 10] = [
+const NAMES: [&str; 11] = [
     "",
     <LogServer<Service> as NamedService>::NAME,
     <QueueServer<Service> as NamedService>::NAME,
     <ExchangesServer<Service> as NamedService>::NAME,
     <PubSubServer<Service> as NamedService>::NAME,
     <RequestsServer<Service> as NamedService>::NAME,
+    <TransactionsServer<Service> as NamedService>::NAME,
     <TopicsServer<Service> as NamedService>::NAME,
     <ClusterServer<Service> as NamedService>::NAME,
     <AccessServer<Service> as NamedService>::NAME,

@@ -8,6 +8,7 @@
 //! | `pubsub` | topic subscriptions |
 //! | `groups` | consumer groups |
 //! | `requests` | request/reply messaging |
+//! | `transactions` | units of work, and the administration of transactions |
 //! | `topics`, `cluster`, `access`, `backup` | administration |
 //! | `authentication` | credentials and sessions |
 //! | `fields`, `deadline` | field validation and call deadlines |
@@ -45,6 +46,7 @@ mod requests;
 mod routes;
 mod size;
 mod topics;
+mod transactions;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -222,6 +222,7 @@ mod tests {
                 "kontiki.v1.Queue",
                 "kontiki.v1.Requests",
                 "kontiki.v1.Topics",
+                "kontiki.v1.Transactions",
             ]
         );
         for import in files.iter().flat_map(|file| &file.dependency) {
@@ -270,7 +271,7 @@ mod tests {
                 "5: extension of \"\" not found",
                 "kontiki/v1/queue.proto",
                 "kontiki/v1/errors.proto",
-                "11",
+                "12",
                 "3: message_request is not set",
             ]
         );

@@ -14,6 +14,7 @@ use kontiki_proto::v1::pub_sub_server::PubSubServer;
 use kontiki_proto::v1::queue_server::QueueServer;
 use kontiki_proto::v1::requests_server::RequestsServer;
 use kontiki_proto::v1::topics_server::TopicsServer;
+use kontiki_proto::v1::transactions_server::TransactionsServer;
 use tonic::service::Routes;
 
 use crate::authentication::{AuthenticatedService, CallAuthenticator};
@@ -64,6 +65,7 @@ fn data_routes(layers: &Layers, options: &Options) -> Routes {
         .add_service(service!(layers, QueueServer, bytes_max))
         .add_service(service!(layers, ExchangesServer, bytes_max))
         .add_service(service!(layers, RequestsServer, bytes_max))
+        .add_service(service!(layers, TransactionsServer, bytes_max))
         .add_service(service!(layers, PubSubServer, options.admin_message_bytes_max))
 }
 

@@ -14,6 +14,7 @@ use kontiki_proto::v1::exchanges_server::Exchanges;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+pub(super) use self::publish::publications_from_wire;
 use super::deadline::Deadline;
 use super::metering::Reservations;
 use super::{Service, fields, size};

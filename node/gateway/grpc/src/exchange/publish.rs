@@ -27,15 +27,22 @@ pub(super) fn parse_request(
         0 => bounds::TIMEOUT_MS_DEFAULT,
         timeout_ms => fields::in_range("timeout_ms", timeout_ms, bounds::TIMEOUT_MS_MAX)?,
     };
+    let messages = publications_from_wire(messages)?;
+    let timeout = deadline.limit(Duration::from_millis(timeout_ms.into()));
+    Ok(Publish { exchange, messages, timeout })
+}
+
+/// Converts the messages of a request. An error names the message.
+pub(crate) fn publications_from_wire(
+    messages: Vec<v1::Publication>,
+) -> Result<Vec<Publication>, Error> {
     let publications = (0_usize..).zip(messages).map(|(index, publication)| {
         let v1::Publication { routing_key, mandatory, message, cc, bcc } = publication;
         let message = message_from_wire(message.unwrap_or_default())
             .map_err(|error| error.about(format_args!("messages[{index}]")))?;
         Ok(Publication { routing_key, cc, bcc, mandatory, message })
     });
-    let messages = publications.collect::<Result<_, Error>>()?;
-    let timeout = deadline.limit(Duration::from_millis(timeout_ms.into()));
-    Ok(Publish { exchange, messages, timeout })
+    publications.collect()
 }
 
 impl Service {
@@ -49,7 +56,7 @@ impl Service {
     }
 
     /// Converts the outcomes of one request's messages to protobuf results.
-    pub(super) fn publish_results(
+    pub(crate) fn publish_results(
         &self,
         published: Vec<Result<PublishOutcome, Error>>,
     ) -> Vec<PublishedResult> {

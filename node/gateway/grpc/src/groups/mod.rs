@@ -15,6 +15,7 @@ use kontiki_proto::v1::groups_server::Groups;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+pub(super) use self::wire::{offset_from_wire, partition_from_wire};
 use super::Service;
 use super::deadline::Deadline;
 

@@ -37,11 +37,11 @@ pub(super) fn join_from_wire(member: Member, host: String) -> Result<Join, Error
     })
 }
 
-pub(super) fn partition_from_wire(at: v1::TopicPartition) -> (String, u32) {
+pub(crate) fn partition_from_wire(at: v1::TopicPartition) -> (String, u32) {
     (at.topic, at.partition)
 }
 
-pub(super) fn offset_from_wire(of: v1::GroupOffset) -> Offset {
+pub(crate) fn offset_from_wire(of: v1::GroupOffset) -> Offset {
     let v1::GroupOffset { topic, partition, offset, metadata } = of;
     Offset { topic, partition, offset, leader_epoch: None, metadata }
 }

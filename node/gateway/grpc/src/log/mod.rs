@@ -21,6 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 pub(super) use self::metadata::partition_info;
+pub(super) use self::produce::records_from_wire;
 use super::Service;
 use super::deadline::Deadline;
 use super::metering::Reservations;

@@ -1,5 +1,6 @@
 //! `Produce`: appends records. Payload bytes are passed to the broker without copying.
 
+use std::fmt::Arguments;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -59,27 +60,34 @@ pub(super) fn parse_request(
     let timeout_ms = if timeout_ms == 0 { bounds::TIMEOUT_MS_DEFAULT } else { timeout_ms };
     let timeout = deadline.limit(Duration::from_millis(timeout_ms.into()));
     let routing = fields::routing(routing)?;
-    let partitions = partitions.into_iter().enumerate().map(|(i, records)| partition(i, records));
+    let partitions = partitions
+        .into_iter()
+        .enumerate()
+        .map(|(index, records)| records_from_wire(format_args!("partitions[{index}]"), records));
     Ok(Request { acks, timeout, routing, partitions: partitions.collect::<Result<_, _>>()? })
 }
 
-fn partition(index: usize, records: v1::PartitionRecords) -> Result<PartitionRecords, Error> {
+/// Validates and converts the records for one partition. `field` is their path in the request.
+pub(crate) fn records_from_wire(
+    field: Arguments<'_>,
+    records: v1::PartitionRecords,
+) -> Result<PartitionRecords, Error> {
     let v1::PartitionRecords { topic, partition, data } = records;
-    fields::non_empty(format_args!("partitions[{index}].topic"), &topic)?;
+    fields::non_empty(format_args!("{field}.topic"), &topic)?;
     let data = match data {
         Some(WireData::Batch(batch)) => Data::Batch(batch),
-        Some(WireData::Records(set)) => Data::Records(record_set(index, set)?),
+        Some(WireData::Records(set)) => Data::Records(record_set(field, set)?),
         None => {
-            let field = format!("partitions[{index}].data");
+            let field = format!("{field}.data");
             return Err(Error::invalid(&field, "absent", "records or a batch"));
         }
     };
     Ok(PartitionRecords { topic, partition, data })
 }
 
-fn record_set(index: usize, set: v1::RecordSet) -> Result<RecordSet, Error> {
+fn record_set(path: Arguments<'_>, set: v1::RecordSet) -> Result<RecordSet, Error> {
     let v1::RecordSet { records, compression, producer } = set;
-    let field = format_args!("partitions[{index}].records.compression");
+    let field = format_args!("{path}.records.compression");
     let compression = match fields::parse_enum(field, compression, v1::Compression::as_str_name)? {
         v1::Compression::None => Compression::None,
         v1::Compression::Gzip => Compression::Gzip,
@@ -87,12 +95,12 @@ fn record_set(index: usize, set: v1::RecordSet) -> Result<RecordSet, Error> {
         v1::Compression::Lz4 => Compression::Lz4,
         v1::Compression::Zstd => Compression::Zstd,
     };
-    let producer = producer.map(|producer| self::producer(index, &producer)).transpose()?;
+    let producer = producer.map(|producer| self::producer(path, &producer)).transpose()?;
     Ok(RecordSet { records: records.into_iter().map(record).collect(), compression, producer })
 }
 
-fn producer(index: usize, producer: &v1::ProducerSequence) -> Result<Producer, Error> {
-    let name = |field: &str| format!("partitions[{index}].records.producer.{field}");
+fn producer(path: Arguments<'_>, producer: &v1::ProducerSequence) -> Result<Producer, Error> {
+    let name = |field: &str| format!("{path}.records.producer.{field}");
     Ok(Producer {
         id: fields::in_range(name("producer_id"), producer.producer_id, i64::MAX)?,
         epoch: fields::in_range(name("producer_epoch"), producer.producer_epoch, i16::MAX)?,

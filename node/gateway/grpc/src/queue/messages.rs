@@ -34,18 +34,10 @@ impl Service {
             0 => bounds::TIMEOUT_MS_DEFAULT,
             timeout_ms => fields::in_range("timeout_ms", timeout_ms, bounds::TIMEOUT_MS_MAX)?,
         };
-        let outgoing = (0_usize..).zip(messages).map(|(index, message)| {
-            message_from_wire(message)
-                .map_err(|error| error.about(format_args!("messages[{index}]")))
-        });
-        let messages = outgoing.collect::<Result<_, _>>()?;
+        let messages = messages_from_wire(messages)?;
         let timeout = deadline.limit(Duration::from_millis(timeout_ms.into()));
         let sent = self.session.send(Send { queue, messages, timeout });
-        let result = |SendOutcome { message_id, duplicate }| v1::send_response::Result {
-            message_id,
-            duplicate,
-        };
-        Ok(async move { Ok(sent.await?.into_iter().map(result).collect()) })
+        Ok(async move { Ok(send_results(sent.await?)) })
     }
 
     pub(super) async fn receive_messages(
@@ -205,6 +197,22 @@ pub(crate) fn headers_to_wire(headers: Vec<Header>) -> Vec<v1::Header> {
     let header =
         |header: Header| v1::Header { name: header.name_lossy().into_owned(), value: header.value };
     headers.into_iter().map(header).collect()
+}
+
+/// Converts the outcomes of sent messages to their protobuf results.
+pub(crate) fn send_results(sent: Vec<SendOutcome>) -> Vec<SentResult> {
+    let result = |SendOutcome { message_id, duplicate }| SentResult { message_id, duplicate };
+    sent.into_iter().map(result).collect()
+}
+
+/// Converts the messages of a request. An error names the message.
+pub(crate) fn messages_from_wire(
+    messages: Vec<v1::OutgoingMessage>,
+) -> Result<Vec<NewMessage>, Error> {
+    let convert = |(index, message): (usize, v1::OutgoingMessage)| {
+        message_from_wire(message).map_err(|error| error.about(format_args!("messages[{index}]")))
+    };
+    messages.into_iter().enumerate().map(convert).collect()
 }
 
 pub(crate) fn message_from_wire(message: v1::OutgoingMessage) -> Result<NewMessage, Error> {

@@ -17,7 +17,10 @@ use kontiki_proto::v1::queue_server::Queue;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-pub(super) use self::messages::{headers_from_wire, headers_to_wire, message_from_wire};
+pub(super) use self::messages::{
+    headers_from_wire, headers_to_wire, message_from_wire, messages_from_wire, send_results,
+};
+pub(super) use self::stream::settlement_from_wire;
 use super::Service;
 use super::deadline::Deadline;
 use super::metering::Reservations;

@@ -198,13 +198,16 @@ fn handle_request<Q: QueueOperations>(
     request: Request,
 ) -> Result<(), Error> {
     consumer.add_credit(request.credit)?;
-    let settlements = request.settlements.into_iter().map(|settlement| {
-        let v1::Settlement { receipt, action } = settlement;
-        let (action, failure) = self::parse_action(action)?;
-        Ok(Settle { receipt, action, cause: failure })
-    });
+    let settlements = request.settlements.into_iter().map(settlement_from_wire);
     consumer.settle(settlements.collect::<Result<_, Error>>()?);
     Ok(())
+}
+
+/// Validates a settlement and converts it for the broker.
+pub(crate) fn settlement_from_wire(settlement: v1::Settlement) -> Result<Settle, Error> {
+    let v1::Settlement { receipt, action } = settlement;
+    let (action, cause) = parse_action(action)?;
+    Ok(Settle { receipt, action, cause })
 }
 
 type ParsedAction = (Action, Option<Arc<FailureReason>>);
