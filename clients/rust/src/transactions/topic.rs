@@ -82,6 +82,9 @@ impl TopicProcessor {
     /// Waits for the next records, and processes them. Call this regularly: a rebalance cannot take
     /// partitions from this member between calls.
     ///
+    /// If the position has only moved past transaction markers or aborted records, the step commits
+    /// the offset without calling the handler.
+    ///
     /// This method is cancel safe: if the future is dropped, the records are either committed or
     /// delivered again.
     ///
@@ -199,7 +202,12 @@ impl TopicProcessor {
     {
         let Batch { fetched, committed, member } = batch;
         let (key, next) = ((fetched.topic.clone(), fetched.partition), fetched.next_offset);
-        let mut unit = match handler(fetched, self.client.unit()).await {
+        // Past transaction markers and aborted records, only the offset has to move.
+        let handled = match fetched.records.is_empty() {
+            true => Ok(self.client.unit()),
+            false => handler(fetched, self.client.unit()).await,
+        };
+        let mut unit = match handled {
             Ok(unit) => unit,
             Err(failure) => {
                 self.postpone(&key);
