@@ -9,7 +9,10 @@ use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
 const PACKAGE: &str = "kontiki.v1";
 /// Maximum nesting depth to which message fields are filled.
-const DEPTH_MAX: usize = 3;
+const DEPTH_MAX: usize = 4;
+
+/// The transaction id in sample requests. No such transaction exists.
+const TRANSACTION_ID: &[u8] = b"00000001000000000000000000000001";
 
 /// A gRPC method and a sample request in which every name is `x`.
 #[derive(Debug, Clone)]
@@ -18,6 +21,19 @@ pub struct Method {
     pub path: String,
     /// The encoded request.
     pub request: Vec<u8>,
+}
+
+impl Method {
+    /// Makes the request name this transaction, if it names one.
+    ///
+    /// # Panics
+    /// Panics if `id` does not have 32 digits.
+    pub fn set_transaction_id(&mut self, id: &str) {
+        let length = TRANSACTION_ID.len();
+        if let Some(at) = self.request.windows(length).position(|part| part == TRANSACTION_ID) {
+            self.request[at..at + length].copy_from_slice(id.as_bytes());
+        }
+    }
 }
 
 /// Returns every method of `kontiki.v1`.
@@ -93,6 +109,7 @@ fn put_field(
         Type::String if field.name().ends_with("address") => text(b"127.0.0.1:1"),
         // Meets the minimum password length.
         Type::String if field.name().ends_with("password") => text(b"xxxxxxxxxxxx"),
+        Type::String if field.name() == "transaction_id" => text(TRANSACTION_ID),
         Type::String | Type::Bytes if field.name() == "backup_id" => text(&[b'x'; 16]),
         Type::String | Type::Bytes => text(b"x"),
         // Repeated numbers are packed into one length-delimited field.

@@ -77,8 +77,15 @@ async fn every_method_enforces_its_listed_permissions() {
     let address = format!("http://{}", cluster.addresses()[0]);
     let channel =
         Endpoint::from_shared(address).unwrap().connect().await.expect("the node is listening");
+    // The permission for a transaction id depends on the transaction's name, so it must exist.
+    let queue = v1::CreateQueueRequest { queue: "outbox".to_owned(), ..Default::default() };
+    administrator.admin().create_queue(queue).await.expect("the queue is new");
+    let mut unit = administrator.unit();
+    unit.send("outbox", v1::OutgoingMessage::default()).key("prepared");
+    let prepared = unit.prepare().await.expect("the unit is valid");
     let mut lines = Vec::new();
-    for method in requests::all() {
+    for mut method in requests::all() {
+        method.set_transaction_id(&prepared.id);
         let mut line = method.path.trim_start_matches("/kontiki.v1.").to_owned();
         // Test the administrator last, because its calls succeed and could change the results for
         // the other users.

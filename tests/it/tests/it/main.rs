@@ -8,6 +8,7 @@
 //! | `exchanges` | killing a node while messages are published |
 //! | `subscriptions` | killing nodes while subscribers read |
 //! | `groups` | killing consumers and their coordinator |
+//! | `transactions` | units of work under node failures, restart and restore |
 //! | `redrives` | killing the leader during a redrive |
 //! | `requests` | request/reply with the caller and the worker on different nodes |
 //! | `node_failures` | killing, pausing and restarting nodes during writes |
@@ -54,3 +55,4 @@ mod requests;
 mod self_recovery;
 mod slow_consumers;
 mod subscriptions;
+mod transactions;
