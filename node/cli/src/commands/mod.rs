@@ -1,6 +1,6 @@
-//! Client commands for topics, queues, exchanges, subscriptions, groups, access and the cluster.
-//! They use the client library and share only the parsing of durations and sizes with the server.
-//! `sim` is the exception: it runs the separate simulation program.
+//! Client commands for topics, queues, exchanges, subscriptions, groups, transactions, access and
+//! the cluster. They use the client library and share only the parsing of durations and sizes with
+//! the server. `sim` is the exception: it runs the separate simulation program.
 //!
 //! The top-level parser flattens [`GlobalArgs`] and [`ClientCommand`] into its own arguments and
 //! calls [`run`].
@@ -28,6 +28,7 @@ mod sim;
 mod subscribe;
 mod subscription;
 mod topic;
+mod transaction;
 
 use clap::Subcommand;
 
@@ -70,6 +71,9 @@ pub enum ClientCommand {
     /// Manage consumer groups
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// Inspect, commit and abort units of work and Kafka transactions
+    #[command(subcommand)]
+    Transaction(transaction::TransactionCommand),
     /// Inspect and manage the cluster's nodes and shards
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -115,6 +119,7 @@ pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), Comman
         ClientCommand::Subscribe(args) => Box::pin(subscribe::run(args, globals)).await,
         ClientCommand::Subscription(command) => Box::pin(subscription::run(command, globals)).await,
         ClientCommand::Group(command) => Box::pin(group::run(command, globals)).await,
+        ClientCommand::Transaction(command) => Box::pin(transaction::run(command, globals)).await,
         ClientCommand::Cluster(command) => Box::pin(cluster::run(command, globals)).await,
         ClientCommand::User(command) => Box::pin(access::user(command, globals)).await,
         ClientCommand::Role(command) => Box::pin(access::role(command, globals)).await,

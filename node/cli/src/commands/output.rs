@@ -124,6 +124,17 @@ pub(super) fn counted(count: impl Into<u64>, noun: &str) -> String {
     }
 }
 
+/// Formats a duration, rounded down to a single unit.
+pub(super) fn format_duration(ms: i64) -> String {
+    let s = ms.max(0) / 1_000;
+    match s {
+        0..120 => format!("{s} s"),
+        120..7_200 => format!("{} min", s / 60),
+        7_200..172_800 => format!("{} h", s / 3_600),
+        _ => format!("{} days", s / 86_400),
+    }
+}
+
 /// Joins numbers with commas, or returns a dash if there are none.
 pub(super) fn list(numbers: &[u32]) -> String {
     if numbers.is_empty() {

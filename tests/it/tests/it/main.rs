@@ -24,6 +24,7 @@
 //! | `invalid_requests` | invalid and malformed requests |
 //! | `backups` | backing up to S3 and restoring into a new cluster |
 //! | `command_line` | producing and consuming with the command line |
+//! | `transaction_commands` | listing and deciding prepared units with the command line |
 //! | `released` | data, flags and settings of earlier releases |
 //! | `slow_consumers` | streams that are opened and never read |
 //!
@@ -56,3 +57,4 @@ mod self_recovery;
 mod slow_consumers;
 mod subscriptions;
 mod transactions;
+mod transaction_commands;

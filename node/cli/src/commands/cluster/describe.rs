@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::health;
 use crate::commands::CommandError;
-use crate::commands::output::{self, line, list};
+use crate::commands::output::{self, format_duration, line, list};
 
 pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
     let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
@@ -96,17 +96,6 @@ pub(super) fn state_name(state: v1::NodeState) -> &'static str {
 /// Formats the offset of a node's clock from cluster time.
 fn format_clock_offset(offset_ms: Option<i64>) -> String {
     offset_ms.map_or_else(|| "unknown".to_owned(), |ms| format!("{:+.3} s", ms as f64 / 1_000.0))
-}
-
-/// Formats a duration, rounded down to a single unit.
-pub(super) fn format_duration(ms: i64) -> String {
-    let s = ms.max(0) / 1_000;
-    match s {
-        0..120 => format!("{s} s"),
-        120..7_200 => format!("{} min", s / 60),
-        7_200..172_800 => format!("{} h", s / 3_600),
-        _ => format!("{} days", s / 86_400),
-    }
 }
 
 fn cluster_json(cluster: &v1::DescribeClusterResponse) -> Value {

@@ -4,11 +4,10 @@ use clap::Args;
 use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
-use super::describe::format_duration;
 use super::poll::{self, PollStatus};
 use crate::commands::CommandError;
 use crate::commands::globals::ms;
-use crate::commands::output::{self, line};
+use crate::commands::output::{self, format_duration, line};
 
 /// Arguments of `cluster health`.
 #[derive(Debug, Args)]
