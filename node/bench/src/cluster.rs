@@ -26,6 +26,8 @@ pub struct Cluster {
     directory: PathBuf,
     binary: PathBuf,
     config: Option<PathBuf>,
+    /// The `--set` arguments of the workload.
+    settings: Vec<String>,
     credentials: Credentials,
     probe: ReadinessProbe,
     /// The value of `--initial-members`.
@@ -44,12 +46,14 @@ struct Node {
 }
 
 impl Cluster {
-    /// Starts `count` nodes and waits until they are ready.
+    /// Starts `count` nodes and waits until they are ready. Each of `settings` is `KEY=VALUE`, and
+    /// overrides the configuration file.
     pub async fn start(
         binary: &Path,
         dir: &Path,
         count: u32,
         config: Option<&Path>,
+        settings: &[&str],
         connections: SecurityMode,
         probe: ReadinessProbe,
     ) -> anyhow::Result<Self> {
@@ -73,7 +77,9 @@ impl Cluster {
         let members = nodes.iter().map(member).collect::<Vec<_>>().join(",");
         let (binary, config) = (binary.to_owned(), config.map(Path::to_owned));
         let credentials = Credentials::create(connections, &directory)?;
-        let mut cluster = Self { directory, binary, config, credentials, probe, members, nodes };
+        let settings = settings.iter().map(|setting| format!("--set={setting}")).collect();
+        let mut cluster =
+            Self { directory, binary, config, settings, credentials, probe, members, nodes };
         cluster.start_stopped_nodes().await?;
         cluster.credentials.create_user(&cluster.addresses(), READY_TIMEOUT).await?;
         Ok(cluster)
@@ -106,6 +112,7 @@ impl Cluster {
             // flags.
             .env("KONTIKI_KAFKA_LISTEN", format!("127.0.0.1:{}", node.kafka))
             .env("KONTIKI_SQS_LISTEN", format!("127.0.0.1:{}", node.sqs))
+            .args(&self.settings)
             .args(&self.credentials.settings)
             // Makes the node exit when this process does, even after SIGKILL.
             .args(["--parent-pid", &std::process::id().to_string()])
@@ -157,6 +164,17 @@ impl Cluster {
     /// The HTTP address of the first node.
     pub fn http_address(&self) -> String {
         format!("127.0.0.1:{}", self.nodes.first().map_or(0, |node| node.http))
+    }
+
+    /// Returns the HTTP addresses of the nodes.
+    pub fn http_addresses(&self) -> Vec<String> {
+        self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.http)).collect()
+    }
+
+    /// Returns the Kafka address of the node with this id.
+    pub fn kafka_address(&self, id: u32) -> Option<String> {
+        let node = self.nodes.iter().find(|node| node.id == id)?;
+        Some(format!("127.0.0.1:{}", node.kafka))
     }
 
     /// Returns the SQS addresses of the nodes, starting with the node whose id is `first`.

@@ -7,21 +7,26 @@
 
 mod aged;
 mod cluster;
+mod compaction;
+mod comparison;
 mod consume;
 mod disk;
 mod e2e;
 mod failover;
 #[cfg(feature = "kafka-bench")]
 mod kafka;
+mod metrics;
 mod partitions;
 pub mod peers;
 mod produce;
 mod queue;
+mod queue_calls;
 mod report;
 mod restart;
 mod security;
 mod sqs;
 pub mod stats;
+mod transactions;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -144,6 +149,10 @@ enum Workload {
     /// Compare a heavily used cluster with a fresh one, and measure idle consumers. Fails if past
     /// use leaves too many rows or bytes in storage. Not part of `all`.
     Aged(aged::AgedArgs),
+    /// Compare units of work and Kafka transactions with plain writes. Not part of `all`.
+    Transactions(transactions::TransactionsArgs),
+    /// Measure the effect of log compaction on throughput and memory. Not part of `all`.
+    Compaction(compaction::CompactionArgs),
     /// Run all standard workloads and print one table.
     All,
 }
@@ -173,6 +182,12 @@ pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Resul
     }
     if let Workload::Aged(params) = &args.workload {
         return Box::pin(aged::run(&args, params, environment)).await;
+    }
+    if let Workload::Transactions(params) = &args.workload {
+        return Box::pin(transactions::run(&args, params, environment)).await;
+    }
+    if let Workload::Compaction(params) = &args.workload {
+        return Box::pin(compaction::run(&args, params, environment)).await;
     }
     let repetitions = args.repetitions();
     let systems = args.systems();
@@ -210,7 +225,9 @@ async fn run_once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
         #[cfg(feature = "kafka-bench")]
         Workload::Kafka(params) => kafka::run(args, params).await?,
         Workload::Sqs(params) => Box::pin(sqs::run(args, params)).await?,
-        Workload::Aged(_) => unreachable!("`run` handles the aged workload"),
+        Workload::Aged(_) | Workload::Transactions(_) | Workload::Compaction(_) => {
+            unreachable!("`run` handles the workloads that have their own baseline")
+        }
         Workload::All => run_all(args).await?,
     })
 }
@@ -251,9 +268,27 @@ fn progress(line: &str) {
 
 impl BenchArgs {
     async fn cluster(&self) -> anyhow::Result<Cluster> {
+        self.cluster_with(&[]).await
+    }
+
+    /// Starts a cluster whose nodes have additional settings, each given as `KEY=VALUE`.
+    async fn cluster_with(&self, settings: &[&str]) -> anyhow::Result<Cluster> {
         let (binary, config) = (self.binary()?, self.config.as_deref());
         let probe = self.probe.expect("`run` sets the probe before it starts a workload");
-        Cluster::start(&binary, &self.dir, self.nodes, config, self.connections, probe).await
+        Cluster::start(&binary, &self.dir, self.nodes, config, settings, self.connections, probe)
+            .await
+    }
+
+    /// Rejects the flags that do not apply to a workload with its own baseline and rounds.
+    fn reject_variants(&self, workload: &str) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            self.compare.is_empty()
+                && self.repetitions.is_none()
+                && self.connections == SecurityMode::Plain,
+            "bench {workload} does not support --compare, --repetitions, --tls or --users; use \
+             --binary to measure another binary"
+        );
+        Ok(())
     }
 
     /// Returns the benchmark configurations to run: `self`, followed by one for each `--compare`

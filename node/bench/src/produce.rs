@@ -80,6 +80,8 @@ pub struct Load {
     topic: Arc<str>,
     partitions: u32,
     value: Bytes,
+    /// The number of distinct keys; `None` if records have no key.
+    keys: Option<u64>,
     sent: u64,
 }
 
@@ -97,7 +99,13 @@ impl Load {
         }
         let producer = client.producer(options).await?;
         let value = Bytes::from(random_bytes(record_bytes));
-        Ok(Self { producer, topic: TOPIC.into(), partitions, value, sent: 0 })
+        Ok(Self { producer, topic: TOPIC.into(), partitions, value, keys: None, sent: 0 })
+    }
+
+    /// Sends to `topic` instead, with `keys` distinct keys: first each of them once, and then in
+    /// pseudorandom order.
+    pub fn with_keys(self, topic: &str, keys: u64) -> Self {
+        Self { topic: topic.into(), keys: Some(keys), ..self }
     }
 
     /// Sends `records` records, at most `window` in flight, and waits until all are acknowledged.
@@ -114,7 +122,10 @@ impl Load {
             }
             let partition = u32::try_from(self.sent % u64::from(self.partitions))?;
             let record = NewRecord::new(Arc::clone(&self.topic), self.value.clone());
-            let record = record.partition(partition);
+            let mut record = record.partition(partition);
+            if let Some(keys) = self.keys {
+                record = record.key(key_number(self.sent, keys).to_be_bytes().to_vec());
+            }
             let started = Instant::now();
             pending.push_back((started, self.producer.send(record).await?));
             self.sent += 1;
@@ -124,6 +135,18 @@ impl Load {
         }
         Ok(())
     }
+}
+
+/// Returns the key of a record. Repeats are pseudorandom (SplitMix64), because keys in a fixed
+/// cycle would supersede whole batches, which compaction deletes without rewriting them.
+fn key_number(record: u64, keys: u64) -> u64 {
+    if record < keys {
+        return record;
+    }
+    let mut mixed = record.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    (mixed ^ (mixed >> 31)) % keys
 }
 
 /// Waits for the acknowledgement of the oldest pending record and records its latency.
@@ -147,4 +170,20 @@ pub fn random_bytes(bytes: usize) -> Vec<u8> {
         state
     };
     std::iter::repeat_with(|| (next() >> 56) as u8).take(bytes).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn each_key_is_sent_once_and_then_repeated_at_random() {
+        let first: BTreeSet<u64> = (0..1_000).map(|record| key_number(record, 1_000)).collect();
+        let next: BTreeSet<u64> = (1_000..2_000).map(|record| key_number(record, 1_000)).collect();
+        assert_eq!(first.len(), 1_000);
+        // Random draws reach about 1 - 1/e of the keys.
+        assert!(next.is_subset(&first) && (580..680).contains(&next.len()), "{}", next.len());
+    }
 }

@@ -1,12 +1,10 @@
 //! Counts of a cluster's stored state. Unlike timings, they do not depend on the machine, so the
 //! benchmark enforces limits on them.
 
-use anyhow::Context as _;
 use kontiki_client::v1;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use super::{Row, Scale, Target};
+use crate::metrics;
 
 const APPLIED: &str = "kontiki_raft_applied_entries";
 
@@ -64,10 +62,6 @@ pub fn rows([fresh, aged]: [Counts; 2], scale: Scale) -> [Row; 2] {
 
 /// Returns the number of log entries that one node has applied, summed over all shards.
 pub async fn log_entries(cluster: &Target) -> anyhow::Result<u64> {
-    let mut stream = TcpStream::connect(&cluster.http_address).await?;
-    stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").await?;
-    let mut metrics = String::new();
-    stream.read_to_string(&mut metrics).await?;
-    let value = metrics.lines().find_map(|line| line.strip_prefix(APPLIED)?.trim().parse().ok());
-    value.with_context(|| format!("metric {APPLIED} not found at {}", cluster.http_address))
+    let [entries] = metrics::read(&cluster.http_address, [APPLIED]).await?;
+    Ok(entries)
 }

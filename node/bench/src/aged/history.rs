@@ -5,10 +5,9 @@ use anyhow::ensure;
 use bytes::Bytes;
 use kontiki_client::{Admin, v1};
 
-use super::operations::{
-    QUEUE, TOPIC, concurrently, create_queue, delete_queue, produce, receive, send, settle,
-};
+use super::operations::{QUEUE, TOPIC, concurrently, produce};
 use super::{Scale, Target};
+use crate::queue_calls::{create_queue, delete_queue, receive, send, settle};
 
 /// The maximum lease duration: 7 days.
 const LEASE_MS_MAX: u64 = 604_800_000;

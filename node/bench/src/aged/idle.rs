@@ -10,8 +10,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tonic::transport::Endpoint;
 
-use super::operations::{QUEUE, concurrently, create_queue, send, settle};
+use super::operations::{QUEUE, concurrently};
 use super::{ROUNDS, Row, Scale, Target, counts};
+use crate::queue_calls::{create_queue, send, settle};
 use crate::stats::Latencies;
 
 /// Number of empty queues that the idle consumers share.

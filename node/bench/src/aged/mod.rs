@@ -7,7 +7,6 @@ mod counts;
 mod history;
 mod idle;
 mod operations;
-mod report;
 
 use std::time::Duration;
 
@@ -17,10 +16,9 @@ use kontiki_client::Client;
 
 use self::counts::Counts;
 use self::operations::Operation;
-use self::report::{Row, check, table};
 use crate::cluster::Cluster;
+use crate::comparison::{Row, check, table};
 use crate::produce::random_bytes;
-use crate::security::SecurityMode;
 use crate::stats::ResourceUsage;
 use crate::{BenchArgs, Environment, progress};
 
@@ -53,13 +51,7 @@ pub async fn run(
     params: &AgedArgs,
     environment: Environment,
 ) -> anyhow::Result<()> {
-    anyhow::ensure!(
-        args.compare.is_empty()
-            && args.repetitions.is_none()
-            && args.connections == SecurityMode::Plain,
-        "bench aged does not support --compare, --repetitions, --tls or --users; use --binary to \
-         measure another binary"
-    );
+    args.reject_variants("aged")?;
     let target = |cluster: &Cluster| {
         let client = cluster.client()?;
         let (addresses, http_address) = (cluster.addresses(), cluster.http_address());

@@ -58,6 +58,12 @@ impl ResourceUsage {
     }
 }
 
+/// Returns the highest resident memory that a process has had, or `None` if it does not exist.
+#[must_use]
+pub fn peak_resident_bytes(pid: u32) -> Option<u64> {
+    parse_size(&read(pid, "status")?, "VmHWM:")
+}
+
 /// The relevant fields of `/proc/<pid>/stat`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Stat {
@@ -102,7 +108,12 @@ fn parse_written_bytes(io: &str) -> Option<u64> {
 }
 
 fn parse_resident_bytes(status: &str) -> Option<u64> {
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    parse_size(status, "VmRSS:")
+}
+
+/// Parses a field of `/proc/<pid>/status` that is given in KiB, and returns it in bytes.
+fn parse_size(status: &str, field: &str) -> Option<u64> {
+    let kib = status.lines().find_map(|line| line.strip_prefix(field))?;
     Some(kib.trim().strip_suffix(" kB")?.parse::<u64>().ok()? * 1024)
 }
 
@@ -166,6 +177,7 @@ mod tests {
         let own = ResourceUsage::of_this_process();
         assert!(own.rss_bytes > 0, "{own:?}");
         assert!(ResourceUsage::of_trees(&[std::process::id()]).rss_bytes > 0);
+        assert!(peak_resident_bytes(std::process::id()).is_some_and(|peak| peak > 0));
         let later = ResourceUsage { cpu_s: own.cpu_s + 1.0, ..own };
         assert!((later.since(own).cpu_s - 1.0).abs() < 1e-9);
     }

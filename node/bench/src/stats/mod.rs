@@ -11,7 +11,7 @@ mod latencies;
 mod spread;
 mod table;
 
-pub use self::cost::ResourceUsage;
+pub use self::cost::{ResourceUsage, peak_resident_bytes};
 pub use self::latencies::Latencies;
 pub use self::spread::Spread;
 pub use self::table::markdown;
