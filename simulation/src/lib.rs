@@ -12,8 +12,7 @@
 //! * [`history`]: client requests and their outcomes; [`trace`]: all events
 //! * [`check`]: the invariants, one file for each
 //! * [`report`]: failure reports, totals and timelines
-//! * [`mod@run`]: one run; [`runner`]: many runs, each in its own process
-//! * [`cli`]: the command line
+//! * [`mod@run`]: one run; the crate `kontiki-runner` starts a process for each
 
 #[cfg(not(tokio_unstable))]
 compile_error!(
@@ -23,13 +22,11 @@ compile_error!(
 );
 
 pub mod bug;
-pub mod cli;
 pub mod cluster;
 pub mod entropy;
 pub mod faults;
 pub mod profile;
 pub mod run;
-pub mod runner;
 pub mod workload;
 
 pub use kontiki_checks::{check, history};

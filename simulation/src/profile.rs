@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use clap::ValueEnum;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -13,7 +12,7 @@ use crate::faults::{KINDS, SCENARIO, Scenario};
 use crate::workload::{Suite, Workload};
 
 /// A selection of fault kinds, fault rates and workloads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Profile {
     /// No faults.
     Calm,

@@ -2,13 +2,9 @@
 //! finish, reads all data, and runs the checks on the collected evidence.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{BufWriter, Write as _};
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use anyhow::Context as _;
 use kontiki_client::Client;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
@@ -22,8 +18,7 @@ use crate::entropy::{self, EPOCH_S, derive_seed};
 use crate::faults::{Nemesis, Scenario};
 use crate::history::{ClientId, Ms, Outcome, Recorder};
 use crate::profile::{Profile, SeedParams};
-use crate::report::{Details, Plan, RunResult};
-use crate::runner::{OneArgs, announce};
+use crate::report::{Plan, RunResult};
 use crate::trace::Trace;
 use crate::workload::{self, Context, DirectClient, DrainProgress, Topics};
 
@@ -63,66 +58,10 @@ const POLL_MS: Ms = 100;
 /// Interval between rebalances of a growing cluster.
 const REBALANCE_MS: Ms = 500;
 
-/// Runs the seed that `args` specifies in this process.
-///
-/// # Errors
-/// Fails if the profile or mutant is unknown, or if a file cannot be written.
-pub fn run_from_args(args: &OneArgs) -> anyhow::Result<(RunResult, Details)> {
-    let config = &args.config;
-    let profile = Profile::ALL.into_iter().find(|profile| profile.name() == config.profile);
-    let mutant = config.mutant.as_ref().map(|name| {
-        let found = Bug::all().find(|mutant| mutant.name() == name);
-        found.with_context(|| format!("unknown mutant {name}"))
-    });
-    let spec = Spec {
-        seed: config.seed,
-        profile: profile.with_context(|| format!("unknown profile {}", config.profile))?,
-        nodes: config.nodes,
-        duration_ms: config.duration_ms,
-        drop: config.drop.to_vec(),
-        mutant: mutant.transpose()?,
-    };
-    let trace = match &args.trace {
-        None => Trace::default(),
-        Some(path) => {
-            let file = File::create(path);
-            let file = file.with_context(|| format!("failed to write {}", path.display()))?;
-            Trace::into_file(BufWriter::new(file))
-        }
-    };
-    exit_on_panic(&trace, args.details.clone());
-    let (finished, evidence) = run(&spec, &trace)?;
-    trace.finish().context("failed to write the trace")?;
-    if let Some(path) = &args.evidence {
-        let file = File::create(path).and_then(|file| {
-            serde_json::to_writer(BufWriter::new(file), &evidence).map_err(Into::into)
-        });
-        file.with_context(|| format!("failed to write {}", path.display()))?;
-    }
-    Ok((finished, Details::of(&trace)))
-}
-
-/// Installs a panic hook that saves the events so far and exits the process, so that a panic in a
-/// spawned task cannot go unnoticed.
-fn exit_on_panic(trace: &Trace, details: Option<PathBuf>) {
-    let (trace, default_hook) = (trace.clone(), std::panic::take_hook());
-    std::panic::set_hook(Box::new(move |panic| {
-        default_hook(panic);
-        // Write errors are ignored here and below: there is nowhere to report them.
-        let _ = writeln!(std::io::stderr(), "at {} ms of simulated time", trace.now());
-        if let Some(file) = details.as_ref().and_then(|path| File::create(path).ok()) {
-            let _ = serde_json::to_writer(BufWriter::new(file), &Details::of(&trace));
-        }
-        std::process::exit(101);
-    }));
-}
-
 /// Runs a seed in this process. The process must be fresh, because process-wide state such as task
-/// IDs affects the run.
-///
-/// # Errors
-/// Fails only if the harness itself fails; invariant violations are part of the result.
-pub fn run(spec: &Spec, trace: &Trace) -> anyhow::Result<(RunResult, Evidence)> {
+/// IDs affects the run. `announce` gets the fault plan before the first fault is injected.
+#[must_use]
+pub fn run(spec: &Spec, trace: &Trace, announce: fn(&Plan)) -> (RunResult, Evidence) {
     let started = entropy::real_ms();
     entropy::arm(derive_seed(spec.seed, "process"));
     if let Some(mutant) = spec.mutant {
@@ -132,7 +71,7 @@ pub fn run(spec: &Spec, trace: &Trace) -> anyhow::Result<(RunResult, Evidence)> 
     let params = SeedParams::new(spec.seed, spec.profile, spec.nodes, spec.duration_ms);
     let mut run = Run::new(params, trace.clone());
     let violation =
-        run.run_phases(spec).and_then(|()| match check::first_violation(&run.evidence) {
+        run.run_phases(spec, announce).and_then(|()| match check::first_violation(&run.evidence) {
             Some(violation) => Err(violation),
             None => Ok(()),
         });
@@ -152,7 +91,7 @@ pub fn run(spec: &Spec, trace: &Trace) -> anyhow::Result<(RunResult, Evidence)> 
         violation: violation.err(),
         died: None,
     };
-    Ok((finished, run.evidence))
+    (finished, run.evidence)
 }
 
 struct Run {
@@ -196,7 +135,7 @@ impl Run {
         }
     }
 
-    fn run_phases(&mut self, spec: &Spec) -> Result<(), Violation> {
+    fn run_phases(&mut self, spec: &Spec, announce: fn(&Plan)) -> Result<(), Violation> {
         self.evidence.begun_ms = i64::try_from(EPOCH_S * 1_000).expect("the epoch fits in i64");
         self.bootstrap()?;
         self.add_clients();

@@ -211,9 +211,10 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-storage",
         ],
     ),
+    ("kontiki-runner", &["kontiki-checks", "kontiki-report", "kontiki-simulation"]),
     (
         "kontiki-features",
-        &["kontiki", "kontiki-broker", "kontiki-raft", "kontiki-simulation", "kontiki-storage"],
+        &["kontiki", "kontiki-broker", "kontiki-raft", "kontiki-runner", "kontiki-storage"],
     ),
     ("kontiki-it", &["kontiki", "kontiki-client", "kontiki-proto", "kontiki-records"]),
     ("kontiki-tidy", &["kontiki-proto"]),

@@ -4,9 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use crate::runner::{
-    self, BatchArgs, DeterminismArgs, MutantsArgs, OneArgs, ReplayArgs, Verdict, terminal,
-};
+use crate::{BatchArgs, DeterminismArgs, MutantsArgs, OneArgs, ReplayArgs, Verdict, terminal};
 
 const EXAMPLES: &str = "Examples:
   kontiki sim run --seeds 1000                       Run 1000 seeds, stop at the first failure
@@ -60,15 +58,15 @@ pub enum Command {
 /// Fails if the simulation cannot be run.
 pub fn run(cli: Cli) -> anyhow::Result<Verdict> {
     match cli.command {
-        Command::Run(args) => runner::batch(&args),
-        Command::Replay(args) => runner::replay(&args),
-        Command::CheckDeterminism(args) => runner::check_determinism(&args),
-        Command::Mutants(args) => runner::mutants(&args),
+        Command::Run(args) => crate::batch(&args),
+        Command::Replay(args) => crate::replay(&args),
+        Command::CheckDeterminism(args) => crate::check_determinism(&args),
+        Command::Mutants(args) => crate::mutants(&args),
         Command::List => {
-            terminal::print(&runner::list());
+            terminal::print(&crate::list());
             Ok(Verdict::Passed)
         }
-        Command::One(args) => runner::one(&args),
+        Command::One(args) => crate::one(&args),
     }
 }
 
@@ -80,7 +78,7 @@ pub fn main() -> ExitCode {
         Ok(Verdict::Failed) => ExitCode::from(1),
         Err(error) => {
             terminal::print_status(&format!("kontiki-sim: {error:#}"));
-            ExitCode::from(runner::EXIT_FATAL)
+            ExitCode::from(crate::EXIT_FATAL)
         }
     }
 }

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use kontiki_report::{Details, Failure, RunResult, timeline};
 
 use super::analysis::{run_with_details, violated_invariant};
 use super::child::{ChildArgs, ChildOutcome, Spawner};
 use super::run_config::RunConfig;
 use super::{Verdict, terminal};
-use crate::report::{Details, Failure, RunResult, timeline};
 
 /// Arguments of the `replay` command.
 #[derive(Debug, Clone, Args)]

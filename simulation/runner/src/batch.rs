@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use kontiki_report::{Failure, RunResult, Totals};
 
 use super::analysis::{FailureAnalyzer, ShrinkArgs};
 use super::child::{ChildArgs, ChildOutcome, Spawner};
@@ -13,7 +14,6 @@ use super::parallel::{JobEvent, in_parallel};
 use super::progress::{BatchLimit, Progress};
 use super::run_config::RunTemplate;
 use super::{Verdict, clock, names, terminal};
-use crate::report::{Failure, RunResult, Totals};
 
 /// Output format of the results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -12,6 +12,7 @@ use std::sync::OnceLock;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use kontiki_report::RunResult;
 
 use super::child::{ChildArgs, ChildOutcome, Spawner};
 use super::names::{self, mutant_parser, profile_parser};
@@ -19,7 +20,6 @@ use super::one::OneArgs;
 use super::parallel::{CancelFlag, JobEvent, in_parallel};
 use super::run_config::RunTemplate;
 use super::{Verdict, terminal};
-use crate::report::RunResult;
 
 /// One line per mutant: its name, and a seed that detects it with the mutant's default profile.
 const KNOWN_SEEDS: &str = include_str!("../../mutant-seeds.txt");

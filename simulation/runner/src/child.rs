@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use kontiki_report::{Plan, RunResult};
 
 use super::clock::Stopwatch;
 use super::one::{OneArgs, PlanAnnouncement};
 use super::parallel::CancelFlag;
-use crate::report::{Plan, RunResult};
 
 /// Concurrency and time limits for the child processes.
 #[derive(Debug, Clone, Args)]

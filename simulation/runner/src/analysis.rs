@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use kontiki_report::{Details, Failure, RunResult, timeline};
 
 use super::child::{ChildOutcome, Spawner};
 use super::one::OneArgs;
@@ -14,7 +15,6 @@ use super::run_config::RunConfig;
 use super::scratch::ScratchDir;
 use super::{ShrinkResult, shrink};
 use super::{names, terminal};
-use crate::report::{Details, Failure, RunResult, timeline};
 
 /// Settings for shrinking failures and writing their reports.
 #[derive(Debug, Clone)]

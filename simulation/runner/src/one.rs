@@ -6,11 +6,15 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Args;
+use kontiki_report::trace::Trace;
+use kontiki_report::{Details, Plan, RunResult};
+use kontiki_simulation::bug::Bug;
+use kontiki_simulation::profile::Profile;
+use kontiki_simulation::run::{Spec, run as simulate};
 use serde::{Deserialize, Serialize};
 
 use super::run_config::RunConfig;
 use super::{Verdict, orphan, terminal};
-use crate::report::Plan;
 
 /// Arguments of the `one` command.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
@@ -55,7 +59,7 @@ pub(super) struct PlanAnnouncement {
 
 /// Prints the fault plan in advance, so that the parent process has it even if this process
 /// crashes.
-pub fn announce(plan: &Plan) {
+fn announce(plan: &Plan) {
     let line = serde_json::to_string(&PlanAnnouncement { plan: plan.clone() });
     terminal::print(&line.expect("a plan always serializes"));
 }
@@ -67,7 +71,7 @@ pub fn announce(plan: &Plan) {
 /// Fails if the run cannot be started or a file cannot be written.
 pub fn run(args: &OneArgs) -> anyhow::Result<Verdict> {
     orphan::exit_with_parent();
-    let (finished, details) = crate::run::run_from_args(args)?;
+    let (finished, details) = run_from_args(args)?;
     if let Some(path) = &args.details {
         let write = || -> anyhow::Result<()> {
             let mut file = BufWriter::new(File::create(path)?);
@@ -78,4 +82,55 @@ pub fn run(args: &OneArgs) -> anyhow::Result<Verdict> {
     }
     terminal::print(&serde_json::to_string(&finished).context("failed to serialize the result")?);
     Ok(Verdict::Passed)
+}
+
+/// Runs the seed that `args` specifies in this process.
+fn run_from_args(args: &OneArgs) -> anyhow::Result<(RunResult, Details)> {
+    let config = &args.config;
+    let profile = Profile::ALL.into_iter().find(|profile| profile.name() == config.profile);
+    let mutant = config.mutant.as_ref().map(|name| {
+        let found = Bug::all().find(|mutant| mutant.name() == name);
+        found.with_context(|| format!("unknown mutant {name}"))
+    });
+    let spec = Spec {
+        seed: config.seed,
+        profile: profile.with_context(|| format!("unknown profile {}", config.profile))?,
+        nodes: config.nodes,
+        duration_ms: config.duration_ms,
+        drop: config.drop.to_vec(),
+        mutant: mutant.transpose()?,
+    };
+    let trace = match &args.trace {
+        None => Trace::default(),
+        Some(path) => {
+            let file = File::create(path);
+            let file = file.with_context(|| format!("failed to write {}", path.display()))?;
+            Trace::into_file(BufWriter::new(file))
+        }
+    };
+    exit_on_panic(&trace, args.details.clone());
+    let (finished, evidence) = simulate(&spec, &trace, announce);
+    trace.finish().context("failed to write the trace")?;
+    if let Some(path) = &args.evidence {
+        let file = File::create(path).and_then(|file| {
+            serde_json::to_writer(BufWriter::new(file), &evidence).map_err(Into::into)
+        });
+        file.with_context(|| format!("failed to write {}", path.display()))?;
+    }
+    Ok((finished, Details::of(&trace)))
+}
+
+/// Installs a panic hook that saves the events so far and exits the process, so that a panic in a
+/// spawned task cannot go unnoticed.
+fn exit_on_panic(trace: &Trace, details: Option<PathBuf>) {
+    let (trace, default_hook) = (trace.clone(), std::panic::take_hook());
+    std::panic::set_hook(Box::new(move |panic| {
+        default_hook(panic);
+        // Write errors are ignored here and below: there is nowhere to report them.
+        let _ = writeln!(std::io::stderr(), "at {} ms of simulated time", trace.now());
+        if let Some(file) = details.as_ref().and_then(|path| File::create(path).ok()) {
+            let _ = serde_json::to_writer(BufWriter::new(file), &Details::of(&trace));
+        }
+        std::process::exit(101);
+    }));
 }

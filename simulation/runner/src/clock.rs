@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::trace::Fnv;
+use kontiki_report::trace::Fnv;
 
 /// Measures wall-clock time.
 #[derive(Debug, Clone, Copy)]

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use kontiki_report::Totals;
+
 use super::clock::Stopwatch;
 use super::terminal;
-use crate::report::Totals;
 
 /// Interval between updates of the progress line on a terminal.
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(250);

@@ -5,5 +5,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    kontiki_simulation::cli::main()
+    kontiki_runner::cli::main()
 }

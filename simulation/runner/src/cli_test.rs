@@ -1,7 +1,7 @@
 use clap::{CommandFactory as _, Parser as _};
 
 use super::*;
-use crate::runner::{FaultNumbers, Output, RunConfig};
+use crate::{FaultNumbers, Output, RunConfig};
 
 fn parse(argv: &[&str]) -> Result<Command, clap::Error> {
     let argv = std::iter::once("kontiki-sim").chain(argv.iter().copied());

@@ -2,11 +2,10 @@
 //! command line and the `list` command. No other runner module knows these names.
 
 use clap::builder::{PossibleValue, PossibleValuesParser};
-
-use crate::bug::Bug;
-use crate::check::ALL;
-use crate::faults::KINDS;
-use crate::profile::Profile;
+use kontiki_checks::check::ALL;
+use kontiki_simulation::bug::Bug;
+use kontiki_simulation::faults::KINDS;
+use kontiki_simulation::profile::Profile;
 
 /// A name and its description.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,9 +1,10 @@
 use std::time::Duration;
 
+use kontiki_checks::check::Violation;
+use kontiki_report::{Plan, PlannedFault};
+
 use super::*;
-use crate::check::Violation;
-use crate::report::{Plan, PlannedFault};
-use crate::runner::run_config::RunTemplate;
+use crate::run_config::RunTemplate;
 
 fn finished(seed: u64, faults: &[usize]) -> RunResult {
     let fault = |number: &usize| PlannedFault {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use kontiki_report::RunResult;
 
 use super::child::{ChildArgs, ChildOutcome, Spawner};
 use super::one::OneArgs;
@@ -15,7 +16,6 @@ use super::parallel::{CancelFlag, JobEvent, in_parallel};
 use super::run_config::{RunConfig, RunTemplate};
 use super::scratch::ScratchDir;
 use super::{Verdict, clock, terminal};
-use crate::report::RunResult;
 
 /// Arguments of the `check-determinism` command.
 #[derive(Debug, Clone, Args)]
@@ -98,7 +98,9 @@ pub fn run(args: &DeterminismArgs) -> anyhow::Result<Verdict> {
 
 /// Returns the fields that must be equal in both runs. The crash message is excluded because it may
 /// contain memory addresses.
-fn fingerprint(finished: &RunResult) -> (u64, u64, u64, &Option<crate::check::Violation>, bool) {
+fn fingerprint(
+    finished: &RunResult,
+) -> (u64, u64, u64, &Option<kontiki_checks::check::Violation>, bool) {
     let RunResult { hash, events, simulated_ms, violation, died, .. } = finished;
     (*hash, *events, *simulated_ms, violation, died.is_some())
 }

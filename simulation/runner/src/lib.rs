@@ -1,17 +1,19 @@
 //! Runs many seeds, each in its own process. Process-wide state (task IDs, hash table seeds)
 //! affects a run, so a second run in the same process would differ from one in a fresh process.
 //!
+//! * [`cli`]: the command line
 //! * [`RunConfig`]: the inputs of a run; `one` runs in the child process, `child` in the parent
 //! * `parallel`: runs several child processes concurrently
 //! * `batch`, `replay`, `determinism`, `mutants`, `list`: the commands
 //! * `analysis`: failure analysis, which uses [`shrink`]
 //! * `names`: the names accepted on the command line
 //!
-//! Nothing in this module is simulated: it uses real time, threads and files.
+//! Nothing in this crate is simulated: it uses real time, threads and files.
 
 mod analysis;
 mod batch;
 mod child;
+pub mod cli;
 mod clock;
 mod determinism;
 mod list;
@@ -31,11 +33,11 @@ pub use self::child::{ChildArgs, ChildOutcome, Spawner};
 pub use self::determinism::{DeterminismArgs, run as check_determinism};
 pub use self::list::list;
 pub use self::mutants::{MutantsArgs, run as mutants};
-pub use self::one::{OneArgs, announce, run as one};
+pub use self::one::{OneArgs, run as one};
 pub use self::parallel::CancelFlag;
 pub use self::replay::{ReplayArgs, run as replay};
 pub use self::run_config::{RunConfig, RunTemplate};
-pub use crate::report::{FaultNumbers, ShrinkResult, shrink};
+pub use kontiki_report::{FaultNumbers, ShrinkResult, shrink};
 
 /// The result of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
