@@ -50,6 +50,12 @@ impl Bug {
             Self::Queues(StateMutant::CompactionDropsLatest | StateMutant::TombstoneGoesFirst) => {
                 Profile::Compaction
             }
+            Self::Queues(
+                StateMutant::CommitDropsWrite
+                | StateMutant::AbortPerformsWrites
+                | StateMutant::PinnedLeaseExpires
+                | StateMutant::KeyIgnored,
+            ) => Profile::Transactions,
             Self::Raft(
                 RaftMutant::PurgeDuringSnapshot
                 | RaftMutant::LeadWhileStalled

@@ -1,6 +1,9 @@
 //! Profiles, and the parameters derived from a seed before a run starts: cluster size, settings,
 //! network and disk speeds, clients and fault kinds.
 
+mod scenario;
+mod settings;
+
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
@@ -46,7 +49,21 @@ pub enum Profile {
     Liveness,
     /// Compacted topics only, with every kind of fault except wrong clocks.
     Compaction,
+    /// Units of work only, with the faults of another profile that the seed selects.
+    Transactions,
 }
+
+/// The profiles that lend their faults and settings to a profile that runs only one suite.
+const FAULT_PROFILES: [Profile; 8] = [
+    Profile::Swarm,
+    Profile::Default,
+    Profile::Nemesis,
+    Profile::Disk,
+    Profile::Membership,
+    Profile::Leases,
+    Profile::Identity,
+    Profile::Calm,
+];
 
 impl Profile {
     /// Returns the profile's name on the command line.
@@ -67,6 +84,7 @@ impl Profile {
             Self::Restore => "restore",
             Self::Liveness => "liveness",
             Self::Compaction => "compaction",
+            Self::Transactions => "transactions",
         }
     }
 
@@ -90,11 +108,12 @@ impl Profile {
             Self::Restore => "a backup is restored into a new cluster while a client keeps running",
             Self::Liveness => "writes and rebuilds finish in time during one scripted fault",
             Self::Compaction => "compacted topics only, with every kind of fault but wrong clocks",
+            Self::Transactions => "units of work only, with the faults of each profile in turn",
         }
     }
 
     /// All profiles.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -109,18 +128,35 @@ impl Profile {
         Self::Restore,
         Self::Liveness,
         Self::Compaction,
+        Self::Transactions,
     ];
 
     /// Returns the profile to run for a seed. This is `self`, except that `swarm` runs a
-    /// specialized profile for about a third of its seeds.
+    /// specialized profile for about a third of its seeds, and that a profile with
+    /// [only one suite](Self::only_suite) runs each of the fault profiles in turn.
     fn for_seed(self, seed: u64) -> Self {
         match (self, seed % 20) {
             (Self::Swarm, 3 | 13) => Self::Conservation,
             (Self::Swarm, 7 | 17) => Self::Identity,
             (Self::Swarm, 8) => Self::Restore,
             (Self::Swarm, 5 | 15) => Self::Liveness,
+            (Self::Transactions, _) => FAULT_PROFILES[seed as usize % FAULT_PROFILES.len()],
             _ => self,
         }
+    }
+
+    /// Returns the suite that replaces all clients of the profile that the seed selects.
+    fn only_suite(self) -> Option<Suite> {
+        [(Self::Transactions, Suite::Units)]
+            .into_iter()
+            .find_map(|(profile, suite)| (profile == self).then_some(suite))
+    }
+
+    /// Whether a seed adds the suites of [`Suite::ADDED`]. The remainders are ones that no older
+    /// regression seed has, so that those seeds keep their clients.
+    fn adds_suites(self, seed: u64) -> bool {
+        matches!(seed % 20, 10 | 18)
+            && (FAULT_PROFILES.contains(&self) || self == Self::Conservation)
     }
 }
 
@@ -174,7 +210,20 @@ impl SeedParams {
         node_count: Option<u32>,
         duration_ms: Option<u64>,
     ) -> Self {
-        let profile = profile.for_seed(seed);
+        let params = Self::of_profile(seed, profile.for_seed(seed), node_count, duration_ms);
+        match profile.only_suite() {
+            Some(suite) => Self { clients: suite.clients().to_vec(), ..params },
+            None if params.profile.adds_suites(seed) => params.with_added_suites(),
+            None => params,
+        }
+    }
+
+    fn of_profile(
+        seed: u64,
+        profile: Profile,
+        node_count: Option<u32>,
+        duration_ms: Option<u64>,
+    ) -> Self {
         let params = Self::common(seed, profile, node_count, duration_ms);
         let work_ms = |default_ms| duration_ms.unwrap_or(default_ms);
         match profile {
@@ -195,7 +244,8 @@ impl SeedParams {
             | Profile::Nemesis
             | Profile::Disk
             | Profile::Membership
-            | Profile::Swarm => params,
+            | Profile::Swarm
+            | Profile::Transactions => params,
         }
     }
 
@@ -218,7 +268,8 @@ impl SeedParams {
             | Profile::Amqp
             | Profile::Conservation
             | Profile::Identity
-            | Profile::Compaction => 2_000,
+            | Profile::Compaction
+            | Profile::Transactions => 2_000,
             Profile::Swarm => rng.random_range(1_500..8_000),
         };
         let clients = clients(seed, &mut rng);
@@ -241,8 +292,8 @@ impl SeedParams {
             segment_bytes: *[128 << 10, 256 << 10, 1 << 20]
                 .choose(&mut rng)
                 .expect("the list is not empty"),
-            raft: raft(&mut rng),
-            broker: broker(seed, has_streams, &mut rng),
+            raft: settings::raft(&mut rng),
+            broker: settings::broker(seed, has_streams, &mut rng),
             cluster: kontiki_broker::cluster::Options {
                 shards: rng.random_range(1..=3),
                 replication_factor: 3,
@@ -255,6 +306,12 @@ impl SeedParams {
                 founding_wait_ms: 1_200,
             },
         }
+    }
+
+    fn with_added_suites(mut self) -> Self {
+        self.clients.extend(Suite::ADDED.iter().flat_map(|suite| suite.clients()));
+        self.kinds.retain(|kind| suits_compaction(kind));
+        self
     }
 
     /// Sets up the `conservation` profile with a random selection of clients that check what
@@ -296,69 +353,6 @@ impl SeedParams {
                 (self.kinds, self.nodes) = (vec!["founder-disk-lost"], node_count.unwrap_or(3));
                 self.bootstrap_nodes = 1;
             }
-        }
-        self
-    }
-
-    /// Configures a run with one scripted fault: few clients, and one data shard with a replica on
-    /// every node. Also sets the node count, the duration and the settings that the fault needs.
-    fn with_scenario(mut self, scenario: Scenario) -> Self {
-        self.scenario = Some(scenario);
-        self.nodes = if scenario == Scenario::MinorityLeader { 5 } else { 3 };
-        self.bootstrap_nodes = self.nodes;
-        self.work_ms = SCENARIO.duration_ms.1;
-        self.latency_max = self.latency_max.min(Duration::from_millis(4));
-        self.clients =
-            vec![Workload::SteadyWriter, Workload::IdempotentProducer, Workload::TailingConsumer];
-        self.cluster.shards = 1;
-        self.cluster.replication_factor = self.nodes;
-        let defaults = kontiki_raft::Options::default();
-        match scenario {
-            Scenario::DistantNodes => {
-                self.raft = kontiki_raft::Options { round_trip_ms_max: 250, ..defaults };
-                self.broker.route = kontiki_broker::Options::default().route;
-            }
-            Scenario::LongStall => {
-                // Short timeouts make openraft tick every 4 ms, so that a disk stall of about 16 s
-                // fills its internal channel of 4,096 slots.
-                self.raft = kontiki_raft::Options {
-                    heartbeat_ms: 24,
-                    heartbeat_gather_ms: 4,
-                    commit_gather_ms: 4,
-                    election_timeout_ms_min: 72,
-                    election_timeout_ms_max: 120,
-                    ..defaults
-                };
-                (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
-            }
-            Scenario::UnreadableLeader => {
-                self.clients = vec![
-                    Workload::SteadyWriter,
-                    Workload::BallastWriter,
-                    Workload::RewindingConsumer,
-                ];
-                // Disable automatic leader balancing, so that all of the consumer's reads go to the
-                // same leader.
-                self.cluster.leader_keep_ms = 600_000;
-            }
-            Scenario::SlowRebuild => {
-                // Limit the bandwidth between nodes, so that sending the snapshot takes about 8 s.
-                // The log grows by far more entries than it normally keeps in that time.
-                self.clients = vec![Workload::BusyWriter, Workload::BallastWriter];
-                self.peer_window_bytes = 64 << 10;
-                let (round_trip_ms_max, log_entries_keep) = (150, 200);
-                self.raft =
-                    kontiki_raft::Options { round_trip_ms_max, log_entries_keep, ..defaults };
-                (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
-                // Disable automatic leader balancing, because a leader change would restart the
-                // snapshot transfer.
-                self.cluster.leader_keep_ms = 600_000;
-            }
-            Scenario::LeaderStall
-            | Scenario::FollowerStall
-            | Scenario::WrongPeer
-            | Scenario::SwappedAddresses
-            | Scenario::MinorityLeader => {}
         }
         self
     }
@@ -405,7 +399,8 @@ impl SeedParams {
             | Profile::Identity
             | Profile::Restore
             | Profile::Liveness
-            | Profile::Compaction => 1,
+            | Profile::Compaction
+            | Profile::Transactions => 1,
         }
     }
 }
@@ -427,9 +422,8 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
         ],
         Profile::Liveness => vec![SCENARIO.name],
         Profile::Restore => vec!["partition", "restart", "power-loss"],
-        Profile::Default | Profile::Amqp => all.collect(),
-        // A wrong clock could expire a tombstone during a short read.
-        Profile::Compaction => all.filter(|name| !name.starts_with("clock-")).collect(),
+        Profile::Default | Profile::Amqp | Profile::Transactions => all.collect(),
+        Profile::Compaction => all.filter(|name| suits_compaction(name)).collect(),
         Profile::Nemesis | Profile::Groups => KINDS
             .iter()
             .filter(|kind| !kind.loses_data && !kind.dedicated)
@@ -461,6 +455,12 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
     }
 }
 
+/// Whether a kind of fault may be combined with the clients of compacted topics. A wrong clock
+/// could expire a tombstone during a short read.
+fn suits_compaction(kind: &str) -> bool {
+    !kind.starts_with("clock-")
+}
+
 fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Workload> {
     let mut clients = vec![
         Workload::IdempotentProducer,
@@ -483,49 +483,9 @@ fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Workload> {
     // Choose the optional sets of clients with their own random generator, so that adding one does
     // not change the other choices for a seed.
     let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "sides"));
-    let suites = Suite::ALL.into_iter().filter(|_| rng.random_bool(0.25));
+    let suites = Suite::DRAWN.into_iter().filter(|_| rng.random_bool(0.25));
     clients.extend(suites.flat_map(|suite| suite.clients().iter().copied()));
     clients
-}
-
-/// Returns random Raft settings with small limits, so that normally rare events, such as log purges
-/// and snapshots, happen often.
-fn raft(rng: &mut SmallRng) -> kontiki_raft::Options {
-    let heartbeat_ms = rng.random_range(50..=180);
-    let election = heartbeat_ms * rng.random_range(3..=5);
-    let mut pick = |values: &[u64]| *values.choose(rng).expect("the list is not empty");
-    kontiki_raft::Options {
-        heartbeat_ms,
-        heartbeat_gather_ms: heartbeat_ms / 4,
-        commit_gather_ms: heartbeat_ms / 8,
-        election_timeout_ms_min: election,
-        election_timeout_ms_max: election + heartbeat_ms,
-        entry_bytes_max: pick(&[16 << 10, 256 << 10, 1 << 20]) as usize,
-        entries_in_flight_max: pick(&[1, 2, 4]) as usize,
-        append_bytes_max: pick(&[8 << 10, 64 << 10, 1 << 20]) as usize,
-        append_window: pick(&[1, 4, 32]) as usize,
-        append_timeout_ms: 1_000,
-        log_entries_keep: pick(&[5, 50, 500]),
-        log_bytes_keep: pick(&[64 << 10, 1 << 20]),
-        snapshot_part_bytes: pick(&[4 << 10, 64 << 10]) as usize,
-        tail_bytes_max: 1 << 20,
-        ..kontiki_raft::Options::default()
-    }
-}
-
-fn broker(seed: u64, has_streams: bool, rng: &mut SmallRng) -> kontiki_broker::Options {
-    let mut options = kontiki_broker::Options::default();
-    options.timers.retention_check_ms = rng.random_range(200..=1_000);
-    options.timers.expiry_check_ms = 1_000;
-    options.timers.topics_check_ms = rng.random_range(100..=500);
-    options.route.timeout_ms = 8_000;
-    options.route.open_timeout_ms = 500;
-    if has_streams {
-        let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "streams"));
-        let sizes = [4 << 10, 8 << 10, 16 << 10];
-        options.queues.receive_bytes_max = *sizes.choose(&mut rng).expect("the list is not empty");
-    }
-    options
 }
 
 #[cfg(test)]
@@ -542,6 +502,29 @@ mod tests {
                     "{line}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn every_fault_profile_adds_the_newer_suites_to_two_seeds_in_twenty() {
+        for profile in FAULT_PROFILES {
+            for suite in Suite::ADDED {
+                let has_suite = |seed: &u64| {
+                    let clients = SeedParams::new(*seed, profile, None, None).clients;
+                    suite.clients().iter().all(|kind| clients.contains(kind))
+                };
+                let seeds: Vec<u64> = (0..20).filter(has_suite).collect();
+                assert_eq!(seeds, [10, 18], "{suite:?} in {profile:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn transactions_runs_only_units_under_every_fault_profile() {
+        for (seed, profile) in (0..).zip(FAULT_PROFILES.iter().cycle().take(24)) {
+            let params = SeedParams::new(seed, Profile::Transactions, None, None);
+            assert_eq!(params.profile, *profile, "seed {seed}");
+            assert_eq!(params.clients, Suite::Units.clients(), "seed {seed}");
         }
     }
 

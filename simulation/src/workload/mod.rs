@@ -25,6 +25,7 @@ mod streams;
 mod subscribe;
 mod suite;
 mod tail;
+mod units;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -46,6 +47,7 @@ pub use self::queue_receive::drain;
 pub use self::setup::{final_logs, set_up};
 pub use self::subscribe::drain_subscription;
 pub use self::suite::*;
+pub use self::units::drain::drain_units;
 use crate::cluster::Connector;
 use crate::history::{
     Call, ClientId, Ms, OpId, OpRejection, OpResponse, Outcome, PartitionName, Recorder,
@@ -128,6 +130,18 @@ pub enum Workload {
     BallastWriter,
     /// Writes values and tombstones to its own compacted topic, and reads the topic back.
     KeyedWriter,
+    /// Commits units of work that write to several topics and queues, and feeds the pipelines.
+    UnitWriter,
+    /// Prepares units of work, some with an acknowledgement, and decides most of them later.
+    UnitPreparer,
+    /// Lists prepared units of work and decides them, as a client does after a crash.
+    UnitRecoverer,
+    /// Reads the topics and queues that units of work write to.
+    UnitReader,
+    /// Moves messages from a queue to a queue and a topic, exactly once.
+    QueueProcessor,
+    /// Copies records from one topic to another as a group member, exactly once.
+    TopicProcessor,
 }
 
 impl Workload {
@@ -140,6 +154,7 @@ impl Workload {
                 | Self::RewindingConsumer
                 | Self::OffsetProber
                 | Self::AllNodesReader
+                | Self::UnitReader
         )
     }
 }
@@ -220,8 +235,9 @@ impl Topics {
     /// Returns the topics and queues for a run with these clients.
     #[must_use]
     pub fn of(clients: &[Workload]) -> Self {
-        let suites = Suite::ALL
+        let suites = Suite::DRAWN
             .into_iter()
+            .chain(Suite::ADDED.iter().copied())
             .filter(|suite| clients.iter().any(|kind| suite.clients().contains(kind)));
         let suites: Vec<Suite> = suites.collect();
         let has_groups = suites.contains(&Suite::Groups);
@@ -296,6 +312,12 @@ pub async fn run(kind: Workload, context: Context) -> Result<(), String> {
         Workload::LeaderOnlyProducer => Box::pin(ledger::producers::run(context)).await?,
         Workload::Restorer => Box::pin(ledger::restore::run(context)).await?,
         Workload::KeyedWriter => Box::pin(compaction::run(context)).await?,
+        Workload::UnitWriter => Box::pin(units::commit::run(context)).await,
+        Workload::UnitPreparer => Box::pin(units::prepare::run(context)).await,
+        Workload::UnitRecoverer => Box::pin(units::prepare::recover(context)).await,
+        Workload::UnitReader => Box::pin(units::read::run(context)).await,
+        Workload::QueueProcessor => Box::pin(units::pipelines::run_queue(context)).await?,
+        Workload::TopicProcessor => Box::pin(units::pipelines::run_topic(context)).await?,
         Workload::SteadyWriter | Workload::BusyWriter => Box::pin(load::write(context)).await,
         Workload::BallastWriter => Box::pin(load::store_ballast(context)).await,
     }

@@ -23,14 +23,18 @@ pub enum Suite {
     Groups,
     /// A queue that AMQP clients declare and use.
     Amqp,
+    /// Compacted topics.
+    Compaction,
+    /// Units of work, and exactly-once pipelines that use them.
+    Units,
 }
 
 /// The deduplication window: longer than a run, even with clock faults.
 const DEDUPLICATION_WINDOW: (&str, &str) = ("deduplication_window_ms", "86400000");
 
 impl Suite {
-    /// All suites.
-    pub const ALL: [Self; 7] = [
+    /// The suites that a general profile adds at random.
+    pub const DRAWN: [Self; 7] = [
         Self::Exchanges,
         Self::Redrives,
         Self::Consumers,
@@ -39,6 +43,10 @@ impl Suite {
         Self::Groups,
         Self::Amqp,
     ];
+
+    /// The suites that the fault profiles add to fixed seeds, so that a new suite does not change
+    /// the runs of the regression seeds.
+    pub const ADDED: &[Self] = &[Self::Compaction, Self::Units];
 
     /// Returns the workloads of the suite's clients.
     #[must_use]
@@ -73,6 +81,19 @@ impl Suite {
                 Workload::AmqpConsumer,
                 Workload::AmqpConsumer,
                 Workload::AmqpConsumer,
+            ],
+            Self::Compaction => &[Workload::KeyedWriter],
+            Self::Units => &[
+                Workload::UnitWriter,
+                Workload::UnitWriter,
+                Workload::UnitPreparer,
+                Workload::UnitRecoverer,
+                Workload::UnitReader,
+                Workload::QueueProcessor,
+                Workload::QueueProcessor,
+                Workload::TopicProcessor,
+                Workload::TopicProcessor,
+                Workload::TopicProcessor,
             ],
             Self::Groups => &[
                 Workload::GroupFeeder,
@@ -112,7 +133,9 @@ impl Suite {
                 let single = [("single_active_consumer", "true"), ("consumer_timeout_ms", "1000")];
                 vec![queue(SINGLE, &single, true), queue(FAIR, &[("fair_groups", "true")], true)]
             }
-            Self::Subscription | Self::Groups | Self::Amqp => Vec::new(),
+            Self::Subscription | Self::Groups | Self::Amqp | Self::Compaction | Self::Units => {
+                Vec::new()
+            }
             Self::Streams => {
                 let attempts = BULKY_ATTEMPTS_MAX.to_string();
                 let settings = [("attempts_max", attempts.as_str()), ("dead_letter", BULKY_DEAD)];
@@ -133,6 +156,9 @@ impl Workload {
             | Self::AmqpPublisher
             | Self::AmqpConsumer
             | Self::BulkSender
+            | Self::UnitWriter
+            | Self::UnitPreparer
+            | Self::UnitReader
             | Self::SuiteSender(_)
             | Self::SuiteWorker(_) => (100, 100 + 2 * base_max_ms),
             Self::Binder
@@ -143,7 +169,7 @@ impl Workload {
             | Self::Restorer => (300, 1_200),
             Self::SteadyWriter | Self::BallastWriter => (40, 160),
             Self::BusyWriter => (2, 20),
-            Self::Redriver => (500, 3_000),
+            Self::Redriver | Self::UnitRecoverer => (500, 3_000),
             Self::IdempotentProducer
             | Self::PlainProducer
             | Self::TailingConsumer
@@ -160,6 +186,8 @@ impl Workload {
             | Self::GroupMember
             | Self::GroupReader
             | Self::KeyedWriter
+            | Self::QueueProcessor
+            | Self::TopicProcessor
             | Self::AllNodesWriter
             | Self::AllNodesReader => (20, base_max_ms),
         }

@@ -1,0 +1,72 @@
+//! The parameters of a run with one scripted fault.
+
+use std::time::Duration;
+
+use super::SeedParams;
+use crate::faults::{SCENARIO, Scenario};
+use crate::workload::Workload;
+
+impl SeedParams {
+    /// Configures a run with one scripted fault: few clients, and one data shard with a replica on
+    /// every node. Also sets the node count, the duration and the settings that the fault needs.
+    pub(super) fn with_scenario(mut self, scenario: Scenario) -> Self {
+        self.scenario = Some(scenario);
+        self.nodes = if scenario == Scenario::MinorityLeader { 5 } else { 3 };
+        self.bootstrap_nodes = self.nodes;
+        self.work_ms = SCENARIO.duration_ms.1;
+        self.latency_max = self.latency_max.min(Duration::from_millis(4));
+        self.clients =
+            vec![Workload::SteadyWriter, Workload::IdempotentProducer, Workload::TailingConsumer];
+        self.cluster.shards = 1;
+        self.cluster.replication_factor = self.nodes;
+        let defaults = kontiki_raft::Options::default();
+        match scenario {
+            Scenario::DistantNodes => {
+                self.raft = kontiki_raft::Options { round_trip_ms_max: 250, ..defaults };
+                self.broker.route = kontiki_broker::Options::default().route;
+            }
+            Scenario::LongStall => {
+                // Short timeouts make openraft tick every 4 ms, so that a disk stall of about 16 s
+                // fills its internal channel of 4,096 slots.
+                self.raft = kontiki_raft::Options {
+                    heartbeat_ms: 24,
+                    heartbeat_gather_ms: 4,
+                    commit_gather_ms: 4,
+                    election_timeout_ms_min: 72,
+                    election_timeout_ms_max: 120,
+                    ..defaults
+                };
+                (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
+            }
+            Scenario::UnreadableLeader => {
+                self.clients = vec![
+                    Workload::SteadyWriter,
+                    Workload::BallastWriter,
+                    Workload::RewindingConsumer,
+                ];
+                // Disable automatic leader balancing, so that all of the consumer's reads go to the
+                // same leader.
+                self.cluster.leader_keep_ms = 600_000;
+            }
+            Scenario::SlowRebuild => {
+                // Limit the bandwidth between nodes, so that sending the snapshot takes about 8 s.
+                // The log grows by far more entries than it normally keeps in that time.
+                self.clients = vec![Workload::BusyWriter, Workload::BallastWriter];
+                self.peer_window_bytes = 64 << 10;
+                let (round_trip_ms_max, log_entries_keep) = (150, 200);
+                self.raft =
+                    kontiki_raft::Options { round_trip_ms_max, log_entries_keep, ..defaults };
+                (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
+                // Disable automatic leader balancing, because a leader change would restart the
+                // snapshot transfer.
+                self.cluster.leader_keep_ms = 600_000;
+            }
+            Scenario::LeaderStall
+            | Scenario::FollowerStall
+            | Scenario::WrongPeer
+            | Scenario::SwappedAddresses
+            | Scenario::MinorityLeader => {}
+        }
+        self
+    }
+}

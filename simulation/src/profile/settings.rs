@@ -1,0 +1,47 @@
+//! The Raft and broker settings that a seed chooses.
+
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+
+use crate::entropy::derive_seed;
+
+/// Returns random Raft settings with small limits, so that normally rare events, such as log purges
+/// and snapshots, happen often.
+pub(super) fn raft(rng: &mut SmallRng) -> kontiki_raft::Options {
+    let heartbeat_ms = rng.random_range(50..=180);
+    let election = heartbeat_ms * rng.random_range(3..=5);
+    let mut pick = |values: &[u64]| *values.choose(rng).expect("the list is not empty");
+    kontiki_raft::Options {
+        heartbeat_ms,
+        heartbeat_gather_ms: heartbeat_ms / 4,
+        commit_gather_ms: heartbeat_ms / 8,
+        election_timeout_ms_min: election,
+        election_timeout_ms_max: election + heartbeat_ms,
+        entry_bytes_max: pick(&[16 << 10, 256 << 10, 1 << 20]) as usize,
+        entries_in_flight_max: pick(&[1, 2, 4]) as usize,
+        append_bytes_max: pick(&[8 << 10, 64 << 10, 1 << 20]) as usize,
+        append_window: pick(&[1, 4, 32]) as usize,
+        append_timeout_ms: 1_000,
+        log_entries_keep: pick(&[5, 50, 500]),
+        log_bytes_keep: pick(&[64 << 10, 1 << 20]),
+        snapshot_part_bytes: pick(&[4 << 10, 64 << 10]) as usize,
+        tail_bytes_max: 1 << 20,
+        ..kontiki_raft::Options::default()
+    }
+}
+
+pub(super) fn broker(seed: u64, has_streams: bool, rng: &mut SmallRng) -> kontiki_broker::Options {
+    let mut options = kontiki_broker::Options::default();
+    options.timers.retention_check_ms = rng.random_range(200..=1_000);
+    options.timers.expiry_check_ms = 1_000;
+    options.timers.topics_check_ms = rng.random_range(100..=500);
+    options.route.timeout_ms = 8_000;
+    options.route.open_timeout_ms = 500;
+    if has_streams {
+        let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "streams"));
+        let sizes = [4 << 10, 8 << 10, 16 << 10];
+        options.queues.receive_bytes_max = *sizes.choose(&mut rng).expect("the list is not empty");
+    }
+    options
+}
