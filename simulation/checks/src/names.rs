@@ -68,3 +68,21 @@ pub const GROUP_SETTLE_MS: u64 = 30_000;
 pub const DELETE_RETENTION_MS: u64 = 2_000;
 /// Time limit, after the faults and the writes end, for a topic to be fully compacted.
 pub const COMPACTED_WITHIN_MS: u64 = 45_000;
+
+/// The topics that clients write to with units of work, with their partition counts.
+pub const UNIT_TOPICS: [(&str, u32); 3] = [("units-a", 3), ("units-b", 1), UNIT_SOURCE];
+/// The queues that clients write to with units of work, and that nobody consumes.
+pub const UNIT_QUEUES: [&str; 2] = ["units-x", "units-y"];
+/// The input queue of the queue pipeline. Clients write to it with units of work.
+pub const UNIT_JOBS: &str = "units-jobs";
+/// The output queue of the queue pipeline.
+pub const UNIT_RESULTS: &str = "units-results";
+/// The output topic of the queue pipeline. It has one partition.
+pub const UNIT_AUDIT: &str = "units-audit";
+/// The input topic of the topic pipeline, and its partition count.
+pub const UNIT_SOURCE: (&str, u32) = ("units-source", 3);
+/// The output topic of the topic pipeline, and its partition count. Input partition `p` is copied
+/// to partition `p` modulo that count.
+pub const UNIT_COPY: (&str, u32) = ("units-copy", 2);
+/// Time limit, after the faults and the clients end, for all units and pipelines to finish.
+pub const UNITS_FINISH_MS: u64 = 45_000;

@@ -4,6 +4,7 @@ use crate::trace::{Event, TimedEvent};
 use kontiki_checks::check::{Probe, ReplicaEvent};
 use kontiki_checks::history::{
     Assignment, BindingSpec, Call, GroupCall, GroupResponse, OpResponse, Outcome, PartitionName,
+    UnitResponse,
 };
 
 /// Maximum characters shown of an error message or log line.
@@ -122,6 +123,7 @@ pub fn call(call: &Call) -> String {
         Call::Amqp(call) => format!("{call:?} over AMQP"),
         Call::Ledger(call) => truncate(&format!("{call:?}"), TEXT_CHARS_MAX),
         Call::Compaction(call) => format!("{call:?} on a compacted topic"),
+        Call::Unit(call) => truncate(&format!("{call:?}"), TEXT_CHARS_MAX),
         Call::Count { queue } => format!("count {queue}"),
         Call::Group { group, call } => format!("{}, {group}{}", call.name(), group_arguments(call)),
     }
@@ -218,6 +220,8 @@ fn response(response: &OpResponse) -> String {
             let end = truncate(scan.error.as_deref().unwrap_or("complete"), TEXT_CHARS_MAX);
             format!("{} records below offset {}, {end}", scan.records.len(), scan.next)
         }
+        OpResponse::Unit(UnitResponse::Records(records)) => format!("{} records", records.len()),
+        OpResponse::Unit(response) => truncate(&format!("{response:?}"), TEXT_CHARS_MAX),
         OpResponse::Counted(counts) => format!("{counts:?}"),
         OpResponse::Group(response) => group_response(response),
         OpResponse::Sent { message_id, duplicate } => {

@@ -27,8 +27,10 @@ use super::nothing_uncommitted_read::NOTHING_UNCOMMITTED_READ;
 use super::offsets_dense::OFFSETS_DENSE;
 use super::one_active_consumer::ONE_ACTIVE_CONSUMER;
 use super::one_cluster::ONE_CLUSTER;
+use super::one_commit_per_key::ONE_COMMIT_PER_KEY;
 use super::one_leader_per_term::ONE_LEADER_PER_TERM;
 use super::one_record_per_offset::ONE_RECORD_PER_OFFSET;
+use super::pipelines_exact::PIPELINES_EXACT;
 use super::producer_order::PRODUCER_ORDER;
 use super::published_everywhere::PUBLISHED_EVERYWHERE;
 use super::queue_counts::{COUNTS_EXACT, LENGTH_RESPECTED};
@@ -44,6 +46,8 @@ use super::same_entries_applied::SAME_ENTRIES_APPLIED;
 use super::same_state_at_same_index::SAME_STATE_AT_SAME_INDEX;
 use super::subscription_complete::SUBSCRIPTION_COMPLETE;
 use super::subscription_in_order::SUBSCRIPTION_IN_ORDER;
+use super::units_atomic::UNITS_ATOMIC;
+use super::units_finish::UNITS_FINISH;
 use super::unknown_resolved::UNKNOWN_RESOLVED;
 use super::watermark_monotonic::WATERMARK_MONOTONIC;
 use super::{Check, Evidence, Violation};
@@ -96,6 +100,10 @@ pub const ALL: &[&Check] = &[
     &GROUP_OFFSETS_DELIVERED,
     &GROUP_SETTLES,
     &GROUP_READS_ALL,
+    &UNITS_FINISH,
+    &UNITS_ATOMIC,
+    &ONE_COMMIT_PER_KEY,
+    &PIPELINES_EXACT,
     &CATALOG_LINEARIZABLE,
     &FULL_DISKS,
     &LIVENESS_DURING_FAULTS,

@@ -86,6 +86,7 @@ fn topic_of(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
         | Call::Amqp(_)
         | Call::Ledger(_)
         | Call::Compaction(_)
+        | Call::Unit(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => None,
     }

@@ -10,6 +10,7 @@ mod group;
 mod ledger;
 pub mod linearizable;
 mod recorder;
+mod unit;
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,7 @@ pub use self::compaction::{CompactionCall, KeyedRecord, Scan};
 pub use self::group::{Assignment, GroupCall, GroupResponse};
 pub use self::ledger::{LedgerCall, Limit};
 pub use self::recorder::Recorder;
+pub use self::unit::{UnitCall, UnitRecord, UnitResponse, UnitSpec};
 
 /// Simulated milliseconds since the start of the run.
 pub type Ms = u64;
@@ -215,6 +217,8 @@ pub enum Call {
     Ledger(LedgerCall),
     /// An operation on a compacted topic.
     Compaction(CompactionCall),
+    /// An operation with units of work.
+    Unit(UnitCall),
     /// An operation of a consumer group member.
     Group {
         /// The group name.
@@ -322,6 +326,7 @@ impl Call {
             Self::Amqp(call) => call.name(),
             Self::Ledger(call) => call.name(),
             Self::Compaction(call) => call.name(),
+            Self::Unit(call) => call.name(),
             Self::Group { call, .. } => call.name(),
         }
     }
@@ -419,6 +424,8 @@ pub enum OpResponse {
     Messages(Vec<RecordName>),
     /// Response to [`CompactionCall::Read`].
     Scanned(Scan),
+    /// Response to [`Call::Unit`].
+    Unit(UnitResponse),
 }
 
 /// The message counters of a queue.

@@ -111,6 +111,7 @@ impl<'a> TopicOp<'a> {
             | Call::Amqp(_)
             | Call::Ledger(_)
             | Call::Compaction(_)
+            | Call::Unit(_)
             | Call::Group { .. }
             | Call::DeleteRecords { .. } => None,
         }
