@@ -20,7 +20,7 @@ use crate::history::{ClientId, Ms, Outcome, Recorder};
 use crate::profile::{Profile, SeedParams};
 use crate::report::{Plan, RunResult};
 use crate::trace::Trace;
-use crate::workload::{self, Context, DirectClient, DrainProgress, Topics};
+use crate::workload::{self, Context, Decisions, DirectClient, DrainProgress, Suite, Topics};
 
 /// The validated inputs of a run.
 #[derive(Debug, Clone)]
@@ -49,6 +49,8 @@ const CLIENTS_MS: u64 = 90_000;
 const DRAINER: u32 = 1_000;
 /// IDs of the clients that join the consumer groups at the end of a run.
 const GROUP_DRAINERS: [u32; 2] = [1_001, 1_002];
+/// ID of the client that finishes the remaining units of work.
+const UNIT_DRAINER: u32 = 1_003;
 /// Time for which clients keep working after the cluster has recovered.
 const SERVE_MS: Ms = 2_000;
 /// Interval between replica comparisons during a run.
@@ -103,6 +105,7 @@ struct Run {
     samples: Vec<Replica>,
     stop: watch::Sender<bool>,
     replace_cluster: Arc<AtomicBool>,
+    decisions: Decisions,
     /// Each client's name and result; the result is `None` while the client is running.
     clients: Vec<(String, ClientResult)>,
 }
@@ -131,6 +134,7 @@ impl Run {
             samples: Vec::new(),
             stop: watch::channel(false).0,
             replace_cluster: Arc::default(),
+            decisions: Decisions::default(),
             clients: Vec::new(),
         }
     }
@@ -291,6 +295,7 @@ impl Run {
             topics: self.topics.clone(),
             pace_ms: pace(&mut rng),
             replace_cluster: Arc::clone(&self.replace_cluster),
+            decisions: self.decisions.clone(),
             rng,
         }
     }
@@ -468,7 +473,19 @@ impl Run {
         self.wait_for_last("queues-drained", CLIENTS_MS)?;
         self.evidence.logs =
             std::mem::take(&mut *logs.lock().unwrap_or_else(PoisonError::into_inner));
-        self.drain_groups()
+        self.drain_groups()?;
+        self.drain_units()
+    }
+
+    fn drain_units(&mut self) -> Result<(), Violation> {
+        // A client that is still running could write during the final read. The liveness check
+        // reports it.
+        if !self.topics.suites.contains(&Suite::Units) || !self.evidence.end.unfinished.is_empty() {
+            return Ok(());
+        }
+        let context = self.context(ClientId(UNIT_DRAINER), "unit-drainer", |_| (20, 100));
+        self.add("unit-drainer".to_owned(), Box::pin(workload::drain_units(context)));
+        self.wait_for_last("units-drained", CLIENTS_MS)
     }
 
     /// Lets the consumer groups read their remaining records.

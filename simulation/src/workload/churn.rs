@@ -82,6 +82,7 @@ pub(super) async fn execute(client: &Client, call: Call) -> Result<OpResponse, E
         | Call::Amqp(_)
         | Call::Ledger(_)
         | Call::Compaction(_)
+        | Call::Unit(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => unreachable!("not a topic administration call"),
     }

@@ -48,6 +48,7 @@ pub use self::setup::{final_logs, set_up};
 pub use self::subscribe::drain_subscription;
 pub use self::suite::*;
 pub use self::units::drain::drain_units;
+pub use self::units::prepare::Decisions;
 use crate::cluster::Connector;
 use crate::history::{
     Call, ClientId, Ms, OpId, OpRejection, OpResponse, Outcome, PartitionName, Recorder,
@@ -269,6 +270,8 @@ pub struct Context {
     pub pace_ms: (u64, u64),
     /// Set by a client to have all disks wiped; the harness clears it when that is done.
     pub replace_cluster: Arc<AtomicBool>,
+    /// The outside database in which clients store their decisions on prepared units of work.
+    pub decisions: Decisions,
 }
 
 /// Runs a workload until the client is stopped.
@@ -316,8 +319,8 @@ pub async fn run(kind: Workload, context: Context) -> Result<(), String> {
         Workload::UnitPreparer => Box::pin(units::prepare::run(context)).await,
         Workload::UnitRecoverer => Box::pin(units::prepare::recover(context)).await,
         Workload::UnitReader => Box::pin(units::read::run(context)).await,
-        Workload::QueueProcessor => Box::pin(units::pipelines::run_queue(context)).await?,
-        Workload::TopicProcessor => Box::pin(units::pipelines::run_topic(context)).await?,
+        Workload::QueueProcessor => Box::pin(units::pipelines::run_queue(context)).await,
+        Workload::TopicProcessor => Box::pin(units::pipelines::run_topic(context)).await,
         Workload::SteadyWriter | Workload::BusyWriter => Box::pin(load::write(context)).await,
         Workload::BallastWriter => Box::pin(load::store_ballast(context)).await,
     }

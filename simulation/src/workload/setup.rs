@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kontiki_client::{Client, Error, v1};
 
-use super::{Suite, Topics, exchanges, probe, rewind, subscribe};
+use super::{Suite, Topics, exchanges, probe, rewind, subscribe, units};
 use crate::check::FinalLog;
 use crate::history::{Call, ClientId, OpResponse, Outcome, PartitionName, Recorder};
 use crate::trace::Trace;
@@ -67,6 +67,11 @@ pub async fn set_up(
         subscribe::set_up(client)
             .await
             .map_err(|error| format!("failed to create the subscription: {error}"))?;
+    }
+    if topics.suites.contains(&Suite::Units) {
+        Box::pin(units::set_up(client))
+            .await
+            .map_err(|error| format!("failed to create the targets of units of work: {error}"))?;
     }
     Ok(())
 }
