@@ -53,14 +53,16 @@ use std::sync::{Arc, OnceLock};
 use futures_util::future::BoxFuture;
 use kontiki_broker::{Broker, Listener, Protocol, Session};
 use kontiki_gateway::accept::Acceptor;
+use kontiki_gateway::connection::Connection;
 use tokio::sync::watch;
 
+pub use self::connection::{Socket, serve_connection};
 pub use self::options::Options;
 use self::topic_id::ClusterId;
 use self::transactions::connections::ProducerConnections;
 
 /// State shared by all connections of a listener.
-struct Gateway {
+pub struct Gateway {
     broker: Broker,
     listener: Listener,
     options: Arc<Options>,
@@ -71,6 +73,15 @@ struct Gateway {
 }
 
 impl Gateway {
+    /// Creates the state of the named `listener`, or of the node's default listener if `None`.
+    #[must_use]
+    pub fn new(broker: Broker, options: &Options, listener: Option<&str>) -> Arc<Self> {
+        let listener = Listener { protocol: Protocol::Kafka, name: listener.map(Arc::from) };
+        let (options, cluster) = (Arc::new(options.clone()), OnceLock::new());
+        let (next_connection, producers) = (AtomicU64::new(0), Arc::default());
+        Arc::new(Self { broker, listener, options, cluster, next_connection, producers })
+    }
+
     /// Returns the cluster ID, which is cached once it is known.
     fn cluster(&self, session: &Session) -> ClusterId {
         if let Some(known) = self.cluster.get() {
@@ -97,15 +108,15 @@ pub fn serve<'a>(
     // Box the future, so that its code is compiled and optimized in this crate instead of the
     // caller's.
     Box::pin(async move {
-        let listener = Listener { protocol: Protocol::Kafka, name: listener.map(Arc::from) };
-        let (options, cluster) = (Arc::new(options.clone()), OnceLock::new());
-        let (next_connection, producers) = (AtomicU64::new(0), Arc::default());
-        let gateway =
-            Arc::new(Gateway { broker, listener, options, cluster, next_connection, producers });
+        let gateway = Gateway::new(broker, options, listener);
         let stopped = async {
             // An error means that the sender of `stop` was dropped, which also stops the listener.
             let _ = stop.wait_for(|stop| *stop).await;
         };
-        acceptor.serve(stopped, |accepted| connection::serve(Arc::clone(&gateway), accepted)).await;
+        let handle = |accepted: Connection| {
+            let peer = accepted.peer_info().clone();
+            serve_connection(Arc::clone(&gateway), Box::new(accepted), peer)
+        };
+        acceptor.serve(stopped, handle).await;
     })
 }

@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream;
-use kontiki_gateway::connection::Connection;
+use kontiki_gateway::peer_info::PeerInfo;
 use kontiki_gateway::pipeline::{
     self, PipelineHandler, PipelineLimits, RESPONSES_MAX, ResponseOrder,
 };
-use tokio::io;
+use tokio::io::{self, AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, mpsc};
 
 use self::read::RequestReader;
@@ -28,6 +28,11 @@ use crate::login::Caller;
 
 /// Grace period for in-flight requests after the client has closed its side.
 const LINGER: Duration = Duration::from_secs(5);
+
+/// The byte stream of a client: an accepted connection, or a simulated one.
+pub trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
 
 /// The reason why the node closes a connection.
 #[derive(Debug, thiserror::Error)]
@@ -64,8 +69,15 @@ impl PipelineHandler<InFlightRequest, Result<Option<EncodedResponse>, CloseReaso
 }
 
 /// Serves a connection until either side closes it.
-pub(crate) async fn serve(gateway: Arc<Gateway>, connection: Connection) {
-    let line = connection.peer_info().clone();
+pub fn serve_connection(
+    gateway: Arc<Gateway>,
+    socket: Box<dyn Socket>,
+    peer: PeerInfo,
+) -> BoxFuture<'static, ()> {
+    Box::pin(serve(gateway, socket, peer))
+}
+
+async fn serve(gateway: Arc<Gateway>, socket: Box<dyn Socket>, line: PeerInfo) {
     let caller = match Caller::new(&gateway, line.clone()).await {
         Ok(caller) => caller,
         Err(error) => {
@@ -73,7 +85,7 @@ pub(crate) async fn serve(gateway: Arc<Gateway>, connection: Connection) {
             return;
         }
     };
-    let (reader, writer) = io::split(connection);
+    let (reader, writer) = io::split(socket);
     let (response_sender, response_receiver) = mpsc::channel(RESPONSES_MAX);
     let client_closed = Arc::new(Notify::new());
     let options = &gateway.options;

@@ -7,13 +7,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kontiki_broker::Kind;
 use kontiki_broker::memory::{Memory, Purpose, Share};
-use kontiki_gateway::connection::Connection;
 use tokio::io::{AsyncReadExt as _, ReadHalf};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::state::ConnectionState;
-use super::{CloseReason, InFlightRequest};
+use super::{CloseReason, InFlightRequest, Socket};
 use crate::api::{ApiEntry, RequestContext, Scheduling};
 use crate::login::{Caller, api_versions};
 use crate::{Gateway, decode, retired, table};
@@ -35,7 +34,7 @@ const DECODED_SIZE_FACTOR: usize = 8;
 /// The request reader of one connection.
 pub(super) struct RequestReader {
     gateway: Arc<Gateway>,
-    reader: ReadHalf<Connection>,
+    reader: ReadHalf<Box<dyn Socket>>,
     caller: Caller,
     state: Arc<ConnectionState>,
     memory: Arc<Memory>,
@@ -73,7 +72,7 @@ impl HeaderPrefix {
 impl RequestReader {
     pub(super) fn new(
         gateway: &Arc<Gateway>,
-        reader: ReadHalf<Connection>,
+        reader: ReadHalf<Box<dyn Socket>>,
         caller: Caller,
         client_closed: Arc<Notify>,
     ) -> Self {

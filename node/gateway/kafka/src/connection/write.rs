@@ -4,12 +4,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Buf as _;
 use kontiki_broker::memory::{Memory, UnreadResponse};
-use kontiki_gateway::connection::Connection;
 use tokio::io::{AsyncWriteExt as _, WriteHalf};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
-use super::CloseReason;
+use super::{CloseReason, Socket};
 use crate::frame::EncodedResponse;
 
 /// Ready responses are coalesced into one write until it reaches this size.
@@ -44,7 +43,7 @@ impl UnreadResponse for UnsentBytes {
 
 /// Writes responses until there are no more, or the client disconnects.
 pub(super) async fn write_responses(
-    writer: WriteHalf<Connection>,
+    writer: WriteHalf<Box<dyn Socket>>,
     responses: mpsc::Receiver<ResponseResult>,
     memory: Arc<Memory>,
 ) -> Result<(), CloseReason> {
@@ -60,7 +59,7 @@ pub(super) async fn write_responses(
 }
 
 async fn send(
-    mut writer: WriteHalf<Connection>,
+    mut writer: WriteHalf<Box<dyn Socket>>,
     mut responses: mpsc::Receiver<ResponseResult>,
     unsent: &UnsentBytes,
 ) -> Result<(), CloseReason> {
