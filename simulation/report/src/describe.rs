@@ -120,6 +120,7 @@ pub fn call(call: &Call) -> String {
             let all: Vec<String> = acknowledged.iter().map(one).collect();
             format!("unsubscribe, acknowledged: {}", all.join(", "))
         }
+        Call::Kafka(call) => truncate(&format!("Kafka {call:?}"), TEXT_CHARS_MAX),
         Call::Amqp(call) => format!("{call:?} over AMQP"),
         Call::Ledger(call) => truncate(&format!("{call:?}"), TEXT_CHARS_MAX),
         Call::Compaction(call) => format!("{call:?} on a compacted topic"),
@@ -209,6 +210,10 @@ fn response(response: &OpResponse) -> String {
         OpResponse::Published { queues } => format!("stored in {queues} queues"),
         OpResponse::Redrives { under_way, failed, stranded } => {
             format!("in progress: {under_way}, {failed} failed, {stranded} messages stranded")
+        }
+        OpResponse::KafkaRead(read) => {
+            let (count, next) = (read.records.len(), read.next);
+            format!("{count} records below offset {next}, high watermark {}", read.high_watermark)
         }
         OpResponse::Followed(None) => "nothing".to_owned(),
         OpResponse::Followed(Some((at, records))) => {

@@ -79,6 +79,7 @@ pub(super) async fn execute(client: &Client, call: Call) -> Result<OpResponse, E
         | Call::Follow
         | Call::Unsubscribe { .. }
         | Call::Count { .. }
+        | Call::Kafka(_)
         | Call::Amqp(_)
         | Call::Ledger(_)
         | Call::Compaction(_)

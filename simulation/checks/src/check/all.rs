@@ -16,6 +16,10 @@ use super::group_offsets_kept::GROUP_OFFSETS_KEPT;
 use super::group_one_owner::GROUP_ONE_OWNER;
 use super::group_reads_all::GROUP_READS_ALL;
 use super::group_settles::GROUP_SETTLES;
+use super::kafka::{
+    KAFKA_COMMITS_ATOMIC, KAFKA_PIPELINE_EXACT, KAFKA_READS_COMMITTED, KAFKA_TABLE_KEEPS_LATEST,
+    KAFKA_TRANSACTIONS_END,
+};
 use super::liveness::LIVENESS;
 use super::liveness_during_faults::LIVENESS_DURING_FAULTS;
 use super::log_matching::LOG_MATCHING;
@@ -72,6 +76,11 @@ pub const ALL: &[&Check] = &[
     &READS_ARE_LINEARIZABLE,
     &DELETED_STAY_DELETED,
     &COMPACTION_KEEPS_LATEST,
+    &KAFKA_READS_COMMITTED,
+    &KAFKA_TRANSACTIONS_END,
+    &KAFKA_COMMITS_ATOMIC,
+    &KAFKA_TABLE_KEEPS_LATEST,
+    &KAFKA_PIPELINE_EXACT,
     &ONE_LEASE_AT_A_TIME,
     &SETTLED_STAYS_SETTLED,
     &MESSAGES_NOT_LOST,

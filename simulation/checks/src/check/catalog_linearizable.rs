@@ -83,6 +83,7 @@ fn topic_of(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
         | Call::Follow
         | Call::Unsubscribe { .. }
         | Call::Count { .. }
+        | Call::Kafka(_)
         | Call::Amqp(_)
         | Call::Ledger(_)
         | Call::Compaction(_)

@@ -21,6 +21,7 @@ mod group_reads_all;
 #[cfg(test)]
 mod group_sample;
 mod group_settles;
+mod kafka;
 mod liveness;
 mod liveness_during_faults;
 mod log_matching;

@@ -7,6 +7,7 @@
 mod amqp;
 mod compaction;
 mod group;
+pub mod kafka;
 mod ledger;
 pub mod linearizable;
 mod recorder;
@@ -226,6 +227,8 @@ pub enum Call {
         /// The operation.
         call: GroupCall,
     },
+    /// An operation of the Kafka transaction workload.
+    Kafka(kafka::KafkaCall),
 }
 
 /// A binding of a queue to an exchange. A simulation run creates each one at most once.
@@ -328,6 +331,7 @@ impl Call {
             Self::Compaction(call) => call.name(),
             Self::Unit(call) => call.name(),
             Self::Group { call, .. } => call.name(),
+            Self::Kafka(call) => call.name(),
         }
     }
 }
@@ -422,6 +426,8 @@ pub enum OpResponse {
     Group(GroupResponse),
     /// The messages that a [`Call::Ledger`] operation reports, for example those that it received.
     Messages(Vec<RecordName>),
+    /// Response to the reads of [`Call::Kafka`].
+    KafkaRead(kafka::KafkaRead),
     /// Response to [`CompactionCall::Read`].
     Scanned(Scan),
     /// Response to [`Call::Unit`].

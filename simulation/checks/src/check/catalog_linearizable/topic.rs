@@ -108,6 +108,7 @@ impl<'a> TopicOp<'a> {
             | Call::Follow
             | Call::Unsubscribe { .. }
             | Call::Count { .. }
+            | Call::Kafka(_)
             | Call::Amqp(_)
             | Call::Ledger(_)
             | Call::Compaction(_)

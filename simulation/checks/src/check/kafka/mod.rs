@@ -1,0 +1,16 @@
+//! The guarantees of Kafka transactions. `view` indexes their operations for the checks.
+
+mod atomic;
+mod pipeline;
+mod read_committed;
+#[cfg(test)]
+mod sample;
+mod table;
+mod transactions_end;
+mod view;
+
+pub(super) use self::atomic::KAFKA_COMMITS_ATOMIC;
+pub(super) use self::pipeline::KAFKA_PIPELINE_EXACT;
+pub(super) use self::read_committed::KAFKA_READS_COMMITTED;
+pub(super) use self::table::KAFKA_TABLE_KEEPS_LATEST;
+pub(super) use self::transactions_end::KAFKA_TRANSACTIONS_END;
