@@ -56,6 +56,12 @@ impl Bug {
                 | StateMutant::PinnedLeaseExpires
                 | StateMutant::KeyIgnored,
             ) => Profile::Transactions,
+            Self::Queues(
+                StateMutant::AbortedRangeMissing
+                | StateMutant::StableOffsetIgnoresOpen
+                | StateMutant::PendingOffsetsIgnored
+                | StateMutant::TimeoutNeverAborts,
+            ) => Profile::KafkaTransactions,
             Self::Raft(
                 RaftMutant::PurgeDuringSnapshot
                 | RaftMutant::LeadWhileStalled

@@ -51,6 +51,8 @@ pub enum Profile {
     Compaction,
     /// Units of work only, with the faults of another profile that the seed selects.
     Transactions,
+    /// Kafka transactions only, with the faults of another profile that the seed selects.
+    KafkaTransactions,
 }
 
 /// The profiles that lend their faults and settings to a profile that runs only one suite.
@@ -85,6 +87,7 @@ impl Profile {
             Self::Liveness => "liveness",
             Self::Compaction => "compaction",
             Self::Transactions => "transactions",
+            Self::KafkaTransactions => "kafka-transactions",
         }
     }
 
@@ -109,11 +112,12 @@ impl Profile {
             Self::Liveness => "writes and rebuilds finish in time during one scripted fault",
             Self::Compaction => "compacted topics only, with every kind of fault but wrong clocks",
             Self::Transactions => "units of work only, with the faults of each profile in turn",
+            Self::KafkaTransactions => "Kafka transactions only, with the faults of each profile",
         }
     }
 
     /// All profiles.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -129,6 +133,7 @@ impl Profile {
         Self::Liveness,
         Self::Compaction,
         Self::Transactions,
+        Self::KafkaTransactions,
     ];
 
     /// Returns the profile to run for a seed. This is `self`, except that `swarm` runs a
@@ -140,14 +145,16 @@ impl Profile {
             (Self::Swarm, 7 | 17) => Self::Identity,
             (Self::Swarm, 8) => Self::Restore,
             (Self::Swarm, 5 | 15) => Self::Liveness,
-            (Self::Transactions, _) => FAULT_PROFILES[seed as usize % FAULT_PROFILES.len()],
+            (Self::Transactions | Self::KafkaTransactions, _) => {
+                FAULT_PROFILES[seed as usize % FAULT_PROFILES.len()]
+            }
             _ => self,
         }
     }
 
     /// Returns the suite that replaces all clients of the profile that the seed selects.
     fn only_suite(self) -> Option<Suite> {
-        [(Self::Transactions, Suite::Units)]
+        [(Self::Transactions, Suite::Units), (Self::KafkaTransactions, Suite::KafkaTransactions)]
             .into_iter()
             .find_map(|(profile, suite)| (profile == self).then_some(suite))
     }
@@ -245,7 +252,8 @@ impl SeedParams {
             | Profile::Disk
             | Profile::Membership
             | Profile::Swarm
-            | Profile::Transactions => params,
+            | Profile::Transactions
+            | Profile::KafkaTransactions => params,
         }
     }
 
@@ -269,7 +277,8 @@ impl SeedParams {
             | Profile::Conservation
             | Profile::Identity
             | Profile::Compaction
-            | Profile::Transactions => 2_000,
+            | Profile::Transactions
+            | Profile::KafkaTransactions => 2_000,
             Profile::Swarm => rng.random_range(1_500..8_000),
         };
         let clients = clients(seed, &mut rng);
@@ -381,6 +390,12 @@ impl SeedParams {
         self
     }
 
+    /// Whether the nodes must serve the Kafka protocol.
+    #[must_use]
+    pub fn has_kafka_clients(&self) -> bool {
+        self.clients.contains(&Workload::KafkaTransactions)
+    }
+
     /// Returns how many nodes may be affected by faults at the same time. It is usually one, which
     /// is what a Raft group of three replicas tolerates.
     #[must_use]
@@ -400,7 +415,8 @@ impl SeedParams {
             | Profile::Restore
             | Profile::Liveness
             | Profile::Compaction
-            | Profile::Transactions => 1,
+            | Profile::Transactions
+            | Profile::KafkaTransactions => 1,
         }
     }
 }
@@ -422,7 +438,9 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
         ],
         Profile::Liveness => vec![SCENARIO.name],
         Profile::Restore => vec!["partition", "restart", "power-loss"],
-        Profile::Default | Profile::Amqp | Profile::Transactions => all.collect(),
+        Profile::Default | Profile::Amqp | Profile::Transactions | Profile::KafkaTransactions => {
+            all.collect()
+        }
         Profile::Compaction => all.filter(|name| suits_compaction(name)).collect(),
         Profile::Nemesis | Profile::Groups => KINDS
             .iter()
@@ -525,6 +543,15 @@ mod tests {
             let params = SeedParams::new(seed, Profile::Transactions, None, None);
             assert_eq!(params.profile, *profile, "seed {seed}");
             assert_eq!(params.clients, Suite::Units.clients(), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn kafka_transactions_runs_under_every_fault_profile() {
+        for (seed, profile) in (0..).zip(FAULT_PROFILES) {
+            let params = SeedParams::new(seed, Profile::KafkaTransactions, None, None);
+            assert_eq!(params.profile, profile, "seed {seed}");
+            assert_eq!(params.clients, [Workload::KafkaTransactions], "seed {seed}");
         }
     }
 

@@ -25,7 +25,7 @@ use turmoil::Sim;
 pub use self::addresses::Addresses;
 pub use self::logs::capture as capture_logs;
 pub use self::net::{Connector, TracedStream};
-pub use self::node::{AMQP_PORT, CLIENT_PORT, Node, PEER_PORT, Probes, host};
+pub use self::node::{AMQP_PORT, CLIENT_PORT, KAFKA_PORT, Node, PEER_PORT, Probes, host};
 pub use self::operator::{AdminCommand, Operator};
 use crate::check::{Incident, Observation, ScenarioRecord};
 use crate::entropy::{EPOCH_S, derive_seed};

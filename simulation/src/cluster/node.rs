@@ -10,7 +10,7 @@ use kontiki_amqp::{Gateway, Registry, serve_connection};
 use kontiki_broker::{Broker, BrokerConfig};
 use kontiki_gateway::peer_info::PeerInfo;
 use kontiki_raft::Dialer;
-use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
+use kontiki_state::catalog::{DiskId, FeatureRange, KAFKA_LISTENER, NodeSpec};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use kontiki_storage::memory::{Device, Disk, MemoryEngine, MemoryPayloads};
 use tonic::transport::{Channel, Endpoint, Server};
@@ -27,6 +27,8 @@ use crate::trace::{Event, Trace};
 pub const CLIENT_PORT: u16 = 9640;
 /// Port for AMQP clients.
 pub const AMQP_PORT: u16 = 5672;
+/// Port for Kafka clients.
+pub const KAFKA_PORT: u16 = 9092;
 /// Port for other nodes.
 pub const PEER_PORT: u16 = 9641;
 
@@ -187,6 +189,9 @@ impl Node {
         let peers_in = incoming(PEER_PORT).await.map_err(|error| error.to_string())?;
         let clients_in = incoming(CLIENT_PORT).await.map_err(|error| error.to_string())?;
         let amqp_in = incoming(AMQP_PORT).await.map_err(|error| error.to_string())?;
+        if self.params.has_kafka_clients() {
+            tokio::spawn(serve_kafka(name.clone(), broker.clone(), self.trace.clone()));
+        }
         *lock(&self.broker) = Some(broker.clone());
         let text = |error: tonic::transport::Error| error.to_string();
         let opening_ms = self.opening_ms.swap(0, Ordering::Relaxed);
@@ -248,12 +253,14 @@ impl Node {
     }
 
     fn spec(&self) -> NodeSpec {
+        let address = format!("{}:{KAFKA_PORT}", host(self.id));
+        let kafka = self.params.has_kafka_clients().then(|| (KAFKA_LISTENER.to_owned(), address));
         NodeSpec {
             node: NodeId(self.id),
             disk: DiskId([0; 16]),
             peer_address: self.addresses.advertised(self.id),
             client_address: format!("{}:{CLIENT_PORT}", host(self.id)),
-            listeners: BTreeMap::new(),
+            listeners: kafka.into_iter().collect(),
             rack: None,
             labels: BTreeMap::new(),
             features: FeatureRange::THIS_RELEASE,
@@ -270,6 +277,19 @@ async fn serve_amqp(broker: Broker, incoming: impl Stream<Item = std::io::Result
     while let Some(accepted) = incoming.next().await {
         if let Ok(stream) = accepted {
             tokio::spawn(serve_connection(Arc::clone(&gateway), stream, PeerInfo::default()));
+        }
+    }
+}
+
+/// Serves Kafka clients until the node's process is stopped.
+async fn serve_kafka(host: String, broker: Broker, trace: Trace) {
+    let incoming = listen(&host, KAFKA_PORT, trace).await;
+    let mut incoming = std::pin::pin!(incoming.expect("only this process listens on its host"));
+    let gateway = kontiki_kafka::Gateway::new(broker, &kontiki_kafka::Options::default(), None);
+    while let Some(accepted) = incoming.next().await {
+        if let Ok(stream) = accepted {
+            let (gateway, peer) = (Arc::clone(&gateway), PeerInfo::default());
+            tokio::spawn(kontiki_kafka::serve_connection(gateway, Box::new(stream), peer));
         }
     }
 }

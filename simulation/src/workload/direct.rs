@@ -68,6 +68,11 @@ impl DirectClient {
         Ok(channel)
     }
 
+    /// Returns the connector, for clients that learn the nodes' addresses themselves.
+    pub(super) fn connector(&self) -> Connector {
+        self.connector.clone()
+    }
+
     /// Opens a plain TCP connection to a port of a node.
     pub(super) async fn stream(&self, node: u32, port: u16) -> std::io::Result<TracedStream> {
         timeout(CONNECT_TIMEOUT, self.connector.stream(&format!("{}:{port}", host(node)))).await?

@@ -10,6 +10,7 @@ mod delete_records;
 mod direct;
 mod exchanges;
 mod groups;
+mod kafka;
 mod ledger;
 mod load;
 mod probe;
@@ -143,6 +144,8 @@ pub enum Workload {
     QueueProcessor,
     /// Copies records from one topic to another as a group member, exactly once.
     TopicProcessor,
+    /// Runs transactional Kafka producers, pipelines and consumers, all on one host.
+    KafkaTransactions,
 }
 
 impl Workload {
@@ -323,6 +326,7 @@ pub async fn run(kind: Workload, context: Context) -> Result<(), String> {
         Workload::TopicProcessor => Box::pin(units::pipelines::run_topic(context)).await,
         Workload::SteadyWriter | Workload::BusyWriter => Box::pin(load::write(context)).await,
         Workload::BallastWriter => Box::pin(load::store_ballast(context)).await,
+        Workload::KafkaTransactions => Box::pin(kafka::run(context)).await?,
     }
     Ok(())
 }

@@ -27,6 +27,8 @@ pub enum Suite {
     Compaction,
     /// Units of work, and exactly-once pipelines that use them.
     Units,
+    /// Kafka transactions, through the Kafka gateway.
+    KafkaTransactions,
 }
 
 /// The deduplication window: longer than a run, even with clock faults.
@@ -46,7 +48,7 @@ impl Suite {
 
     /// The suites that the fault profiles add to fixed seeds, so that a new suite does not change
     /// the runs of the regression seeds.
-    pub const ADDED: &[Self] = &[Self::Compaction, Self::Units];
+    pub const ADDED: &[Self] = &[Self::Compaction, Self::Units, Self::KafkaTransactions];
 
     /// Returns the workloads of the suite's clients.
     #[must_use]
@@ -83,6 +85,7 @@ impl Suite {
                 Workload::AmqpConsumer,
             ],
             Self::Compaction => &[Workload::KeyedWriter],
+            Self::KafkaTransactions => &[Workload::KafkaTransactions],
             Self::Units => &[
                 Workload::UnitWriter,
                 Workload::UnitWriter,
@@ -133,9 +136,12 @@ impl Suite {
                 let single = [("single_active_consumer", "true"), ("consumer_timeout_ms", "1000")];
                 vec![queue(SINGLE, &single, true), queue(FAIR, &[("fair_groups", "true")], true)]
             }
-            Self::Subscription | Self::Groups | Self::Amqp | Self::Compaction | Self::Units => {
-                Vec::new()
-            }
+            Self::Subscription
+            | Self::Groups
+            | Self::Amqp
+            | Self::Compaction
+            | Self::Units
+            | Self::KafkaTransactions => Vec::new(),
             Self::Streams => {
                 let attempts = BULKY_ATTEMPTS_MAX.to_string();
                 let settings = [("attempts_max", attempts.as_str()), ("dead_letter", BULKY_DEAD)];
@@ -186,6 +192,7 @@ impl Workload {
             | Self::GroupMember
             | Self::GroupReader
             | Self::KeyedWriter
+            | Self::KafkaTransactions
             | Self::QueueProcessor
             | Self::TopicProcessor
             | Self::AllNodesWriter

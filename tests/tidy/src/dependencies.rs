@@ -194,6 +194,10 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-text",
         ],
     ),
+    (
+        "kontiki-kafka-workload",
+        &["kontiki-checks", "kontiki-client", "kontiki-records", "kontiki-report"],
+    ),
     // The simulation may use the node's crates, except the real server and RocksDB.
     (
         "kontiki-simulation",
@@ -205,6 +209,8 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-state",
             "kontiki-gateway",
             "kontiki-grpc",
+            "kontiki-kafka",
+            "kontiki-kafka-workload",
             "kontiki-proto",
             "kontiki-raft",
             "kontiki-report",
@@ -231,13 +237,14 @@ pub const FOR_TESTS: &[(&str, &[&str])] = &[
     ("kontiki-it", &["kontiki-storage", "kontiki-storage-rocks"]),
 ];
 
-/// Third-party crates, each with the only workspace crate that may depend on it.
+/// Third-party crates, each with a workspace crate that may depend on it. No other one may.
 pub const EXCLUSIVE: &[(&str, &str)] = &[
     ("rocksdb", "kontiki-storage-rocks"),
     ("librocksdb-sys", "kontiki-storage-rocks"),
     ("openraft", "kontiki-raft"),
     ("turmoil", "kontiki-simulation"),
     ("kafka-protocol", "kontiki-kafka"),
+    ("kafka-protocol", "kontiki-kafka-workload"),
     ("object_store", "kontiki-archive"),
     ("reqwest", "kontiki-archive"),
     ("lapin", "kontiki-bench"),
@@ -296,10 +303,11 @@ fn check(manifest: &TextFile, name: &str, table: &toml::Table, findings: &mut Ve
         if is_workspace_crate && !is_allowed {
             add_finding(&dependency, format!("{name} may not depend on {dependency}"));
         }
-        if let Some((_, owner)) = EXCLUSIVE.iter().find(|(exclusive, _)| *exclusive == dependency)
-            && *owner != name
-        {
-            add_finding(&dependency, format!("only {owner} may depend on {dependency}"));
+        let owners = EXCLUSIVE.iter().filter(|(exclusive, _)| *exclusive == dependency);
+        let owners: Vec<&str> = owners.map(|(_, owner)| *owner).collect();
+        if !owners.is_empty() && !owners.contains(&name) {
+            let owners = owners.join(" and ");
+            add_finding(&dependency, format!("only {owners} may depend on {dependency}"));
         }
         if entry(BANNED, name).unwrap_or_default().contains(&dependency.as_str()) {
             add_finding(
