@@ -56,5 +56,5 @@ mod requests;
 mod self_recovery;
 mod slow_consumers;
 mod subscriptions;
-mod transactions;
 mod transaction_commands;
+mod transactions;

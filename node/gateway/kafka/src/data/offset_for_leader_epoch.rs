@@ -74,7 +74,7 @@ fn response(
         check_epoch(requested.current_leader_epoch, latest.leader_epoch).map(|()| end)
     });
     match found {
-        Ok(FoundOffset { offset: Some((end, _)), leader_epoch }) => response
+        Ok(FoundOffset { offset: Some((end, _)), leader_epoch, .. }) => response
             .with_leader_epoch(epoch_of_leader(leader_epoch))
             .with_end_offset(i64::try_from(end).unwrap_or(i64::MAX)),
         Ok(_) => response,
