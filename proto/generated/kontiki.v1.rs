@@ -1636,6 +1636,20 @@ pub mod log_client {
     /// Any node can handle any call: it forwards the request to the partition's leader,
     /// unless the request sets `routing = ROUTING_LEADER_ONLY`, in which case it returns NOT_LEADER with
     /// the leader's address.
+    ///
+    /// Kafka transactions store their records before they commit or abort, and end with a marker (a
+    /// control batch), which takes one offset. The last stable offset is the first offset of the oldest
+    /// open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
+    /// `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
+    ///
+    /// `read_uncommitted` (the default) returns the log as stored, including open and aborted
+    /// transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    ///
+    /// `read_committed` stops at the last stable offset, and omits aborted records and markers.
+    /// `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
+    /// the last stable offset, and `timestamp_ms` finds only records below it.
+    ///
+    /// Any other value fails with INVALID. Releases without transactions ignore the metadata.
     #[derive(Debug, Clone)]
     pub struct LogClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2023,6 +2037,20 @@ pub mod log_server {
     /// Any node can handle any call: it forwards the request to the partition's leader,
     /// unless the request sets `routing = ROUTING_LEADER_ONLY`, in which case it returns NOT_LEADER with
     /// the leader's address.
+    ///
+    /// Kafka transactions store their records before they commit or abort, and end with a marker (a
+    /// control batch), which takes one offset. The last stable offset is the first offset of the oldest
+    /// open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
+    /// `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
+    ///
+    /// `read_uncommitted` (the default) returns the log as stored, including open and aborted
+    /// transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    ///
+    /// `read_committed` stops at the last stable offset, and omits aborted records and markers.
+    /// `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
+    /// the last stable offset, and `timestamp_ms` finds only records below it.
+    ///
+    /// Any other value fails with INVALID. Releases without transactions ignore the metadata.
     #[derive(Debug)]
     pub struct LogServer<T> {
         inner: Arc<T>,
@@ -2709,6 +2737,7 @@ pub mod list_subscriptions_response {
         /// Offset of the next record to consume.
         #[prost(uint64, tag = "3")]
         pub position: u64,
+        /// The end of the readable records. While a Kafka transaction is open, this is its first offset.
         #[prost(uint64, tag = "4")]
         pub high_watermark: u64,
         /// Number of records between `position` and `high_watermark`, whether they match or not.
