@@ -21,6 +21,16 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-partition", &["kontiki-state-core", "kontiki-storage"]),
     ("kontiki-queue", &["kontiki-partition", "kontiki-state-core", "kontiki-storage"]),
     (
+        "kontiki-transaction",
+        &[
+            "kontiki-group",
+            "kontiki-partition",
+            "kontiki-queue",
+            "kontiki-state-core",
+            "kontiki-storage",
+        ],
+    ),
+    (
         "kontiki-state",
         &[
             "kontiki-catalog",
@@ -29,6 +39,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-queue",
             "kontiki-state-core",
             "kontiki-storage",
+            "kontiki-transaction",
         ],
     ),
     ("kontiki-checks", &[]),
@@ -94,6 +105,18 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-storage",
         ],
     ),
+    (
+        "kontiki-transactions",
+        &[
+            "kontiki-groups",
+            "kontiki-log",
+            "kontiki-queues",
+            "kontiki-raft",
+            "kontiki-shards",
+            "kontiki-state",
+            "kontiki-storage",
+        ],
+    ),
     ("kontiki-access", &["kontiki-state", "kontiki-shards", "kontiki-text"]),
     (
         "kontiki-backup",
@@ -115,6 +138,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-shards",
             "kontiki-storage",
             "kontiki-topics",
+            "kontiki-transactions",
         ],
     ),
     ("kontiki-gateway", &["kontiki-broker", "kontiki-text"]),
@@ -259,6 +283,7 @@ pub const BANNED: &[(&str, &[&str])] = &[
     ("kontiki-group", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
     ("kontiki-partition", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
     ("kontiki-queue", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
+    ("kontiki-transaction", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
     ("kontiki-state", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
     ("kontiki-records", &["tokio", "rand", "tonic"]),
     ("kontiki-filter", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
