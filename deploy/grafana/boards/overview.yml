@@ -126,3 +126,26 @@ panels:
     about: Free space on the disk that contains the data directory. Below 512 MiB, a node rejects new records.
     queries: {"{{instance}}": 'kontiki_storage_free_bytes{@}'}
     runbook: disk-space
+  - title: Transactions
+    unit: cps
+    about: >-
+      Units of work and Kafka transactions, by outcome. Occasional aborts and duplicates are normal. Timeouts
+      indicate that a client has failed or is too slow.
+    queries: {"{{kind}} {{outcome}}": 'sum by (kind, outcome) (rate(kontiki_broker_transactions_total{@}[@]))'}
+  - title: Unfinished transactions
+    unit: short
+    about: >-
+      Transactions in progress, and prepared units of work that wait for a decision. Neither should keep
+      growing.
+    queries:
+      open: 'sum(kontiki_broker_transactions_open{@})'
+      prepared: 'sum(kontiki_broker_transactions_prepared{@})'
+    runbook: old-transactions
+  - title: Oldest transaction
+    unit: s
+    about: >-
+      Age of the oldest unfinished transaction, normally a few seconds at most. An old transaction can block
+      consumers, and a prepared one never times out.
+    queries: {age: 'max(kontiki_broker_transaction_oldest_seconds{@})'}
+    red: 900
+    runbook: old-transactions
