@@ -18,6 +18,7 @@
 //! | `limits` | users who exceed their quotas |
 //! | `listeners` | clients that connect through different listeners |
 //! | `manual` | the commands in the documentation |
+//! | `guarantees` | the examples of delivery guarantees in the documentation |
 //! | `membership` | adding and removing nodes under load |
 //! | `health` | the reports of the last node after two of three are killed |
 //! | `self_recovery` | swapped addresses, and too many idle connections |
@@ -40,6 +41,7 @@ mod compaction;
 mod disk;
 mod exchanges;
 mod groups;
+mod guarantees;
 mod health;
 mod identity;
 mod invalid_requests;
