@@ -202,7 +202,16 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-text",
         ],
     ),
-    ("kontiki-bench", &["kontiki-client", "kontiki-gateway", "kontiki-server", "kontiki-state"]),
+    (
+        "kontiki-bench",
+        &[
+            "kontiki-client",
+            "kontiki-gateway",
+            "kontiki-records",
+            "kontiki-server",
+            "kontiki-state",
+        ],
+    ),
     (
         "kontiki",
         &[
@@ -261,18 +270,18 @@ pub const FOR_TESTS: &[(&str, &[&str])] = &[
     ("kontiki-it", &["kontiki-storage", "kontiki-storage-rocks"]),
 ];
 
-/// Third-party crates, each with a workspace crate that may depend on it. No other one may.
-pub const EXCLUSIVE: &[(&str, &str)] = &[
-    ("rocksdb", "kontiki-storage-rocks"),
-    ("librocksdb-sys", "kontiki-storage-rocks"),
-    ("openraft", "kontiki-raft"),
-    ("turmoil", "kontiki-simulation"),
-    ("kafka-protocol", "kontiki-kafka"),
-    ("kafka-protocol", "kontiki-kafka-workload"),
-    ("object_store", "kontiki-archive"),
-    ("reqwest", "kontiki-archive"),
-    ("lapin", "kontiki-bench"),
-    ("async-nats", "kontiki-bench"),
+/// Third-party crates, each with the only workspace crates that may depend on it.
+pub const EXCLUSIVE: &[(&str, &[&str])] = &[
+    ("rocksdb", &["kontiki-storage-rocks"]),
+    ("librocksdb-sys", &["kontiki-storage-rocks"]),
+    ("openraft", &["kontiki-raft"]),
+    ("turmoil", &["kontiki-simulation"]),
+    // The benchmarks and the simulation use it as a client.
+    ("kafka-protocol", &["kontiki-kafka", "kontiki-bench", "kontiki-kafka-workload"]),
+    ("object_store", &["kontiki-archive"]),
+    ("reqwest", &["kontiki-archive"]),
+    ("lapin", &["kontiki-bench"]),
+    ("async-nats", &["kontiki-bench"]),
 ];
 
 /// Dependencies that deterministic crates may not have, even in tests, because they provide clocks,
@@ -328,9 +337,9 @@ fn check(manifest: &TextFile, name: &str, table: &toml::Table, findings: &mut Ve
         if is_workspace_crate && !is_allowed {
             add_finding(&dependency, format!("{name} may not depend on {dependency}"));
         }
-        let owners = EXCLUSIVE.iter().filter(|(exclusive, _)| *exclusive == dependency);
-        let owners: Vec<&str> = owners.map(|(_, owner)| *owner).collect();
-        if !owners.is_empty() && !owners.contains(&name) {
+        if let Some(owners) = entry(EXCLUSIVE, &dependency)
+            && !owners.contains(&name)
+        {
             let owners = owners.join(" and ");
             add_finding(&dependency, format!("only {owners} may depend on {dependency}"));
         }
