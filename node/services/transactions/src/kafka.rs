@@ -8,14 +8,14 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use kontiki_groups::coordinator::Committer;
 use kontiki_groups::offsets::{Offset, ValidatedOffsets};
-use kontiki_shards::{Code, Error, Kind, PartitionLocation, is_ready_leader};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::Rejection;
 use kontiki_state::group::{Expected, StageOffsets, TopicPartition};
 use kontiki_state::partition::ProducerEpoch;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{
-    EPOCH_MAX, Origin, PARTITIONS_MAX, Participant, Phase, Refusal, Step, StepReply, Transaction,
-    Write,
+    EPOCH_MAX, PARTITIONS_MAX, Participant, Phase, RETRY_WINDOW_MS, Refusal, Step, StepReply,
+    Transaction, Write, read,
 };
 use kontiki_storage::id::{NodeId, PartitionId, ProducerId, ShardId};
 use tokio::time::Instant;
@@ -23,9 +23,10 @@ use tokio::time::Instant;
 use crate::finish::Finish;
 use crate::metrics::{Form, Outcome};
 use crate::propose::{
-    definite, first_step, rejection_error, transaction_of, unexpected_reply, with_grace,
+    definite, first_step, outcome_unknown, rejection_error, transaction_of, unexpected_reply,
+    with_grace,
 };
-use crate::query::ProducerEntry;
+use crate::query::{ProducerEntry, Query};
 use crate::submit::GROUP_RETRIES_MAX;
 use crate::{Decision, ProducerIdentity, State, TransactionId, Transactions};
 
@@ -196,10 +197,27 @@ impl Transactions {
         let (shard, started) = (self.coordinator_of(name)?, Instant::now());
         let needs_spare = raises_epoch && producer.epoch >= SPARE_FROM;
         let spare = if needs_spare { Some(self.spare_producer_id().await?) } else { None };
-        let end = Step::End { name: name.to_owned(), producer, decision, raises_epoch, spare };
-        let early = self.early_finish(shard, name, producer, decision);
+        let entry = Box::pin(self.read_for_end(shard, name)).await?;
+        let entry = entry.filter(|entry| entry.row.producer == producer);
+        let latest = entry.as_ref().and_then(|entry| entry.row.transaction);
+        let open = entry.and_then(|entry| entry.transaction).filter(|it| it.state == State::Open);
+        let expected = if raises_epoch {
+            open.as_ref().map(|open| open.id)
+        } else {
+            // An unused id keeps the step from ending a transaction that begins later.
+            Some(latest.unwrap_or_else(|| self.random_id(shard)))
+        };
+        let name = name.to_owned();
+        let end = Step::End { name, producer, decision, raises_epoch, spare, expected };
+        let early = open.as_ref().and_then(|open| early_finish(open, decision));
         let service = Arc::clone(self);
-        let ended = self.tasks.detach(async move { service.end(shard, end, early).await }).await?;
+        let ended = self.tasks.detach(async move { service.end(shard, end, early).await }).await;
+        let ended = ended.map_err(|error| match open {
+            Some(open) if decision == Decision::Commit => {
+                commit_error(error, open.id, started.elapsed())
+            }
+            Some(_) | None => error,
+        })?;
         if decision == Decision::Commit {
             self.metrics.observe_commit(Form::Kafka, started);
         }
@@ -228,29 +246,26 @@ impl Transactions {
         Ok(producer)
     }
 
-    /// Returns the `Finish` of the coordinator's own part that can follow `End` in one command, if
-    /// this node leads the shard and so can read the transaction's id cheaply.
-    ///
-    /// The rows may be stale. But once this producer's transaction was open, a successful `End`
-    /// either gives it this decision or belongs to a later one, which began after it was complete.
-    /// A commit finishes only outputs here, because other shards may have been added since.
-    fn early_finish(
+    /// Reads a transactional id from its leader. That can wait for an election, during which the
+    /// client may repeat its request elsewhere and begin the next transaction. So a node that
+    /// considers itself the leader fails if the result differs from its own earlier row.
+    async fn read_for_end(
         &self,
         shard: ShardId,
         name: &str,
-        producer: ProducerIdentity,
-        decision: Decision,
-    ) -> Option<(Finish, Phase)> {
-        let (view, space) = self.node.raft.shard(shard).filter(is_ready_leader)?.view();
-        let row = ProducerEntry::read(view.as_ref(), space, name).ok()??.transaction?;
-        let is_own = matches!(&row.origin, Origin::Kafka { producer: by, .. } if *by == producer);
-        let has_outputs = row.participants.iter().any(|it| it.shard == shard && it.has_outputs);
-        let phase = match decision {
-            Decision::Commit => Phase::Outputs,
-            Decision::Abort => Phase::All,
-        };
-        (is_own && has_outputs && row.state == State::Open)
-            .then(|| (Finish::new(row.id, row.deadline_ms, decision, Vec::new()), phase))
+    ) -> Result<Option<ProducerEntry>, Error> {
+        let leads = self.node.router.leader(shard) == Some(self.node.id);
+        let before = self.node.raft.shard(shard).filter(|_| leads).and_then(|replica| {
+            let (view, space) = replica.view();
+            read::producer(view.as_ref(), space, name).ok().flatten()
+        });
+        let entry = self.read_producers(shard, Query::Producer(name.to_owned())).await?.pop();
+        let latest = entry.as_ref().and_then(|entry| entry.row.transaction);
+        if before.is_some_and(|before| before.transaction != latest) {
+            let subject = format!("transactional id {name:?}");
+            return Err(rejection_error(TransactionRejection::Contended(subject)));
+        }
+        Ok(entry)
     }
 
     fn coordinator_of(&self, name: &str) -> Result<ShardId, Error> {
@@ -346,6 +361,32 @@ impl Transactions {
     }
 }
 
+/// Returns the `Finish` of the coordinator's own part that can follow `End` in one command.
+///
+/// Once the transaction was open, a successful `End` either gives it this decision or belongs to a
+/// later one, which began after it was complete. A commit finishes only outputs here, because other
+/// shards may have been added since.
+fn early_finish(open: &Transaction, decision: Decision) -> Option<(Finish, Phase)> {
+    let shard = open.id.coordinator();
+    let has_outputs = open.participants.iter().any(|it| it.shard == shard && it.has_outputs);
+    let phase = match decision {
+        Decision::Commit => Phase::Outputs,
+        Decision::Abort => Phase::All,
+    };
+    has_outputs.then(|| (Finish::new(open.id, open.deadline_ms, decision, Vec::new()), phase))
+}
+
+/// Returns the error for the commit of an open transaction. A late refusal proves nothing: an
+/// earlier copy of the step may have committed the transaction, whose row has expired since.
+fn commit_error(error: Error, id: TransactionId, elapsed: Duration) -> Error {
+    if error.kind == Kind::Unknown
+        || elapsed < Duration::from_millis(RETRY_WINDOW_MS.cast_unsigned())
+    {
+        return error;
+    }
+    outcome_unknown(id, "repeat the request")
+}
+
 fn group_participant(shard: ShardId) -> Participant {
     Participant { shard, has_outputs: false, has_inputs: true }
 }
@@ -366,4 +407,17 @@ fn producer_of(reply: StepReply) -> Result<(ProducerIdentity, Option<Finish>), E
         return Err(unexpected_reply());
     };
     Ok((producer, unfinished.as_deref().and_then(Finish::of)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_commit_is_unknown_once_its_row_may_have_expired() {
+        let fenced = Error::new(Kind::Fenced, Code::TRANSACTION_FENCED, "");
+        let id = TransactionId([1; 16]);
+        let after = |seconds| commit_error(fenced.clone(), id, Duration::from_secs(seconds)).kind;
+        assert_eq!([after(9), after(10)], [Kind::Fenced, Kind::Unknown]);
+    }
 }

@@ -66,7 +66,7 @@ impl ProducerEntry {
     }
 
     /// Reads the entry of a transactional id from a replica.
-    pub(crate) fn read(view: &dyn View, space: Space, name: &str) -> StorageResult<Option<Self>> {
+    fn read(view: &dyn View, space: Space, name: &str) -> StorageResult<Option<Self>> {
         let row = read::producer(view, space, name)?;
         row.map(|row| Self::load(view, space, name.to_owned(), row)).transpose()
     }

@@ -202,6 +202,10 @@ pub enum Step {
         /// An unused producer id. Required with `raises_epoch` from epoch [`EPOCH_MAX`] on.
         #[cbor(n(4), with = "crate::codec::id")]
         spare: Option<ProducerId>,
+        /// The transaction that the request refers to. Without `raises_epoch`, the step ends no
+        /// other one. A repeated commit succeeds while its row exists, even after fencing.
+        #[n(5)]
+        expected: Option<TransactionId>,
     },
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kontiki_state::transaction::Step;
-use kontiki_storage::id::ShardId;
+use kontiki_storage::id::{ProducerId, ShardId};
 
 use super::pipeline::{Layout, Pipeline, TOPIC, name_in, pass_seconds};
 use super::producer::{Producer, committed, partitions};
@@ -137,6 +137,7 @@ async fn a_decision_is_finished_by_recovery_or_by_the_next_request() {
         decision: Commit,
         raises_epoch: false,
         spare: None,
+        expected: None,
     };
     producer.process("first").await;
     pipeline.apply(ShardId(1), vec![end.clone()], Vec::new()).await;
@@ -150,6 +151,29 @@ async fn a_decision_is_finished_by_recovery_or_by_the_next_request() {
     producer.write("third").await;
     producer.end(Abort).await.unwrap();
     assert_eq!(committed(&pipeline).await, stable(&["first", "second"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_succeeds_if_a_new_producer_starts_between_two_copies_of_its_step() {
+    let (pipeline, mut producer) = start(LONG_MS).await;
+    producer.write("kept").await;
+    let name = producer.name.clone();
+    let first_copy = Step::End {
+        name: name.clone(),
+        producer: producer.identity,
+        decision: Commit,
+        raises_epoch: false,
+        spare: None,
+        expected: None,
+    };
+    let (spare, timeout_ms, expiry_ms) = (ProducerId(1 << 40), LONG_MS, LONG_MS);
+    let init = Step::Init { name, current: None, spare, timeout_ms, expiry_ms, ids_max: 1 };
+    // These steps are proposed before the request's read, and applied after it.
+    let earlier = pipeline.apply(ShardId(1), vec![first_copy, init], Vec::new());
+    let ((), ended) = tokio::join!(biased; earlier, producer.end(Commit));
+    assert_eq!(ended, Ok(()));
+    assert_eq!(committed(&pipeline).await, stable(&["kept"]));
+    assert_fenced(producer.end(Commit).await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -105,6 +105,42 @@ fn requests_delayed_into_the_next_transaction_change_nothing() {
     assert_eq!(fixture.visible(LOG), [101, 102]);
 }
 
+/// Returns an `End` that refers to the transaction `id(1)`.
+fn end_first(producer: ProducerIdentity, decision: Decision, raises_epoch: bool) -> Step {
+    let (name, expected) = (NAME.to_owned(), Some(id(1)));
+    Step::End { name, producer, decision, raises_epoch, spare: None, expected }
+}
+
+#[test]
+fn a_delayed_end_does_not_decide_the_next_transaction_of_the_same_epoch() {
+    for decision in [Commit, Abort] {
+        let (mut fixture, producer) = writing();
+        fixture.producer(end_first(producer, decision, false));
+        fixture.ok(enlist(NAME, producer, Some(id(2))));
+        let reply = fixture.apply(vec![end_first(producer, decision, false)]);
+        assert_eq!(reply.refusal.is_none(), decision == Commit);
+        assert_eq!(fixture.state(id(2)), Some(State::Open));
+    }
+}
+
+#[test]
+fn a_commit_that_is_repeated_after_fencing_succeeds_only_if_it_was_applied() {
+    for raises_epoch in [false, true] {
+        let (mut fixture, old) = writing();
+        let commit = end_first(old, Commit, raises_epoch);
+        let first = fixture.ok(commit.clone());
+        fixture.ok(init(NAME, None, 11));
+        assert_eq!(fixture.ok(commit.clone()), first);
+        fixture.conclude(id(1));
+        let next = fixture.producer(commit.clone());
+        fixture.refuses(enlist(NAME, next, Some(id(2))), fenced(next));
+
+        let (mut fixture, _) = writing();
+        fixture.producer(init(NAME, None, 11));
+        fixture.refuses(commit, fenced(old));
+    }
+}
+
 #[test]
 fn writes_after_the_abort_are_refused_and_the_stable_offset_reaches_the_end() {
     let (mut fixture, producer) = writing();
@@ -277,7 +313,14 @@ fn a_commit_at_the_last_epoch_and_its_retry_give_a_new_producer_id() {
     let (mut fixture, old) = writing_at_last_epoch();
     let commit = |spare: Option<u64>| {
         let (name, spare) = (NAME.to_owned(), spare.map(ProducerId));
-        Step::End { name, producer: old, decision: Commit, raises_epoch: true, spare }
+        Step::End {
+            name,
+            producer: old,
+            decision: Commit,
+            raises_epoch: true,
+            spare,
+            expected: None,
+        }
     };
     fixture.refuses_as_invalid(commit(None));
     assert_eq!(fixture.state(id(1)), Some(State::Open));

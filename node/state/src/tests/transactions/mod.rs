@@ -389,5 +389,5 @@ fn open(partition: PartitionId, producer: ProducerIdentity) -> Write {
 
 fn end(name: &str, producer: ProducerIdentity, decision: Decision, raises_epoch: bool) -> Step {
     let spare = raises_epoch.then_some(ProducerId(900));
-    Step::End { name: name.to_owned(), producer, decision, raises_epoch, spare }
+    Step::End { name: name.to_owned(), producer, decision, raises_epoch, spare, expected: None }
 }

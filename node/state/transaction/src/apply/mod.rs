@@ -26,7 +26,7 @@ use kontiki_storage::key::{Space, transaction as keys};
 use kontiki_storage::{Error, Family};
 use minicbor::{Decode, Encode};
 
-use self::producer::{Enlistment, Initialization};
+use self::producer::{Ending, Enlistment, Initialization};
 use crate::{Command, NAME_BYTES_MAX, Refusal, Reply, Step, StepReply, Totals, Transaction, rows};
 
 /// Applies one committed command. A refused step is part of the [`Reply`]; the whole command is
@@ -132,8 +132,8 @@ impl Machine<'_> {
                 let enlistment = Enlistment { begin, participants, partitions, open_max };
                 row(self.enlist(name, producer, enlistment)?)
             }
-            Step::End { ref name, producer, decision, raises_epoch, spare } => {
-                self.end(name, producer, decision, raises_epoch, spare)?
+            Step::End { ref name, producer, decision, raises_epoch, spare, expected } => {
+                self.end(name, producer, Ending { decision, raises_epoch, spare, expected })?
             }
         })
     }

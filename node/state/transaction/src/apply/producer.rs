@@ -36,6 +36,15 @@ pub(super) struct Enlistment<'a> {
     pub open_max: u64,
 }
 
+/// The arguments of [`Step::End`](crate::Step::End).
+#[derive(Clone, Copy)]
+pub(super) struct Ending {
+    pub decision: Decision,
+    pub raises_epoch: bool,
+    pub spare: Option<ProducerId>,
+    pub expected: Option<TransactionId>,
+}
+
 impl Machine<'_> {
     pub(super) fn init(
         &mut self,
@@ -153,10 +162,35 @@ impl Machine<'_> {
         &mut self,
         name: &str,
         producer: ProducerIdentity,
-        decision: Decision,
-        raises_epoch: bool,
-        spare: Option<ProducerId>,
+        ending: Ending,
     ) -> Result<StepReply, ApplyError> {
+        let Ending { decision, raises_epoch, spare, expected } = ending;
+        let ended = self.end_latest(name, producer, ending);
+        let (Err(ApplyError::Rejected(_)), Decision::Commit, Some(id)) =
+            (&ended, decision, expected)
+        else {
+            return ended;
+        };
+        // An earlier copy of this step may have committed the transaction. A refusal would tell the
+        // client that its visible writes have failed.
+        let Some(row) = self.transaction(id)? else { return ended };
+        let unfinished = match row.state {
+            State::Decided(Decision::Commit) => Some(Box::new(row)),
+            State::Complete(Decision::Commit) => None,
+            State::Open | State::Prepared | State::Decided(_) | State::Complete(_) => return ended,
+        };
+        // Repeat that copy's reply: the current identity may belong to a newer producer.
+        let producer = if raises_epoch { next_identity(producer, spare)? } else { producer };
+        Ok(StepReply::Producer { producer, unfinished })
+    }
+
+    fn end_latest(
+        &mut self,
+        name: &str,
+        producer: ProducerIdentity,
+        ending: Ending,
+    ) -> Result<StepReply, ApplyError> {
+        let Ending { decision, raises_epoch, spare, expected } = ending;
         let mut row = self.initialized_producer(name, producer)?;
         let mut unfinished = self.unfinished_of(&row)?;
         let change = row.previous_change(producer).filter(|_| raises_epoch);
@@ -165,6 +199,10 @@ impl Machine<'_> {
         let is_recovery = change == Some(EpochChange::Timeout) && decision == Decision::Abort;
         if !is_retry && !is_recovery {
             check_identity(name, &row, producer)?;
+        }
+        if !raises_epoch && expected.zip(row.transaction).is_some_and(|(id, latest)| id != latest) {
+            let subject = format!("transactional id {name:?}");
+            return Err(TransactionRejection::Contended(subject).into());
         }
         let open = unfinished.as_mut().filter(|it| it.state == State::Open);
         if is_retry || (open.is_none() && !raises_epoch) {
