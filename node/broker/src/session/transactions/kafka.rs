@@ -28,6 +28,20 @@ impl Session {
         self.caller.authorize_for(Verb::Produce, Right::Write, Kind::Transaction, name)
     }
 
+    /// Returns the current producer of a transactional id, for a client that may produce with it.
+    /// Not counted as a request.
+    ///
+    /// # Errors
+    /// The name is invalid or denied, or its coordinator is unavailable.
+    pub async fn transactional_producer(
+        &self,
+        name: &str,
+    ) -> Result<Option<ProducerIdentity>, Error> {
+        self.authorize_transactional_id(name)?;
+        let found = Box::pin(self.services.transactions.describe_transactional_id(name)).await?;
+        Ok(found.map(|found| found.producer))
+    }
+
     /// Fences the earlier producers of a transactional id. Returns the new producer's identity
     /// after their last transaction has finished.
     ///

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use kontiki_storage::id::ProducerId;
 use tokio::sync::Notify;
 
 use crate::Gateway;
@@ -16,6 +17,7 @@ pub(crate) struct ConnectionState {
     /// Shared by all connections of the listener.
     pub(crate) producers: Arc<ProducerConnections>,
     added: Mutex<AddedPartitions>,
+    owner: Mutex<Option<(String, ProducerId)>>,
     is_paused: AtomicBool,
     resumed: Notify,
 }
@@ -26,6 +28,7 @@ impl ConnectionState {
             number: gateway.next_connection.fetch_add(1, Ordering::Relaxed),
             producers: Arc::clone(&gateway.producers),
             added: Mutex::default(),
+            owner: Mutex::default(),
             is_paused: AtomicBool::new(false),
             resumed: Notify::new(),
         }
@@ -34,6 +37,11 @@ impl ConnectionState {
     /// Returns the partitions that `Produce` requests have added to a transaction.
     pub(crate) fn added(&self) -> MutexGuard<'_, AddedPartitions> {
         self.added.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the transactional id and producer id that `Produce` last found to belong together.
+    pub(crate) fn owner(&self) -> MutexGuard<'_, Option<(String, ProducerId)>> {
+        self.owner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Delays the next request until the guard is dropped. Call it before a handler returns its

@@ -10,6 +10,7 @@ use kontiki_broker::produce::{Data, PartitionRecords, ProduceAck};
 use kontiki_broker::transactions::ProducerIdentity;
 use kontiki_broker::{Code, Error};
 use kontiki_records::BatchHeader;
+use kontiki_storage::id::ProducerId;
 
 use super::{PartitionError, ProduceOutcome, ProducePlan, submit};
 use crate::api::RequestContext;
@@ -98,6 +99,8 @@ impl Transaction<'_> {
         let (count, mut rejections) = (records.len(), BTreeMap::new());
         if self.call.version >= ADDS_PARTITIONS_SINCE {
             rejections = self.add_partitions(&records).await;
+        } else if let Err(error) = self.check_owner().await {
+            return vec![Err(error); count];
         }
         let accepted =
             records.into_iter().enumerate().filter(|(at, _)| !rejections.contains_key(at));
@@ -120,6 +123,24 @@ impl Transaction<'_> {
             None => written.next().expect("each submitted partition has an outcome"),
         };
         (0..count).map(outcome).collect()
+    }
+
+    /// Checks that the producer id belongs to the transactional id, which is all that the client is
+    /// authorized for. A producer id never moves to another one, so a connection asks only once.
+    async fn check_owner(&self) -> Result<(), PartitionError> {
+        let Self { call, name, producer } = *self;
+        let is_known = |(known, id): &(String, ProducerId)| known == name && *id == producer.id;
+        if call.connection.owner().as_ref().is_some_and(is_known) {
+            return Ok(());
+        }
+        let found = call.session.transactional_producer(name).await;
+        if found.map_err(|error| self.error(error))?.is_none_or(|found| found.id != producer.id) {
+            let message =
+                format!("{producer} does not belong to transactional id {name:?}: initialize it");
+            return Err(PartitionError { code: ResponseError::InvalidProducerIdMapping, message });
+        }
+        *call.connection.owner() = Some((name.to_owned(), producer.id));
+        Ok(())
     }
 
     /// Adds the partitions that the connection has not added yet. Returns the errors by index in

@@ -63,3 +63,17 @@ async fn each_denied_resource_has_its_own_error_code() {
     assert_eq!(produce(&mut ann, 9, &hers.request(0, "d")).await, [47], "writing is enough");
     assert_eq!(committed(&mut root, 0).await, "a");
 }
+
+#[tokio::test]
+async fn an_old_produce_cannot_join_the_transaction_of_another_transactional_id() {
+    let (_node, mut client) = setup().await;
+    let mut other = Producer::init(&mut client, "other", Variant::Old).await;
+    Producer::init(&mut client, "own", Variant::Old).await;
+    other.write(&mut client, 0, "a").await;
+    for name in ["own", "unknown"] {
+        let request = Producer { name, ..other.clone() }.request(0, "foreign");
+        assert_eq!(produce(&mut client, 11, &request).await, [49]);
+    }
+    assert_eq!(other.commit(&mut client).await, 0);
+    assert_eq!(committed(&mut client, 0).await, "a");
+}
