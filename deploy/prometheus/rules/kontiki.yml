@@ -271,3 +271,13 @@ groups:
             {{ with $labels.subscription }}Subscription {{ . }}{{ else }}Group {{ $labels.group }}{{ end }}
             is {{ $value | humanizeDuration }} behind
           runbook_url: docs/runbooks/consumers-behind.md
+
+      # The threshold is the default of broker.transactions.timeout_ms_max. An older transaction is
+      # prepared, or cannot finish.
+      - alert: KontikiTransactionOld
+        expr: max without (instance, pod) (kontiki_broker_transaction_oldest_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The oldest unfinished transaction is {{ $value | humanizeDuration }} old
+          runbook_url: docs/runbooks/old-transactions.md

@@ -450,6 +450,24 @@ tests:
               summary: Group billing is 2h 0m 0s behind
               runbook_url: docs/runbooks/consumers-behind.md
 
+  # In `stuck`, a unit stays prepared while its shard's leader moves from `a` to `b`, and is decided
+  # after 30 minutes. In `slow`, a transaction is aborted just after the longest timeout.
+  - interval: 1m
+    input_series:
+      - {series: 'kontiki_broker_transaction_oldest_seconds{namespace="stuck", instance="a"}', values: 0+60x18 0x20}
+      - {series: 'kontiki_broker_transaction_oldest_seconds{namespace="stuck", instance="b"}', values: 0x18 1140+60x10 0x10}
+      - {series: 'kontiki_broker_transaction_oldest_seconds{namespace="slow", instance="c"}', values: 1+60x15 0x20}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: KontikiTransactionOld, exp_alerts: []}
+      - eval_time: 21m
+        alertname: KontikiTransactionOld
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: stuck}
+            exp_annotations:
+              summary: The oldest unfinished transaction is 21m 0s old
+              runbook_url: docs/runbooks/old-transactions.md
+      - {eval_time: 30m, alertname: KontikiTransactionOld, exp_alerts: []}
+
   # A rolling restart of three nodes, each down for 3 minutes and not ready for 1 more, fires no
   # alert. No scrape observes the healthy state between two restarts.
   - interval: 1m
