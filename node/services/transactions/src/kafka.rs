@@ -297,7 +297,10 @@ impl Transactions {
         participants: Vec<Participant>,
         partitions: Vec<TopicPartition>,
     ) -> Result<Transaction, Error> {
-        let shard = self.coordinator_of(name)?;
+        let (shard, deadline) = (self.coordinator_of(name)?, self.node.default_deadline());
+        for participant in &participants {
+            self.check_participant(participant.shard, deadline).await?;
+        }
         let enlist = Step::Enlist {
             name: name.to_owned(),
             producer,
@@ -306,7 +309,7 @@ impl Transactions {
             partitions,
             open_max: self.node.options.transactions.open_max,
         };
-        transaction_of(self.coordinate(shard, enlist, self.node.default_deadline()).await?)
+        transaction_of(self.coordinate(shard, enlist, deadline).await?)
     }
 
     /// Proposes a step to a transactional id's coordinator. If the previous transaction is still

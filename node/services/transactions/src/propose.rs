@@ -60,6 +60,28 @@ impl Transactions {
         }
     }
 
+    /// Fails if a shard is known to have no quorum, and waits while it elects a leader. A
+    /// transaction that names such a shard cannot complete, so each retry of a client would take
+    /// more of its coordinator's `open_max`.
+    pub(crate) async fn check_participant(
+        &self,
+        shard: ShardId,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let router = &self.node.router;
+        loop {
+            if let Some(shortfall) = router.shortfall(shard) {
+                return Err(Error::no_quorum(&shortfall));
+            }
+            // Term 0 means that this node has no replica to ask. A proposal then finds the leader.
+            let (leader, term) = router.leader_and_term(shard);
+            if leader.is_some() || term == 0 {
+                return Ok(());
+            }
+            self.back_off(router.no_leader(shard), deadline).await?;
+        }
+    }
+
     /// Waits before a retry. Returns `error` if there is no time for one.
     pub(crate) async fn back_off(&self, error: Error, deadline: Instant) -> Result<(), Error> {
         let retry_at = Instant::now() + Duration::from_millis(self.node.options.route.retry_ms);

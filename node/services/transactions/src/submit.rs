@@ -133,6 +133,9 @@ impl Transactions {
             let (id, writes) = (self.random_id(ShardId(1)), plan.outcomes(self, Vec::new()));
             return Ok(UnitOutcome { id, duplicate: None, writes });
         };
+        for part in &parts {
+            self.check_participant(part.participant.shard, deadline).await?;
+        }
         let share = self.node.reserve_write(parts.iter().map(Part::bytes).sum())?;
         let (id, deadline_ms) = (self.random_id(coordinator), submission.deadline_ms);
         let key = submission.key.as_ref().map(|(_, claim)| claim.name.clone());

@@ -157,3 +157,20 @@ async fn a_unit_that_an_isolated_node_refuses_is_never_visible() {
     eventually("the record is applied", is_applied).await;
     assert_eq!(pipeline.effects().await, Effects { offset: None, has_key: false, ..ALL });
 }
+
+#[tokio::test]
+async fn a_unit_is_not_begun_if_one_of_its_shards_has_no_quorum() {
+    let mut cluster = Box::pin(three_nodes(Options::default())).await;
+    let pipeline = Pipeline::on(cluster.nodes.remove(&1).unwrap(), Layout::TwoShards).await;
+    let mut writes = pipeline.unit("").writes;
+    writes.truncate(2);
+    cluster.cut(1);
+    let (node, router) = (&pipeline.node, &pipeline.node.broker.node().router);
+    let is_detected = || [COORDINATOR, OTHER].iter().all(|it| router.shortfall(*it).is_some());
+    eventually("the loss of quorum is detected", is_detected).await;
+    let error = node.session.commit_unit(keyless(writes)).await.unwrap_err();
+    assert_eq!(error.code, Code::NO_QUORUM, "{error}");
+    // Only a unit that was proposed counts as aborted.
+    let aborted = r#"broker_transactions_total{kind="unit",outcome="aborted"}"#;
+    assert_eq!(node.metric(aborted), 0);
+}
