@@ -39,6 +39,35 @@ pub(crate) type Results = BTreeMap<ShardId, Vec<WriteResult>>;
 pub(crate) struct Unfinished {
     pub(crate) shard: ShardId,
     pub(crate) error: Error,
+    /// All shards that did not confirm the step, including `shard`.
+    pub(crate) failed: BTreeSet<ShardId>,
+}
+
+impl Unfinished {
+    pub(crate) fn new(shard: ShardId, error: Error) -> Self {
+        Self { shard, error, failed: BTreeSet::from([shard]) }
+    }
+}
+
+/// Adds the replies of one round to `results`.
+fn collect_round(
+    replies: impl Iterator<Item = (ShardId, Result<Vec<WriteResult>, Error>)>,
+    results: &mut Results,
+) -> Result<(), Unfinished> {
+    let mut unfinished = None;
+    for (shard, reply) in replies {
+        match reply {
+            // Keep the first results: a later step repeats them only until the deadline.
+            Ok(own) => {
+                results.entry(shard).or_insert(own);
+            }
+            Err(error) => {
+                let first = unfinished.get_or_insert_with(|| Unfinished::new(shard, error));
+                first.failed.insert(shard);
+            }
+        }
+    }
+    unfinished.map_or(Ok(()), Err)
 }
 
 impl Finish {
@@ -78,7 +107,7 @@ impl Finish {
             Decision::Commit => "its writes will become visible without a retry",
             Decision::Abort => "its writes will be dropped without a retry",
         };
-        let Unfinished { shard, error } = unfinished;
+        let Unfinished { shard, error, .. } = unfinished;
         tracing::debug!(%id, %shard, %error, "failed to finish a transaction; recovery will retry");
         let detail = format!(
             "transaction {id} is {decision}, but shard {shard} did not finish its part in time: \
@@ -130,17 +159,13 @@ impl Transactions {
                 calls.push(self.finish_part(finish, *shard, &steps, deadline));
             }
             let replies = join_all(calls).await;
-            for (&shard, reply) in shards.iter().zip(replies) {
-                let own = reply.map_err(|error| Unfinished { shard, error })?;
-                // Keep the first results: a later step repeats them only until the deadline.
-                results.entry(shard).or_insert(own);
-            }
+            collect_round(shards.iter().copied().zip(replies), &mut results)?;
         }
         if !is_complete {
             let steps = vec![Step::Complete(finish.id)];
             let completion = self.propose(coordinator, steps, Vec::new(), None, deadline);
             if finish.awaits_completion {
-                completion.await.map_err(|error| Unfinished { shard: coordinator, error })?;
+                completion.await.map_err(|error| Unfinished::new(coordinator, error))?;
             } else {
                 // The router retries a proposal only while its future exists.
                 self.tasks.spawn_optional(completion);
@@ -216,9 +241,17 @@ mod tests {
     #[test]
     fn an_unfinished_commit_is_unknown_and_says_that_it_is_committed() {
         let id = TransactionId::new(ShardId(1), [7; 12]);
-        let unfinished = Unfinished { shard: ShardId(2), error: Error::stopping() };
+        let unfinished = Unfinished::new(ShardId(2), Error::stopping());
         let error = Finish::new(id, 0, Commit, Vec::new()).error(&unfinished);
         assert_eq!(error.kind, Kind::Unknown);
         assert!(error.detail.starts_with(&format!("transaction {id} is committed")), "{error}");
+    }
+
+    #[test]
+    fn a_round_reports_every_shard_that_failed() {
+        let replies = [Err(Error::stopping()), Ok(Vec::new()), Err(Error::stopping())];
+        let replies = (1..).map(ShardId).zip(replies);
+        let unfinished = collect_round(replies, &mut Results::new()).unwrap_err();
+        assert_eq!(unfinished.failed, BTreeSet::from([ShardId(1), ShardId(3)]));
     }
 }

@@ -28,8 +28,8 @@ const ABANDONED_MS: i64 = 1_000;
 /// Maximum number of rows that one command removes.
 const EXPIRE_ROWS: u32 = 1_000;
 
-/// The transactions that a pass could not finish, each with the shard that did not respond.
-pub(super) type Blocked = BTreeMap<TransactionId, ShardId>;
+/// The transactions that a pass could not finish, each with the shards that did not respond.
+pub(super) type Blocked = BTreeMap<TransactionId, BTreeSet<ShardId>>;
 
 /// The result of a pass.
 #[derive(Debug, Default)]
@@ -64,19 +64,19 @@ async fn recover_all(service: &Transactions, shard: &Shard, blocked: &Blocked) -
         let mut recoveries = Vec::new();
         for row in rows {
             report.oldest_ms = report.oldest_ms.max(now_ms.saturating_sub(row.started_ms));
-            // The previous pass has done all that is possible without that shard.
-            if let Some(&by) = blocked.get(&row.id).filter(|by| unavailable.contains(*by)) {
-                report.blocked.insert(row.id, by);
+            // The previous pass has done all that is possible without these shards.
+            if let Some(by) = blocked.get(&row.id).filter(|by| by.is_subset(&unavailable)) {
+                report.blocked.insert(row.id, by.clone());
             } else if is_due(&row, now_ms) {
                 let skipped = unavailable.clone();
                 recoveries.push(async move { (row.id, recover(service, row, skipped).await) });
             }
         }
         for (id, recovered) in join_all(recoveries).await {
-            if let Err(Unfinished { shard: by, error }) = recovered {
+            if let Err(Unfinished { shard: by, error, failed }) = recovered {
                 tracing::debug!(%id, shard = %by, %error, "transaction recovery failed; retrying");
-                unavailable.insert(by);
-                report.blocked.insert(id, by);
+                unavailable.extend(failed.iter().copied());
+                report.blocked.insert(id, failed);
             }
         }
         if is_last {
@@ -114,7 +114,7 @@ async fn recover(
         row = match service.decide(id, Decision::Abort, Decider::Timeout, deadline).await {
             Ok(row) => row,
             Err(error) if error.code == Code::UNKNOWN_TRANSACTION => return Ok(()),
-            Err(error) => return Err(Unfinished { shard: id.coordinator(), error }),
+            Err(error) => return Err(Unfinished::new(id.coordinator(), error)),
         };
         if row.state == State::Decided(Decision::Abort) {
             service.metrics.count(Form::of(&row), Outcome::TimedOut);
