@@ -34,6 +34,22 @@ pub struct Share {
     bytes: usize,
 }
 
+impl Share {
+    /// Raises the reservation to `bytes` if it is smaller. Returns `false` and changes nothing if
+    /// that exceeds the limit. The budget's only reservation may have any size.
+    pub(crate) fn try_grow_to(&mut self, bytes: usize) -> bool {
+        let more = bytes.saturating_sub(self.bytes);
+        let before = self.budget.used.fetch_add(more, Ordering::AcqRel);
+        let fits = more == 0 || before == self.bytes || before + more <= self.budget.limit;
+        if fits {
+            self.bytes += more;
+        } else {
+            self.budget.used.fetch_sub(more, Ordering::AcqRel);
+        }
+        fits
+    }
+}
+
 impl Drop for Share {
     fn drop(&mut self) {
         self.budget.used.fetch_sub(self.bytes, Ordering::AcqRel);

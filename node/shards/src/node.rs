@@ -247,10 +247,21 @@ impl Node {
     /// # Errors
     /// Throttled: `broker.produce.in_flight_bytes_max` is reached.
     pub fn reserve_write(&self, bytes: usize) -> Result<Share, Error> {
+        self.writes.try_reserve(bytes).ok_or_else(|| self.writes_throttled())
+    }
+
+    /// Raises a reservation from [`reserve_write`](Self::reserve_write) to at least `bytes`.
+    ///
+    /// # Errors
+    /// Throttled: `broker.produce.in_flight_bytes_max` is reached.
+    pub fn grow_write(&self, share: &mut Share, bytes: usize) -> Result<(), Error> {
+        if share.try_grow_to(bytes) { Ok(()) } else { Err(self.writes_throttled()) }
+    }
+
+    fn writes_throttled(&self) -> Error {
         let options = &self.options.produce;
         let (name, limit) = ("broker.produce.in_flight_bytes_max", options.in_flight_bytes_max);
-        let share = self.writes.try_reserve(bytes);
-        share.ok_or_else(|| Error::throttled(name, limit, options.retry_after_ms))
+        Error::throttled(name, limit, options.retry_after_ms)
     }
 
     /// Returns the time that the cluster's nodes agree on, in milliseconds since 1970. Unlike the

@@ -6,12 +6,12 @@ use kontiki_records::{Compression, Producer};
 use kontiki_state::settings::{CleanupPolicy, Overrides};
 
 use super::exchanges::{bind, bodies, bound, exchange, publication, queue};
-use super::node::{TestNode, node, record, records};
+use super::node::{TestNode, node, node_with, record, records};
 use crate::exchanges::{BindingSpec, BindingTarget, ExchangeKind, Publication};
 use crate::produce::{Data, RecordSet};
 use crate::queues::{Action, NewMessage, Receive, Settle};
 use crate::transactions::unit::{UNIT_BYTES_MAX, Unit, UnitWrite, WriteOutcome};
-use crate::{Code, Error};
+use crate::{Code, Error, Kind, Options};
 
 async fn commit(node: &TestNode, writes: Vec<UnitWrite>) -> Result<Vec<WriteOutcome>, Error> {
     let outcome = node.session.commit_unit(Unit { writes, ..Unit::default() }).await?;
@@ -142,4 +142,23 @@ async fn a_delete_needs_a_current_lease() {
     let delete = || commit(&node, vec![settle(&receipt, Action::Delete)]);
     assert_eq!(delete().await, Ok(vec![WriteOutcome::Done]));
     assert_eq!(delete().await.unwrap_err().code, Code::TRANSACTION_LEASE_ENDED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn memory_is_reserved_before_a_message_is_copied() {
+    let mut options = Options::default();
+    options.produce.in_flight_bytes_max = 1 << 20;
+    let node = node_with(options).await;
+    for name in ["jobs", "out"] {
+        queue(&node, name, &[]).await;
+    }
+    let message = publication("jobs", &"x".repeat(200 << 10));
+    let copied = publish("", vec![Publication { cc: vec!["out".to_owned()], ..message }]);
+    let held = node.broker.node().reserve_write(700 << 10).unwrap();
+    // Planning does not reach the invalid write.
+    let error = commit(&node, vec![copied.clone(), send("none", &["m"])]).await.unwrap_err();
+    assert_eq!(error.kind, Kind::Throttled, "{error}");
+    drop(held);
+    // A unit may exceed the limit if nothing else is in flight.
+    commit(&node, vec![copied; 3]).await.unwrap();
 }

@@ -136,7 +136,7 @@ impl Transactions {
         for part in &parts {
             self.check_participant(part.participant.shard, deadline).await?;
         }
-        let share = self.node.reserve_write(parts.iter().map(Part::bytes).sum())?;
+        self.node.grow_write(&mut plan.share, parts.iter().map(Part::bytes).sum())?;
         let (id, deadline_ms) = (self.random_id(coordinator), submission.deadline_ms);
         let key = submission.key.as_ref().map(|(_, claim)| claim.name.clone());
         let attempt = Attempt { id, goal, key, deadline, deadline_ms, parts };
@@ -148,7 +148,7 @@ impl Transactions {
         } else {
             let (service, guard) = (Arc::clone(self), self.node.shutdown_guard());
             let protocol = async move {
-                let _held = (share, guard);
+                let _guard = guard;
                 let result = Box::pin(attempt.run(&service)).await;
                 service.conclude(&plan, count, goal, result)
             };

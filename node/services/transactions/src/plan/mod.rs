@@ -17,7 +17,7 @@ mod subject;
 
 use bytes::Bytes;
 use kontiki_queues::staging::unknown_queue;
-use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation, Share};
 use kontiki_state::partition::BatchHeader;
 use kontiki_state::queue::Action;
 use kontiki_state::transaction::Write;
@@ -48,6 +48,8 @@ pub(crate) struct Plan {
     /// The writes, of which those to one partition or queue must stay in this order. Empty if all
     /// messages are unroutable.
     pub writes: Vec<PlannedWrite>,
+    /// The memory that is reserved for the writes.
+    pub share: Share,
     /// One entry for each of `writes`.
     summaries: Vec<(Subject, Summary)>,
     /// For each write of the unit, its outcome before any result is added.
@@ -74,7 +76,7 @@ struct Origin {
 /// # Errors
 /// A write is invalid, its target does not exist, or it exceeds a limit of the unit or a send rate.
 pub(crate) async fn plan(service: &Transactions, writes: Vec<UnitWrite>) -> Result<Plan, Error> {
-    let mut planner = Planner::new(service);
+    let mut planner = Planner::new(service, service.node.reserve_write(0)?);
     for write in writes {
         planner.add(write).await?;
     }

@@ -9,7 +9,7 @@ use kontiki_log::produce::Data;
 use kontiki_queues::exchanges::{Publication, PublishOutcome};
 use kontiki_queues::staging::{bytes_of, check_count, destination, unknown_queue};
 use kontiki_queues::{NewMessage, Settle};
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, Share};
 use kontiki_state::catalog::host;
 use kontiki_state::group::{Expected, StageOffsets};
 use kontiki_state::queue::{Action, StageSettle};
@@ -34,6 +34,7 @@ pub(super) struct Planner<'a> {
     service: &'a Transactions,
     deadline: Instant,
     size: UnitSize,
+    share: Share,
     /// Messages are encoded last, so that an oversized unit is refused before they are copied.
     pending: BTreeMap<TopicId, PendingMessages>,
     /// The queue, offset and lease of each settlement.
@@ -43,11 +44,12 @@ pub(super) struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn new(service: &'a Transactions) -> Self {
+    pub(super) fn new(service: &'a Transactions, share: Share) -> Self {
         Self {
             service,
             deadline: service.node.default_deadline(),
             size: UnitSize::default(),
+            share,
             pending: BTreeMap::new(),
             leases: BTreeSet::new(),
             planned: Vec::new(),
@@ -99,7 +101,13 @@ impl<'a> Planner<'a> {
         // stable, so the batches of one write keep their order.
         self.planned.sort_by_key(|(planned, _)| planned.source);
         let (writes, summaries) = self.planned.into_iter().unzip();
-        Ok(Plan { writes, summaries, empty_outcomes: self.empty_outcomes })
+        Ok(Plan { writes, summaries, empty_outcomes: self.empty_outcomes, share: self.share })
+    }
+
+    /// Counts items toward the unit's limits, and reserves their memory before they are copied.
+    fn count(&mut self, items: usize, bytes: usize) -> Result<(), Error> {
+        self.size.add(items, bytes)?;
+        self.service.node.grow_write(&mut self.share, self.size.memory())
     }
 
     fn encode(&mut self, pending: PendingMessages) -> Result<(), Error> {
@@ -126,7 +134,7 @@ impl<'a> Planner<'a> {
         data: Data,
     ) -> Result<(TopicId, PlannedWrite, Summary), Error> {
         let bytes = data.bytes();
-        self.size.add(0, bytes)?;
+        self.count(0, bytes)?;
         let (location, header, payload) = self.service.log.build_batch(&topic, partition, data)?;
         if header.producer.is_some() || header.attributes.transactional {
             let detail = "a record batch in a unit of work cannot be transactional or have a \
@@ -134,14 +142,14 @@ impl<'a> Planner<'a> {
             return Err(Error::new(Kind::Invalid, Code::INVALID_BATCH, detail));
         }
         // A topic's compression setting can enlarge the batch.
-        self.size.add(0, payload.len().saturating_sub(bytes))?;
+        self.count(0, payload.len().saturating_sub(bytes))?;
         let planned = append(&self.service.node, source, location, header, payload);
         Ok((location.topic, planned, Summary::Records { topic, header }))
     }
 
     fn send(&mut self, write: usize, queue: &str, messages: Vec<NewMessage>) -> Result<(), Error> {
         check_count("messages", messages.len())?;
-        self.size.add(messages.len(), messages.iter().map(bytes_of).sum())?;
+        self.count(messages.len(), messages.iter().map(bytes_of).sum())?;
         let (location, _) = self.service.queues.queue(queue)?;
         let pending = self.pending_for(location.topic).ok_or_else(|| unknown_queue(queue))?;
         for (at, message) in messages.into_iter().enumerate() {
@@ -165,7 +173,7 @@ impl<'a> Planner<'a> {
             let routed = router.route(at, &mut publication).await?;
             // An unroutable message counts once, so that the work of routing is bounded too.
             let copies = routed.len().max(1);
-            self.size.add(copies, bytes_of(&publication.message).saturating_mul(copies))?;
+            self.count(copies, bytes_of(&publication.message).saturating_mul(copies))?;
             let mut is_routed = false;
             for topic in routed {
                 let Some(pending) = self.pending_for(topic) else { continue };
@@ -198,7 +206,7 @@ impl<'a> Planner<'a> {
         let (location, mut settlements, reasons) =
             self.service.queues.parse_settlements(name, all)?;
         let texts: usize = reasons.iter().map(|it| it.class.len() + it.error.len()).sum();
-        self.size.add(settlements.len(), settlements.len() * INPUT_BYTES + texts)?;
+        self.count(settlements.len(), settlements.len() * INPUT_BYTES + texts)?;
         let queue = location.partition;
         for (at, settlement) in settlements.iter_mut().enumerate() {
             let about = |error: Error| error.about(format_args!("settlements[{at}]"));
@@ -225,7 +233,7 @@ impl<'a> Planner<'a> {
             return Err(Error::invalid("the number of offsets", 0, "1 or more"));
         }
         let bytes = offsets.iter().map(|(offset, _)| INPUT_BYTES + offset.metadata.len()).sum();
-        self.size.add(offsets.len(), bytes)?;
+        self.count(offsets.len(), bytes)?;
         let (offsets, expected): (Vec<Offset>, Vec<Expected>) = offsets.into_iter().unzip();
         let validated = self.service.groups.validate_transactional(&group, by, offsets).await?;
         let commits = validated.offsets.into_iter().collect::<Result<Vec<_>, Error>>()?;

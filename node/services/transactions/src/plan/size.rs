@@ -1,5 +1,6 @@
 //! The limits on the size of a unit of work.
 
+use kontiki_queues::NewMessage;
 use kontiki_shards::{Code, Error, Kind};
 
 use crate::unit::UNIT_BYTES_MAX;
@@ -24,6 +25,11 @@ impl UnitSize {
         self.bytes = self.bytes.saturating_add(bytes);
         check(self.bytes, UNIT_BYTES_MAX, "bytes (each copy of a published message counts)")?;
         check(self.items, ITEMS_MAX, "message copies, settlements and offsets")
+    }
+
+    /// Estimates the memory that the writes need. Even the copy of an empty message needs some.
+    pub(super) fn memory(&self) -> usize {
+        self.bytes + self.items * size_of::<NewMessage>()
     }
 
     pub(super) fn add_shard_write(&mut self) -> Result<(), Error> {
