@@ -10,6 +10,7 @@ pub use crate::limits::check_count;
 pub use crate::lookup::{Destination, destination, unknown_queue};
 pub use crate::message::{BATCH_BYTES, bytes_of};
 use crate::message::{NewMessage, SendOutcome};
+pub use crate::rates::RateDemand;
 use crate::send;
 use crate::state::Queues;
 
@@ -21,16 +22,34 @@ impl Destination {
     pub fn check(&self, message: &NewMessage) -> Result<(), Error> {
         self.settings.as_deref().map_or(Ok(()), |settings| send::check(message, settings))
     }
+
+    /// Returns the demand of all messages that a unit of work has for this destination; `None` if
+    /// it has no `send_rate_max`.
+    ///
+    /// # Errors
+    /// There are more messages than both the rate and a plain send allow.
+    pub fn rate_demand(&self, messages: &[NewMessage]) -> Result<Option<RateDemand>, Error> {
+        let Some(settings) = &self.settings else { return Ok(None) };
+        RateDemand::of(self.location.partition, settings, messages)
+    }
 }
 
 impl Queues {
-    /// Counts all messages that one request has for a destination toward its `send_rate_max`.
+    /// Counts all demands toward their `send_rate_max`, or none.
     ///
     /// # Errors
-    /// The limit was already reached in this second.
-    pub fn take_send_rate(&self, to: &Destination, messages: &[NewMessage]) -> Result<(), Error> {
-        let Some(settings) = &to.settings else { return Ok(()) };
-        self.rates.take(to.location.partition, settings, messages, self.node.time_ms())
+    /// A limit is reached in this second. The error comes with the index of its demand.
+    pub fn take_send_rates(
+        &self,
+        demands: &[RateDemand],
+        now_ms: i64,
+    ) -> Result<(), (usize, Error)> {
+        self.rates.take_all(demands, now_ms)
+    }
+
+    /// Undoes the [`take_send_rates`](Self::take_send_rates) at `taken_ms`.
+    pub fn refund_send_rates(&self, demands: &[RateDemand], taken_ms: i64) {
+        self.rates.refund(demands, taken_ms);
     }
 
     /// Encodes messages as one batch for a queue. Returns the command and its payload.

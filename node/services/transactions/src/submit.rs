@@ -137,6 +137,7 @@ impl Transactions {
             self.check_participant(part.participant.shard, deadline).await?;
         }
         self.node.grow_write(&mut plan.share, parts.iter().map(Part::bytes).sum())?;
+        plan.rates.take(self)?;
         let (id, deadline_ms) = (self.random_id(coordinator), submission.deadline_ms);
         let key = submission.key.as_ref().map(|(_, claim)| claim.name.clone());
         let attempt = Attempt { id, goal, key, deadline, deadline_ms, parts };
@@ -165,6 +166,9 @@ impl Transactions {
         goal: Goal,
         result: Result<Outputs, Failure>,
     ) -> Result<Vec<WriteOutcome>, Error> {
+        if result.as_ref().is_err_and(|failure| failure.error.kind != Kind::Unknown) {
+            plan.rates.refund(self);
+        }
         let outputs = result.map_err(|Failure { error, planned }| match planned {
             Some(planned) => plan.describe(planned, error),
             None => error,

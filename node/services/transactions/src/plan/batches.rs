@@ -7,6 +7,7 @@ use kontiki_shards::{Error, Node, PartitionLocation};
 use kontiki_state::partition::{Append, BatchHeader};
 use kontiki_state::transaction::Write;
 
+use super::rates::Rates;
 use super::subject::{Subject, Target};
 use super::{Origin, PlannedWrite, Summary};
 use crate::Transactions;
@@ -34,6 +35,16 @@ impl PendingMessages {
         Ok(())
     }
 
+    /// Adds the messages to `rates` if their queue has a rate limit.
+    pub(super) fn add_demand(&self, rates: &mut Rates) -> Result<(), Error> {
+        let subject = || subject(&self.to, &self.origins);
+        let demand = self.to.rate_demand(&self.messages).map_err(|error| error.about(subject()))?;
+        if let Some(demand) = demand {
+            rates.push(demand, subject());
+        }
+        Ok(())
+    }
+
     /// Encodes the messages, and passes each batch to `add`.
     pub(super) fn encode(
         self,
@@ -41,9 +52,6 @@ impl PendingMessages {
         mut add: impl FnMut(PlannedWrite, Subject, Summary) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let Self { to, messages, origins } = self;
-        // All batches count as one send. Otherwise the first could use up the rate on every retry.
-        let taken = service.queues.take_send_rate(&to, &messages);
-        taken.map_err(|error| error.about(subject(&to, &origins)))?;
         let options = &service.node.options.produce;
         let bytes_max = to.bytes_max.min(options.decompressed_bytes_max as usize);
         let messages_max = MESSAGES_MAX.min(options.records_max as usize);

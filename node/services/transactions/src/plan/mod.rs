@@ -6,12 +6,14 @@
 //! | `planner` | validates and routes each write |
 //! | `batches` | merges the messages for one queue or stream into batches |
 //! | `size` | the limits of a unit |
+//! | `rates` | the send rates that a unit uses |
 //! | `subject` | names a write in errors |
 //! | `outcomes` | the results and metrics of a committed unit |
 
 mod batches;
 mod outcomes;
 mod planner;
+mod rates;
 mod size;
 mod subject;
 
@@ -24,6 +26,7 @@ use kontiki_state::transaction::Write;
 use kontiki_storage::id::ShardId;
 
 use self::planner::Planner;
+use self::rates::Rates;
 use self::subject::{Subject, Target};
 use crate::Transactions;
 use crate::unit::{UnitWrite, WriteOutcome};
@@ -50,6 +53,8 @@ pub(crate) struct Plan {
     pub writes: Vec<PlannedWrite>,
     /// The memory that is reserved for the writes.
     pub share: Share,
+    /// The send rates, which the caller takes before it proposes the writes.
+    pub rates: Rates,
     /// One entry for each of `writes`.
     summaries: Vec<(Subject, Summary)>,
     /// For each write of the unit, its outcome before any result is added.
@@ -74,7 +79,7 @@ struct Origin {
 /// Plans the writes of a unit of work.
 ///
 /// # Errors
-/// A write is invalid, its target does not exist, or it exceeds a limit of the unit or a send rate.
+/// A write is invalid, its target does not exist, or it exceeds a limit of the unit or the node.
 pub(crate) async fn plan(service: &Transactions, writes: Vec<UnitWrite>) -> Result<Plan, Error> {
     let mut planner = Planner::new(service, service.node.reserve_write(0)?);
     for write in writes {

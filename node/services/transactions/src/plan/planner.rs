@@ -18,6 +18,7 @@ use kontiki_storage::id::{PartitionId, TopicId};
 use tokio::time::Instant;
 
 use super::batches::{PendingMessages, append};
+use super::rates::Rates;
 use super::size::UnitSize;
 use super::subject::Subject;
 use super::{Origin, Plan, PlannedWrite, Summary};
@@ -94,14 +95,23 @@ impl<'a> Planner<'a> {
 
     /// Encodes the unit's messages, and returns the plan.
     pub(super) fn finish(mut self) -> Result<Plan, Error> {
+        // Only the messages for topics are encoded earlier, and topics have no rate limit.
+        let mut rates = Rates::default();
         while let Some((_, pending)) = self.pending.pop_first() {
+            pending.add_demand(&mut rates)?;
             self.encode(pending)?;
         }
         // A shard then refuses the earliest of its writes that it cannot accept. The sort is
         // stable, so the batches of one write keep their order.
         self.planned.sort_by_key(|(planned, _)| planned.source);
         let (writes, summaries) = self.planned.into_iter().unzip();
-        Ok(Plan { writes, summaries, empty_outcomes: self.empty_outcomes, share: self.share })
+        Ok(Plan {
+            writes,
+            summaries,
+            empty_outcomes: self.empty_outcomes,
+            share: self.share,
+            rates,
+        })
     }
 
     /// Counts items toward the unit's limits, and reserves their memory before they are copied.
