@@ -49,7 +49,17 @@ async fn stage(node: &TestNode, validated: ValidatedOffsets) -> Option<Rejection
     let offsets = offsets.into_iter().flatten().map(|one| (one, Expected::Any)).collect();
     let stage = StageOffsets { group: "billing".to_owned(), version, offsets, exclusive: true };
     let writes = vec![Write::Offsets(stage)];
-    apply(node, Step::Stage { id: id(), deadline_ms: DEADLINE_MS, piece: Some(0), writes }).await
+    apply(
+        node,
+        Step::Stage {
+            id: id(),
+            deadline_ms: DEADLINE_MS,
+            piece: Some(0),
+            writes,
+            staged_bytes_max: None,
+        },
+    )
+    .await
 }
 
 async fn stage_as(node: &TestNode, by: Committer, at: &[u32]) {

@@ -349,7 +349,13 @@ impl Transactions {
         shard: ShardId,
         writes: Vec<Write>,
     ) -> Result<(), Error> {
-        let steps = [Step::Stage { id: row.id, deadline_ms: row.deadline_ms, piece: None, writes }];
+        let steps = [Step::Stage {
+            id: row.id,
+            deadline_ms: row.deadline_ms,
+            piece: None,
+            writes,
+            staged_bytes_max: None,
+        }];
         let (deadline, wait_until) =
             (self.node.default_deadline(), Instant::now() + CONTENTION_WAIT);
         loop {

@@ -232,8 +232,10 @@ impl Attempt {
         pieces: Vec<Piece>,
     ) -> Result<(), (Failure, bool)> {
         let (id, deadline_ms) = (self.id, self.deadline_ms);
+        let staged_bytes_max = Some(service.node.options.transactions.staged_bytes_max);
         for (number, Piece { writes, payloads, planned, .. }) in (0_u32..).zip(pieces) {
-            let stage = Step::Stage { id, deadline_ms, piece: Some(number), writes };
+            let stage =
+                Step::Stage { id, deadline_ms, piece: Some(number), writes, staged_bytes_max };
             let steps = begin.take().into_iter().chain([stage]).collect();
             let (failure, may_exist) =
                 match service.propose(shard, steps, payloads, None, self.deadline).await {

@@ -31,7 +31,7 @@ impl Code {
     pub const KEY_COMMITTED: Self = Self(307);
     /// The idempotency key was committed with a different fingerprint.
     pub const FINGERPRINT_MISMATCH: Self = Self(308);
-    /// A limit on transactions, idempotency keys or transactional ids is reached.
+    /// A limit on transactions, staged bytes, idempotency keys or transactional ids is reached.
     pub const TRANSACTION_LIMIT: Self = Self(309);
     /// A newer producer uses the transactional id, or the producer's transaction timed out.
     pub const TRANSACTION_FENCED: Self = Self(310);

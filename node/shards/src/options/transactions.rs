@@ -23,6 +23,10 @@ pub struct TransactionOptions {
     /// Maximum number of Kafka transactional ids in one shard. New ones are throttled until others
     /// expire. At least 1; default 100,000.
     pub ids_max: u64,
+    /// Maximum size of the records and messages that unfinished units of work, including prepared
+    /// ones, have staged in one shard; further ones are throttled. At least 67,108,864 (64 MiB),
+    /// which holds the largest unit; default 1,073,741,824 (1 GiB).
+    pub staged_bytes_max: u64,
     /// Longest timeout that a Kafka producer or a unit of work may request. 1,000 ..= 604,800,000;
     /// default 900,000 (15 minutes).
     pub timeout_ms_max: u64,
@@ -47,6 +51,7 @@ impl Default for TransactionOptions {
             prepared_max: 1_000,
             keys_max: 10_000_000,
             ids_max: 100_000,
+            staged_bytes_max: 1 << 30,
             timeout_ms_max: 900_000,
             key_retention_ms: DAY_MS,
             key_retention_ms_max: 30 * DAY_MS,
@@ -58,13 +63,14 @@ impl Default for TransactionOptions {
 
 impl TransactionOptions {
     /// Returns the name, value, minimum and maximum of each setting.
-    pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 9] {
+    pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 10] {
         let retention_max = self.key_retention_ms_max;
         [
             ("transactions.open_max", self.open_max, 1, 1_000_000),
             ("transactions.prepared_max", self.prepared_max, 0, 1_000_000),
             ("transactions.keys_max", self.keys_max, 1, u64::MAX),
             ("transactions.ids_max", self.ids_max, 1, u64::MAX),
+            ("transactions.staged_bytes_max", self.staged_bytes_max, 64 << 20, u64::MAX),
             ("transactions.timeout_ms_max", self.timeout_ms_max, 1_000, 7 * DAY_MS),
             ("transactions.key_retention_ms_max", retention_max, 1_000, RETENTION_MS_MAX),
             ("transactions.key_retention_ms", self.key_retention_ms, 1_000, retention_max),

@@ -86,6 +86,9 @@ pub enum Step {
         /// The writes.
         #[n(3)]
         writes: Vec<Write>,
+        /// For a unit of work, the maximum size of all staged batches on the shard.
+        #[n(4)]
+        staged_bytes_max: Option<u64>,
     },
     /// Coordinator: removes the deadline from a fully staged unit of work.
     #[n(3)]

@@ -51,7 +51,14 @@ impl<'a> Writer<'a> {
         let producer =
             ProducerIdentity { id: ProducerId(self.producer.into()), epoch: ProducerEpoch(0) };
         let (id, writes) = (self.id(), vec![Write::Open { partition, producer }]);
-        self.apply(Step::Stage { id, deadline_ms: DEADLINE_MS, piece: None, writes }).await;
+        self.apply(Step::Stage {
+            id,
+            deadline_ms: DEADLINE_MS,
+            piece: None,
+            writes,
+            staged_bytes_max: None,
+        })
+        .await;
 
         let mut builder = BatchBuilder::new(Limits::default());
         for Record { key, value, timestamp_ms, .. } in &records {

@@ -73,7 +73,8 @@ async fn propose_first(pipeline: &Pipeline, receipt: &str, count: usize) {
     let (participants, key) =
         ([COORDINATOR, OTHER].map(participant).to_vec(), pipeline.key.clone());
     let begin = Step::Begin { id, deadline_ms, participants, key: Some(key), open_max: 10 };
-    let stage = |writes| Step::Stage { id, deadline_ms, piece: Some(0), writes };
+    let stage =
+        |writes| Step::Stage { id, deadline_ms, piece: Some(0), writes, staged_bytes_max: None };
     let decide = Step::Decide { id, decision, by: Decider::Proposer };
     let finish = |phase| Step::Finish { id, deadline_ms, decision, phase };
     let (own, other) = (Box::pin(own_part(pipeline)).await, other_part(pipeline, receipt));

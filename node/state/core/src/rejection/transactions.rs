@@ -130,6 +130,9 @@ pub enum TransactionLimit {
     /// Open Kafka transactions in one partition.
     #[n(4)]
     OpenInPartition,
+    /// Bytes of the staged batches of units of work.
+    #[n(5)]
+    StagedBytes,
 }
 
 impl TransactionLimit {
@@ -139,6 +142,11 @@ impl TransactionLimit {
             Self::Prepared => ("prepared units of work", "prepared_max", "commit or abort some"),
             Self::Keys => ("idempotency keys", "keys_max", "keep keys for a shorter time"),
             Self::TransactionalIds => ("transactional ids", "ids_max", "reuse transactional ids"),
+            Self::StagedBytes => (
+                "staged bytes",
+                "staged_bytes_max",
+                "commit or abort prepared units of work, retry",
+            ),
             Self::OpenInPartition => {
                 return format!("the partition has {limit} open transactions, its limit: retry");
             }

@@ -24,7 +24,13 @@ impl Fixture {
             panic!()
         };
         let writes = vec![open(LOG, producer)];
-        self.ok(Step::Stage { id, deadline_ms: row.deadline_ms, piece: None, writes });
+        self.ok(Step::Stage {
+            id,
+            deadline_ms: row.deadline_ms,
+            piece: None,
+            writes,
+            staged_bytes_max: None,
+        });
         self.append(producer, 0, bytes).unwrap();
     }
 

@@ -354,7 +354,7 @@ fn begin(id: TransactionId) -> Step {
 }
 
 fn stage(id: TransactionId, piece: u32, writes: Vec<Write>) -> Step {
-    Step::Stage { id, deadline_ms: DEADLINE_MS, piece: Some(piece), writes }
+    Step::Stage { id, deadline_ms: DEADLINE_MS, piece: Some(piece), writes, staged_bytes_max: None }
 }
 
 fn prepare(id: TransactionId) -> Step {
@@ -380,7 +380,7 @@ fn enlist(name: &str, producer: ProducerIdentity, begin: Option<TransactionId>) 
 }
 
 fn stage_kafka(id: TransactionId, writes: Vec<Write>) -> Step {
-    Step::Stage { id, deadline_ms: DEADLINE_MS, piece: None, writes }
+    Step::Stage { id, deadline_ms: DEADLINE_MS, piece: None, writes, staged_bytes_max: None }
 }
 
 fn open(partition: PartitionId, producer: ProducerIdentity) -> Write {

@@ -317,3 +317,23 @@ fn only_commands_without_execute_are_retried() {
     assert_eq!(execute.consumer_wakeup(), Some(queue::ConsumerWakeup::Messages(QUEUE)));
     assert_eq!(stage.consumer_wakeup(), None);
 }
+
+#[test]
+fn staged_bytes_are_limited_until_a_unit_finishes() {
+    let mut fixture = Fixture::new();
+    let limited = |number, writes| Step::Stage {
+        id: id(number),
+        deadline_ms: DEADLINE_MS,
+        piece: Some(0),
+        writes,
+        staged_bytes_max: Some(200),
+    };
+    let first = limited(1, vec![send(BYTES), produce(LOG, BYTES)]);
+    fixture.ok(first.clone());
+    fixture.ok(first);
+    let second = limited(2, vec![send(BYTES)]);
+    fixture.refuses(second.clone(), Refused::Limit(TransactionLimit::StagedBytes, 200));
+    fixture.ok(limited(3, vec![key("k")]));
+    fixture.ok(finish(id(1), Abort, Phase::All));
+    fixture.ok(second);
+}

@@ -102,8 +102,8 @@ impl Machine<'_> {
             Step::Begin { id, deadline_ms, ref participants, ref key, open_max } => {
                 row(self.begin(id, deadline_ms, participants, key.clone(), open_max)?)
             }
-            Step::Stage { id, deadline_ms, piece, ref writes } => {
-                self.stage(id, deadline_ms, piece, writes)?;
+            Step::Stage { id, deadline_ms, piece, ref writes, staged_bytes_max } => {
+                self.stage(id, deadline_ms, piece, writes, staged_bytes_max)?;
                 StepReply::Done
             }
             Step::Prepare { id, retention_ms, prepared_max } => {

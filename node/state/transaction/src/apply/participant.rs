@@ -5,7 +5,7 @@ use std::mem::take;
 use kontiki_partition::transaction as partition;
 use kontiki_state_core::apply::ApplyError;
 use kontiki_state_core::mutant::{self, Mutant};
-use kontiki_state_core::rejection::{Rejection, TransactionRejection};
+use kontiki_state_core::rejection::{Rejection, TransactionLimit, TransactionRejection};
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 use kontiki_storage::key::transaction as keys;
@@ -36,6 +36,7 @@ impl Machine<'_> {
         deadline_ms: i64,
         piece: Option<u32>,
         writes: &[Write],
+        staged_bytes_max: Option<u64>,
     ) -> Result<(), StepError> {
         // A stub is kept until the deadline, so one of these checks refuses any delayed write.
         if self.now_ms() >= deadline_ms {
@@ -53,6 +54,7 @@ impl Machine<'_> {
                 return Err(Rejection::invalid("piece", piece, &part.pieces.to_string()).into());
             }
             Some(_) => {
+                self.check_staged_bytes(writes, staged_bytes_max.unwrap_or(u64::MAX))?;
                 let staged = self.stage_unit(id, writes, part.writes.len(), Payloads::Staged)?;
                 part.writes.extend(staged);
                 part.pieces += 1;
@@ -85,6 +87,19 @@ impl Machine<'_> {
         }
         self.put(row_key, &part);
         Ok(part.results)
+    }
+
+    fn check_staged_bytes(&mut self, writes: &[Write], max: u64) -> Result<(), ApplyError> {
+        let size = |write: &Write| match write {
+            Write::Produce { append, .. } => u64::from(append.header.bytes),
+            Write::Send(enqueue) => u64::from(enqueue.header.bytes),
+            Write::Settle(_) | Write::Offsets(_) | Write::Key(_) | Write::Open { .. } => 0,
+        };
+        let bytes: u64 = writes.iter().map(size).sum();
+        if bytes > 0 && self.totals()?.staged_bytes.saturating_add(bytes) > max {
+            return Err(TransactionRejection::Limit(TransactionLimit::StagedBytes, max).into());
+        }
+        Ok(())
     }
 
     /// Stages all `writes` or none. The unit already has `earlier` writes on this shard.
