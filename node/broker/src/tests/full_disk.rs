@@ -5,7 +5,8 @@ use std::time::Duration;
 use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::{Device, Disk};
 
-use super::node::{BEGIN_MS, TestNode, eventually, node, record, records};
+use super::node::{BEGIN_MS, TestNode, eventually, node, node_with_raft, record, records};
+use super::transactions::pipeline::keyed;
 use crate::{Code, testing};
 
 impl TestNode {
@@ -47,4 +48,20 @@ async fn the_warning_does_not_wait_for_the_next_health_check() {
         tokio::time::sleep(Duration::from_millis(300)).await;
         assert_eq!(broker.warning().is_some(), full);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idempotency_key_needs_as_much_free_space_as_a_record() {
+    // The threshold for commands without payloads is then 0.
+    let raft =
+        kontiki_raft::Options { free_bytes_append_min: 1, ..kontiki_raft::Options::default() };
+    let node = node_with_raft(raft).await;
+    node.create("t", 3, Overrides::default()).await;
+    node.session.commit_unit(keyed("old")).await.expect("the key is stored");
+    node.fill_disk(true);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let error = node.session.commit_unit(keyed("new")).await.unwrap_err();
+    assert_eq!(error.code, Code::DISK_FULL, "{error}");
+    let repeat = node.session.commit_unit(keyed("old")).await.expect("a duplicate is only read");
+    assert!(repeat.duplicate.is_some());
 }

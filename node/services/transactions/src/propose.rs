@@ -28,11 +28,16 @@ impl Transactions {
         &self,
         shard: ShardId,
         steps: Vec<Step>,
-        payloads: Vec<Bytes>,
+        mut payloads: Vec<Bytes>,
         brings: Option<ConsumerWakeup>,
         deadline: Instant,
     ) -> impl Future<Output = Result<Reply, Error>> + Send + use<> {
         let command = Command { steps };
+        // Raft admits commands without payloads on a nearly full disk, because they usually free
+        // space. A key stays for its retention, so an unused payload subjects it to the full check.
+        if payloads.is_empty() && command.claims_key() {
+            payloads.push(Bytes::from_static(&[0]));
+        }
         let retries = if command.is_idempotent() { Retries::Safe } else { Retries::Unsafe };
         let options = ProposeOptions::applied_by(deadline).fail_fast().with_retries(retries);
         let options = ProposeOptions { brings, ..options };

@@ -24,6 +24,17 @@ impl Command {
         !self.steps.iter().any(|step| matches!(step, Step::Execute { .. }))
     }
 
+    /// Whether the command claims an idempotency key.
+    #[must_use]
+    pub fn claims_key(&self) -> bool {
+        self.steps.iter().any(|step| {
+            let (Step::Execute { writes, .. } | Step::Stage { writes, .. }) = step else {
+                return false;
+            };
+            writes.iter().any(|write| matches!(write, Write::Key(_)))
+        })
+    }
+
     /// Returns the first queue to which this command sends messages directly, if there is one.
     #[must_use]
     pub fn consumer_wakeup(&self) -> Option<ConsumerWakeup> {
