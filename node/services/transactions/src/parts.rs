@@ -17,6 +17,9 @@ const PIECE_BYTES_MAX: usize = 2 << 20;
 /// Maximum number of writes in a piece. It bounds the time to check them, and keeps the index of a
 /// payload within 16 bits.
 const PIECE_WRITES_MAX: usize = 1_024;
+/// Maximum number of settlements and offsets in a piece, unless it has only one write. Staging each
+/// adds a row to the shard's write batch, which the read of every later offset searches.
+const PIECE_INPUTS_MAX: usize = 4_096;
 
 /// The writes of one `Stage` or `Execute` step.
 #[derive(Debug, Default)]
@@ -28,6 +31,8 @@ pub(crate) struct Piece {
     pub(crate) planned: Vec<Option<usize>>,
     /// The size of the encoded writes and their payloads.
     bytes: usize,
+    /// The number of settlements and offsets.
+    inputs: usize,
 }
 
 /// The writes of a unit of work to one shard.
@@ -68,8 +73,15 @@ impl Part {
             self.brings.get_or_insert(ConsumerWakeup::Unblocked(settle.queue));
         }
         let bytes = codec::encode(0, &write).len() + payload.as_ref().map_or(0, Bytes::len);
+        let inputs = match &write {
+            Write::Settle(settle) => settle.settlements.len(),
+            Write::Offsets(stage) => stage.offsets.len(),
+            Write::Produce { .. } | Write::Send(_) | Write::Key(_) | Write::Open { .. } => 0,
+        };
         let has_room = |piece: &Piece| {
-            piece.writes.len() < PIECE_WRITES_MAX && piece.bytes + bytes <= PIECE_BYTES_MAX
+            piece.writes.len() < PIECE_WRITES_MAX
+                && piece.bytes + bytes <= PIECE_BYTES_MAX
+                && piece.inputs + inputs <= PIECE_INPUTS_MAX
         };
         if !self.pieces.last().is_some_and(has_room) {
             self.pieces.push(Piece::default());
@@ -85,6 +97,7 @@ impl Part {
         piece.payloads.extend(payload);
         piece.planned.push(planned);
         piece.bytes += bytes;
+        piece.inputs += inputs;
     }
 }
 

@@ -243,6 +243,7 @@ impl<'a> Planner<'a> {
             return Err(Error::invalid("the number of offsets", 0, "1 or more"));
         }
         let bytes = offsets.iter().map(|(offset, _)| INPUT_BYTES + offset.metadata.len()).sum();
+        self.size.add_offsets(offsets.len())?;
         self.count(offsets.len(), bytes)?;
         let (offsets, expected): (Vec<Offset>, Vec<Expected>) = offsets.into_iter().unzip();
         let validated = self.service.groups.validate_transactional(&group, by, offsets).await?;

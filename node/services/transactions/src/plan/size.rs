@@ -7,6 +7,9 @@ use crate::unit::UNIT_BYTES_MAX;
 
 /// Maximum number of message copies, settlements and offsets in a unit of work.
 const ITEMS_MAX: usize = 200_000;
+/// Maximum number of offsets in a unit of work. A shard reads each one through its write batch, in
+/// time that grows with the square of their number.
+const OFFSETS_MAX: usize = 10_000;
 /// Maximum number of shard writes in a unit of work. Each is a row while the unit is staged.
 const SHARD_WRITES_MAX: usize = 4_096;
 
@@ -15,6 +18,7 @@ const SHARD_WRITES_MAX: usize = 4_096;
 pub(super) struct UnitSize {
     bytes: usize,
     items: usize,
+    offsets: usize,
     shard_writes: usize,
 }
 
@@ -30,6 +34,12 @@ impl UnitSize {
     /// Estimates the memory that the writes need. Even the copy of an empty message needs some.
     pub(super) fn memory(&self) -> usize {
         self.bytes + self.items * size_of::<NewMessage>()
+    }
+
+    /// Counts offsets toward their own limit, in addition to [`add`](Self::add).
+    pub(super) fn add_offsets(&mut self, count: usize) -> Result<(), Error> {
+        self.offsets = self.offsets.saturating_add(count);
+        check(self.offsets, OFFSETS_MAX, "offsets")
     }
 
     pub(super) fn add_shard_write(&mut self) -> Result<(), Error> {
@@ -57,12 +67,14 @@ mod tests {
         let full = || {
             let mut size = UnitSize::default();
             size.add(ITEMS_MAX, UNIT_BYTES_MAX).unwrap();
+            size.add_offsets(OFFSETS_MAX).unwrap();
             (0..SHARD_WRITES_MAX).try_for_each(|_| size.add_shard_write()).unwrap();
             size
         };
         for (result, limit) in [
             (full().add(0, 1), "33554432 bytes"),
             (full().add(1, 0), "200000 message copies"),
+            (full().add_offsets(1), "10000 offsets"),
             (full().add_shard_write(), "4096 batches"),
         ] {
             let error = result.unwrap_err();

@@ -1,5 +1,7 @@
 //! Tests of units of work: atomicity, repeated and delayed steps, decisions, keys and limits.
 
+use kontiki_storage::batch::Op;
+
 use super::*;
 use crate::rejection::TransactionLimit;
 use crate::transaction::{KeyState, WRITES_MAX};
@@ -336,4 +338,24 @@ fn staged_bytes_are_limited_until_a_unit_finishes() {
     fixture.ok(limited(3, vec![key("k")]));
     fixture.ok(finish(id(1), Abort, Phase::All));
     fixture.ok(second);
+}
+
+/// Each read searches the write batch, so reads after the messages' rows would take quadratic time.
+#[test]
+fn a_commit_reads_its_staged_rows_before_it_stores_any_message() {
+    let mut fixture = Fixture::new();
+    fixture.ok(stage(id(1), 0, vec![send(BYTES), send(BYTES), offset(0, 42)]));
+    fixture.shard.write();
+    fixture.ok(finish(id(1), Commit, Phase::All));
+    let (space, ops) = (fixture.shard.space, fixture.shard.batch.ops());
+    let place = |row_key: &[u8]| {
+        let changes = |op: &Op| match op {
+            Op::Put { key, .. } | Op::Delete { key, .. } => key.as_ref() == row_key,
+            Op::DeleteRange { .. } => false,
+        };
+        ops.iter().position(changes).expect("the commit changes the row")
+    };
+    let stored = place(&key::batch(space, QUEUE, Offset(0)));
+    assert!(place(&key::batch(space, PartitionId(0), Offset(1))) < stored);
+    assert!(place(&key::group::pending(space, GROUP, position(0).topic, 0)) < stored);
 }

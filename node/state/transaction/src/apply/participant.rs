@@ -25,8 +25,7 @@ impl Machine<'_> {
     ) -> Result<Vec<WriteResult>, StepError> {
         let writes = self.stage_unit(id, writes, 0, Payloads::InCommand)?;
         let mut part = Part { writes, ..Part::default() };
-        self.finish_outputs(id, &mut part, Decision::Commit)?;
-        self.finish_inputs(id, &mut part, Decision::Commit)?;
+        self.finish_part(id, &mut part, Decision::Commit, Phase::All)?;
         Ok(part.results)
     }
 
@@ -77,10 +76,7 @@ impl Machine<'_> {
             return Ok(part.results);
         }
         let decision = *part.decision.get_or_insert(decision);
-        self.finish_outputs(id, &mut part, decision)?;
-        if phase == Phase::All || decision == Decision::Abort {
-            self.finish_inputs(id, &mut part, decision)?;
-        }
+        self.finish_part(id, &mut part, decision, phase)?;
         if part.is_empty() {
             let expires_ms = self.now_ms().saturating_add(RETRY_WINDOW_MS).max(deadline_ms);
             self.schedule_expiry(&row_key, expires_ms)?;
@@ -192,24 +188,50 @@ impl Machine<'_> {
         }
     }
 
+    /// Finishes the writes of a phase; an abort finishes all. A read searches the write batch,
+    /// so offsets and staged batches, which need reads, precede the rows of messages and
+    /// settlements, which can be many. The order within one command is not observable.
+    fn finish_part(
+        &mut self,
+        id: TransactionId,
+        part: &mut Part,
+        decision: Decision,
+        phase: Phase,
+    ) -> Result<(), Error> {
+        if phase == Phase::Outputs && decision == Decision::Commit {
+            return self.finish_outputs(id, part, decision);
+        }
+        self.finish_offsets(id, part, decision)?;
+        self.finish_outputs(id, part, decision)?;
+        for write in take(&mut part.writes) {
+            self.finish_write(id, &write, decision)?;
+        }
+        Ok(())
+    }
+
     fn finish_outputs(
         &mut self,
         id: TransactionId,
         part: &mut Part,
         decision: Decision,
     ) -> Result<(), Error> {
+        let mut outputs = Vec::new();
         for write in part.writes.iter().filter(|write| write.is_output()) {
+            outputs.push((write, self.take_payload_of(write)?));
+        }
+        for (write, payload) in outputs {
+            let payload = payload.as_ref();
             let is_lost = mutant::is(Mutant::CommitDropsWrite)
                 && decision == Decision::Commit
                 && part.results.is_empty()
                 && self.context.stamp.index.0.is_multiple_of(5);
             if is_lost {
-                self.finish_write(id, write, Decision::Abort)?;
+                self.finish_taken(id, write, payload, Decision::Abort)?;
                 part.results.push(WriteResult::Dropped);
             } else if mutant::is(Mutant::AbortPerformsWrites) {
-                part.results.extend(self.finish_write(id, write, Decision::Commit)?);
+                part.results.extend(self.finish_taken(id, write, payload, Decision::Commit)?);
             } else {
-                part.results.extend(self.finish_write(id, write, decision)?);
+                part.results.extend(self.finish_taken(id, write, payload, decision)?);
             }
         }
         part.writes.retain(|write| !write.is_output());
@@ -219,7 +241,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    fn finish_inputs(
+    fn finish_offsets(
         &mut self,
         id: TransactionId,
         part: &mut Part,
@@ -228,7 +250,11 @@ impl Machine<'_> {
         let offsets = take(&mut part.offsets).into_iter().map(|(group, partitions)| {
             StagedWrite::Offsets { group, partitions: partitions.into_iter().collect() }
         });
-        for write in take(&mut part.writes).into_iter().chain(offsets) {
+        let is_offsets = |write: &StagedWrite| matches!(write, StagedWrite::Offsets { .. });
+        let (own, others): (Vec<_>, Vec<_>) =
+            take(&mut part.writes).into_iter().partition(is_offsets);
+        part.writes = others;
+        for write in own.into_iter().chain(offsets) {
             self.finish_write(id, &write, decision)?;
         }
         Ok(())

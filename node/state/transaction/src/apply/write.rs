@@ -76,24 +76,54 @@ impl Machine<'_> {
         write: &StagedWrite,
         decision: Decision,
     ) -> Result<Option<WriteResult>, Error> {
-        let is_commit = decision == Decision::Commit;
+        let payload = self.take_payload_of(write)?;
+        self.finish_taken(id, write, payload.as_ref(), decision)
+    }
+
+    /// Returns the kept payload of an output, which no row owns afterwards.
+    pub(super) fn take_payload_of(
+        &mut self,
+        write: &StagedWrite,
+    ) -> Result<Option<PayloadRef>, Error> {
         match write {
-            StagedWrite::Produce { append, wall_ms, slot } => {
-                let payload = self.take_payload(append.payload, &append.header, *slot)?;
-                if is_commit {
+            StagedWrite::Produce { append, slot, .. } => {
+                self.take_payload(append.payload, &append.header, *slot).map(Some)
+            }
+            StagedWrite::Send { enqueue, slot, .. } => {
+                self.take_payload(enqueue.payload, &enqueue.header, *slot).map(Some)
+            }
+            StagedWrite::Settle(_) | StagedWrite::Offsets { .. } | StagedWrite::Key { .. } => {
+                Ok(None)
+            }
+        }
+    }
+
+    /// Like [`finish_write`](Self::finish_write), given the result of
+    /// [`take_payload_of`](Self::take_payload_of).
+    pub(super) fn finish_taken(
+        &mut self,
+        id: TransactionId,
+        write: &StagedWrite,
+        payload: Option<&PayloadRef>,
+        decision: Decision,
+    ) -> Result<Option<WriteResult>, Error> {
+        let is_commit = decision == Decision::Commit;
+        let to_commit = payload.filter(|_| is_commit);
+        match write {
+            StagedWrite::Produce { append, wall_ms, .. } => {
+                if let Some(payload) = to_commit {
                     let (partitions, context) = (&mut *self.partitions, self.context.reborrow());
                     let reply =
-                        partition::commit_produce(partitions, context, append, *wall_ms, &payload)?;
+                        partition::commit_produce(partitions, context, append, *wall_ms, payload)?;
                     return Ok(Some(reply.map_or(WriteResult::Dropped, WriteResult::Appended)));
                 }
             }
-            StagedWrite::Send { enqueue, reservation, slot } => {
-                let payload = self.take_payload(enqueue.payload, &enqueue.header, *slot)?;
+            StagedWrite::Send { enqueue, reservation, .. } => {
                 let Self { partitions, queues, context, .. } = self;
                 let context = context.reborrow();
-                if is_commit {
+                if let Some(payload) = to_commit {
                     let reply =
-                        queues.commit_send(partitions, context, enqueue, reservation, &payload)?;
+                        queues.commit_send(partitions, context, enqueue, reservation, payload)?;
                     return Ok(Some(reply.map_or(WriteResult::Dropped, WriteResult::Enqueued)));
                 }
                 queues.abort_send(partitions, context, enqueue.queue, reservation)?;
@@ -143,7 +173,6 @@ impl Machine<'_> {
         Ok(Some(slot))
     }
 
-    /// Returns a kept payload, which no row owns afterwards.
     fn take_payload(
         &mut self,
         index: u16,
