@@ -3,13 +3,11 @@
 //! Only the node that stages an open unit can commit or prepare it. Until that step may have been
 //! applied, every error is therefore definite. After that, an error is [`Kind::Unknown`] unless the
 //! coordinator has confirmed an abort.
-//!
-//! [`Kind::Unknown`]: kontiki_shards::Kind::Unknown
 
 use std::mem::take;
 
 use futures_util::future::{join, try_join_all};
-use kontiki_shards::Error;
+use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::Rejection;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{
@@ -129,14 +127,14 @@ impl Attempt {
             service.propose(id.coordinator(), steps, payloads, part.brings, self.deadline);
         let mut reply = match proposal.await {
             Ok(reply) => reply,
-            Err(error) if may_be_applied(&error) => return Err(self.unknown().into()),
+            Err(error) if may_be_applied(&error) => return Err(self.unknown_execution().into()),
             Err(error) => return Err(error.into()),
         };
         if let Some(refusal) = reply.refusal {
             return Err(Failure::refused(refusal, &planned));
         }
         let Some(StepReply::Finished(results)) = reply.steps.pop() else {
-            return Err(self.unknown().into());
+            return Err(self.unknown_execution().into());
         };
         service.metrics.count(Form::Unit, Outcome::Committed);
         Ok(part.outputs.into_iter().zip(results).collect())
@@ -278,12 +276,25 @@ impl Attempt {
     }
 
     fn unknown(&self) -> Error {
-        let remedy = match (self.goal, &self.key) {
+        outcome_unknown(self.id, self.remedy())
+    }
+
+    /// Omits the id: `Execute` stores no row for it, so it is not found even after a commit.
+    fn unknown_execution(&self) -> Error {
+        let (shard, remedy) = (self.id.coordinator(), self.remedy());
+        let detail = format!(
+            "the outcome of the unit of work is unknown, because shard {shard} did not confirm it \
+             in time: {remedy}"
+        );
+        Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
+    }
+
+    fn remedy(&self) -> &'static str {
+        match (self.goal, &self.key) {
             (Goal::Prepare { .. }, _) => "abort it, or list the prepared units of work to find it",
             (Goal::Commit, Some(_)) => "repeat the unit of work with the same idempotency key",
             (Goal::Commit, None) => "check the result first, or use an idempotency key to retry",
-        };
-        outcome_unknown(self.id, remedy)
+        }
     }
 }
 
@@ -342,5 +353,13 @@ mod tests {
             Failure::refused(refusal, &[None, Some(4)]).planned
         };
         assert_eq!([None, Some(0), Some(1), Some(2)].map(planned), [None, None, Some(4), None]);
+    }
+
+    #[test]
+    fn an_unknown_outcome_names_only_an_id_that_can_be_described() {
+        let (goal, deadline, parts) = (Goal::Commit, Instant::now(), Vec::new());
+        let attempt = Attempt { id: ID, goal, key: None, deadline, deadline_ms: 0, parts };
+        let errors = [attempt.unknown(), attempt.unknown_execution()];
+        assert_eq!(errors.map(|error| error.detail.contains(&ID.to_string())), [true, false]);
     }
 }

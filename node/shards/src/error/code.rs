@@ -13,7 +13,7 @@ impl Code {
         self < Self::INVALID_FIELD
     }
 
-    /// The transaction does not exist, or its outcome has expired.
+    /// No outcome of the transaction is stored; this does not mean that it was aborted.
     pub const UNKNOWN_TRANSACTION: Self = Self(300);
     /// The transaction is already committed or aborted.
     pub const TRANSACTION_DECIDED: Self = Self(301);

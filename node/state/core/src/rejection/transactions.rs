@@ -12,7 +12,10 @@ use crate::transaction::{Decision, ProducerIdentity, TransactionId};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 pub enum TransactionRejection {
     /// The coordinator has no row for the transaction.
-    #[error("transaction {0} does not exist, or its outcome has expired: check the id")]
+    #[error(
+        "transaction {0} has no stored outcome, which does not mean that it was aborted: check the \
+         id, or describe its idempotency key"
+    )]
     #[n(300)]
     Unknown(#[n(0)] TransactionId),
     /// The transaction already has a decision, which the step contradicts or cannot follow.
