@@ -9774,7 +9774,7 @@ pub mod unit_write {
         #[prost(string, tag = "1")]
         pub group: ::prost::alloc::string::String,
         /// The member that commits. The unit fails unless the member has owned each partition since its
-        /// `epoch`. Absent: membership is not checked.
+        /// `epoch`. Required if the group has members.
         #[prost(message, optional, tag = "2")]
         pub member: ::core::option::Option<Member>,
         /// 1 to 10,000 offsets.

@@ -14,6 +14,7 @@ use kontiki_proto::v1::cluster_client::ClusterClient;
 use kontiki_proto::v1::log_client::LogClient;
 use kontiki_proto::v1::queue_client::QueueClient;
 use kontiki_proto::v1::topics_client::TopicsClient;
+use kontiki_proto::v1::transactions_client::TransactionsClient;
 use kontiki_proto::v1::{self, ErrorKind};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
@@ -127,6 +128,12 @@ impl Api {
     pub fn log(&self) -> LogClient<Channel> {
         let client = LogClient::new(self.channel.clone());
         client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(usize::MAX)
+    }
+
+    /// Returns a client for `kontiki.v1.Transactions`.
+    #[must_use]
+    pub fn transactions(&self) -> TransactionsClient<Channel> {
+        TransactionsClient::new(self.channel.clone())
     }
 
     /// Returns a client for `kontiki.v1.Topics`.

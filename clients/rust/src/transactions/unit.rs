@@ -139,7 +139,7 @@ impl Unit {
     }
 
     /// Commits an offset of a consumer group. The unit fails with CONFLICT unless the committed
-    /// offset is as `expected`. Group membership is not checked: to process records as a member,
+    /// offset is as `expected`. The group must have no members: to process records as a member,
     /// use a [`TopicProcessor`](super::TopicProcessor).
     pub fn commit_offset(
         &mut self,

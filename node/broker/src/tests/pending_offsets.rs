@@ -16,6 +16,7 @@ use super::node::{BEGIN_MS, TestNode, eventually, node, node_of_release, node_wi
 use crate::groups::coordinator::{Committer, CoordinatorRequest, LeavingMember};
 use crate::groups::membership::{Assignment, Join, Membership};
 use crate::groups::offsets::{Position, ValidatedOffsets};
+use crate::transactions::unit::{Unit, UnitWrite};
 use crate::{Code, Error, FeatureLevel, Options, Routing};
 
 const DEADLINE_MS: i64 = BEGIN_MS + 3_600_000;
@@ -113,6 +114,24 @@ async fn a_stable_fetch_reports_pending_offsets() {
 
     finish(&node, Decision::Commit).await;
     assert_eq!(stable(&node, Some(&[1])).await, [(1, Some(7), false)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_kafka_transaction_may_name_no_member_of_a_group_with_members() {
+    let node = node().await;
+    node.create("orders", 1, Overrides::default()).await;
+    let commit = |by, at| {
+        let (group, offsets) = ("billing".to_owned(), vec![(offset(0, at), Expected::Any)]);
+        let writes = vec![UnitWrite::Offsets { group, by, offsets }];
+        Box::pin(node.session.commit_unit(Unit { writes, ..Unit::default() }))
+    };
+    commit(Committer::default(), 1).await.expect("the group is empty");
+    let mut ann = node.session.join_group(join_as("ann")).expect("ann joins");
+    commit(committer(&assigned(&mut ann).await), 2).await.expect("ann is a member");
+    let error = commit(Committer::default(), 3).await.expect_err("the group has a member");
+    assert_eq!(error.code, Code::GROUP_NOT_EMPTY);
+    assert_eq!(stable(&node, None).await, [(0, Some(2), false)]);
+    validate(&node, Committer::default(), &[0]).await.expect("Kafka allows it");
 }
 
 #[tokio::test(start_paused = true)]

@@ -183,6 +183,22 @@ impl Coordinator {
         }
     }
 
+    /// Like [`check_transactional`](Self::check_transactional), for a unit of work. As in a plain
+    /// commit, a client that names no member may commit only while the group is empty.
+    ///
+    /// # Errors
+    /// The committer is not a member, or is out of date.
+    pub fn check_unit(
+        &self,
+        by: &Committer,
+        partitions: &Partitions,
+    ) -> Result<(), GroupRejection> {
+        if by.epoch.is_none() && by.member.is_empty() && !self.is_empty() {
+            return Err(GroupRejection::NotEmpty);
+        }
+        self.check_transactional(by, partitions)
+    }
+
     /// Processes timeouts and topic changes. Call it at the time that [`due_ms`](Self::due_ms)
     /// returns.
     pub fn tick(&mut self, env: &Environment<'_>) {

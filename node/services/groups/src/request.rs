@@ -62,6 +62,9 @@ pub(crate) enum GroupOperation {
         by: Committer,
         #[n(1)]
         partitions: Partitions,
+        /// Whether the offsets belong to a unit of work, and not to a Kafka transaction.
+        #[n(2)]
+        is_unit: bool,
     },
     /// Like `Committed`, and also finds pending offsets. Needs feature level 8.
     #[n(7)]

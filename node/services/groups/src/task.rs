@@ -62,6 +62,7 @@ enum PendingAction {
 struct Validation {
     by: Committer,
     partitions: Partitions,
+    is_unit: bool,
     response: oneshot::Sender<Result<GroupResponse, Error>>,
 }
 
@@ -298,8 +299,9 @@ impl GroupTask {
         if self.stored_version().await? != self.version {
             return Err(not_leader(&self.shard));
         }
-        let check = |coordinator: &Coordinator, one: &Validation| {
-            coordinator.check_transactional(&one.by, &one.partitions)
+        let check = |coordinator: &Coordinator, one: &Validation| match one.is_unit {
+            true => coordinator.check_unit(&one.by, &one.partitions),
+            false => coordinator.check_transactional(&one.by, &one.partitions),
         };
         if self.validations.iter().any(|one| check(&self.coordinator, one).is_ok()) {
             self.ensure_stored().await?;
@@ -357,8 +359,8 @@ impl GroupTask {
                     (CoordinatorRequest::CheckEmpty, PendingAction::DeleteOffsets(partitions))
                 }
                 GroupOperation::Delete => (CoordinatorRequest::CheckEmpty, PendingAction::Delete),
-                GroupOperation::Validate { by, partitions } => {
-                    self.validations.push(Validation { by, partitions, response });
+                GroupOperation::Validate { by, partitions, is_unit } => {
+                    self.validations.push(Validation { by, partitions, is_unit, response });
                     continue;
                 }
                 GroupOperation::Committed(_)

@@ -13,8 +13,8 @@ use crate::offsets::{Offset, Position, ValidatedOffsets};
 use crate::request::{GroupOperation, GroupResponse, StoredOffsets};
 
 impl Groups {
-    /// Validates offsets that a transaction wants to commit, and stores the group if it is new.
-    /// Membership is checked only if `by` names a member or an epoch.
+    /// Validates offsets that a Kafka transaction wants to commit, and stores the group if it is
+    /// new. Membership is checked only if `by` names a member or an epoch.
     ///
     /// # Errors
     /// There are too many offsets, the feature level is too low, or the coordinator rejects the
@@ -25,12 +25,35 @@ impl Groups {
         by: Committer,
         offsets: Vec<Offset>,
     ) -> Result<ValidatedOffsets, Error> {
+        self.validate_offsets(group, by, offsets, false).await
+    }
+
+    /// Like [`validate_transactional`](Self::validate_transactional), for a unit of work.
+    ///
+    /// # Errors
+    /// Also fails if the group has members and `by` names none.
+    pub async fn validate_unit(
+        &self,
+        group: &str,
+        by: Committer,
+        offsets: Vec<Offset>,
+    ) -> Result<ValidatedOffsets, Error> {
+        self.validate_offsets(group, by, offsets, true).await
+    }
+
+    async fn validate_offsets(
+        &self,
+        group: &str,
+        by: Committer,
+        offsets: Vec<Offset>,
+        is_unit: bool,
+    ) -> Result<ValidatedOffsets, Error> {
         let shard = self.shard_of(group)?;
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
         check_feature_level(&self.node, "transactions", FeatureLevel::TRANSACTIONS)?;
         let offsets = self.resolve_offsets(offsets)?;
         let partitions = offsets.iter().flatten().map(|one| one.topic_partition).collect();
-        let operation = GroupOperation::Validate { by, partitions };
+        let operation = GroupOperation::Validate { by, partitions, is_unit };
         let response = self.call_leader(group, operation, Routing::Forward).await?;
         let GroupResponse::Validated(version) = response else {
             return Err(Self::unexpected_response());

@@ -10,6 +10,7 @@ use kontiki_client::transactions::{Decision, Expected, IdempotencyKey, Step, Uni
 use kontiki_client::{
     Begin, Client, Failure, Fetched, GroupOptions, NewRecord, Options, WorkerOptions, v1,
 };
+use kontiki_it::api::Api;
 use kontiki_it::scratch::ScratchDir;
 use kontiki_it::{Cluster, LaunchConfig, process, wait};
 use tokio::sync::watch;
@@ -209,6 +210,32 @@ async fn a_queue_step_releases_after_a_failure_and_extends_the_lease() {
     assert_eq!((depth(&client, "jobs").await, depth(&client, "done").await), (0, 1));
 }
 
+/// Commits the output and the offset of the second record of `input`, as the group's only member.
+async fn copy_second_record(cluster: &Cluster) {
+    use v1::unit_write::{self, Write};
+
+    let request = v1::DescribeGroupRequest { group: GROUP.to_owned(), ..Default::default() };
+    let mut group = client(cluster).admin().describe_group(request).await.unwrap();
+    let mut member = unit_write::Member::default();
+    (member.member_id, member.epoch) =
+        (group.members.remove(0).member_id, group.epoch.cast_signed());
+    let mut next = unit_write::Offset::default();
+    next.offset = Some(offset(2));
+    let mut offsets = unit_write::Offsets::default();
+    (offsets.group, offsets.member, offsets.offsets) = (GROUP.to_owned(), Some(member), vec![next]);
+    let records = vec![v1::Record { value: Some("6".into()), ..Default::default() }];
+    let set = v1::RecordSet { records, ..Default::default() };
+    let data = Some(v1::partition_records::Data::Records(set));
+    let output = v1::PartitionRecords { topic: "output".to_owned(), partition: 0, data };
+    let mut request = v1::CommitUnitRequest::default();
+    for write in [Write::Produce(output), Write::Offsets(offsets)] {
+        let mut wire = v1::UnitWrite::default();
+        wire.write = Some(write);
+        request.unit.get_or_insert_default().writes.push(wire);
+    }
+    Api::new(cluster.addresses()[0]).transactions().commit(request).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_step_repeats_records_until_one_unit_commits_them() {
     let cluster = Cluster::launch("topic-steps", 1, LaunchConfig::default()).await;
@@ -231,13 +258,11 @@ async fn a_topic_step_repeats_records_until_one_unit_commits_them() {
     }
     assert!(matches!(processor.step(copy_records).await, Ok(Step::Committed(_))));
 
-    // A delayed unit of an earlier owner commits the same record while the handler runs.
+    // A delayed unit of the same member commits the same record while the handler runs.
     client.unit().produce(record(6)).commit().await.unwrap();
-    let mut delayed = client.unit();
-    produce(&mut delayed, "output", 6..7);
-    delayed.commit_offset(GROUP, offset(2), Expected::Offset(1));
+    let delayed = Box::pin(copy_second_record(&cluster));
     let overtaken = processor.step(|fetched, unit| async move {
-        delayed.commit().await.unwrap();
+        delayed.await;
         copy_records(fetched, unit).await
     });
     let step = overtaken.await.unwrap();

@@ -246,7 +246,7 @@ impl<'a> Planner<'a> {
         self.size.add_offsets(offsets.len())?;
         self.count(offsets.len(), bytes)?;
         let (offsets, expected): (Vec<Offset>, Vec<Expected>) = offsets.into_iter().unzip();
-        let validated = self.service.groups.validate_transactional(&group, by, offsets).await?;
+        let validated = self.service.groups.validate_unit(&group, by, offsets).await?;
         let commits = validated.offsets.into_iter().collect::<Result<Vec<_>, Error>>()?;
         let offsets = commits.into_iter().zip(expected).collect();
         let stage = StageOffsets { group, version: validated.version, offsets, exclusive: true };
