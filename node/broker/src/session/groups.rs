@@ -167,7 +167,8 @@ impl Session {
     /// Sets the committed offsets of a group that has no members.
     ///
     /// # Errors
-    /// The group has members, or the coordinator is unavailable.
+    /// The group has members, a transaction has a pending offset in one of the partitions, or the
+    /// coordinator is unavailable.
     pub async fn reset_offsets(
         &self,
         group: &str,
@@ -179,8 +180,7 @@ impl Session {
             each.collect::<Vec<_>>().join(" ")
         };
         let call = self.caller.start_with(Verb::ResetOffsets, group, detail)?;
-        let committer = Committer::default();
-        let result = self.services.groups.commit(group, committer, offsets, Routing::Forward).await;
+        let result = self.services.groups.reset(group, offsets).await;
         call.finish_all(result)
     }
 

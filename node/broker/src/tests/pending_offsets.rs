@@ -135,6 +135,21 @@ async fn only_a_kafka_transaction_may_name_no_member_of_a_group_with_members() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reset_is_refused_while_one_of_its_partitions_has_a_pending_offset() {
+    let node = node().await;
+    node.create("orders", 2, Overrides::default()).await;
+    stage_as(&node, Committer::default(), &[1]).await;
+    let reset = || node.session.reset_offsets("billing", vec![offset(0, 3), offset(1, 3)]);
+    let error = reset().await.expect_err("an offset is pending");
+    assert_eq!(error.code, Code::TRANSACTION_CONTENDED);
+    assert!(error.detail.contains("orders/1"), "{error}");
+    assert_eq!(stable(&node, None).await, [(1, None, true)]);
+    finish(&node, Decision::Commit).await;
+    reset().await.expect("no offset is pending");
+    assert_eq!(stable(&node, None).await, [(0, Some(3), false), (1, Some(3), false)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_owner_starts_only_after_pending_offsets_are_resolved() {
     for (decision, start) in [(Decision::Commit, Some(7)), (Decision::Abort, None)] {
         let node = node().await;

@@ -1,11 +1,13 @@
 //! The part of transactional offset commits that needs the group's coordinator: validating the
-//! committer, and reading stable offsets (KIP-447). The transaction itself stages the offsets.
+//! committer, reading stable offsets (KIP-447), and refusing resets of pending ones. The
+//! transaction itself stages the offsets.
 
 use std::collections::BTreeSet;
 
 use kontiki_coordinator::{Committer, TopicPartition};
-use kontiki_shards::{Error, Routing};
+use kontiki_shards::{Code, Error, Kind, Routing};
 use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::group::OFFSETS_MAX;
 
 use crate::Groups;
 use crate::error::check_feature_level;
@@ -87,6 +89,31 @@ impl Groups {
             (Position { topic, partition, committed }, is_pending)
         };
         Ok(wanted.into_iter().zip(resolved).map(position).collect())
+    }
+
+    /// Sets the committed offsets of a group that has no members. Returns one result per offset.
+    ///
+    /// # Errors
+    /// Like [`commit`](Self::commit). Also fails if a transaction has a pending offset in one of
+    /// the partitions, because its commit would undo the reset.
+    pub async fn reset(
+        &self,
+        group: &str,
+        offsets: Vec<Offset>,
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        // `commit` reports an excess of offsets.
+        let wanted = offsets.iter().take(OFFSETS_MAX).map(|it| (it.topic.clone(), it.partition));
+        let wanted = Some(wanted.collect());
+        let found = Box::pin(self.committed_stable(group, wanted, Routing::Forward)).await?;
+        if let Some((Position { topic, partition, .. }, _)) = found.iter().find(|it| it.1) {
+            let detail = format!(
+                "group {group:?} has a pending offset in {topic}/{partition}, which would replace \
+                 the reset: wait for its transaction, or commit or abort it (`kontiki transaction \
+                 list`), then retry"
+            );
+            return Err(Error::new(Kind::Unavailable, Code::TRANSACTION_CONTENDED, detail));
+        }
+        self.commit(group, Committer::default(), offsets, Routing::Forward).await
     }
 
     /// Returns the positions of all partitions in `found`, sorted by name. Partitions of deleted
