@@ -10,6 +10,7 @@ use super::node::{TestNode, eventually, node};
 use crate::queues::{
     Action, BreakerState, Create, Description, Message, NewMessage, Receive, Send, Settle,
 };
+use crate::transactions::unit::{IdempotencyKey, Unit, UnitWrite};
 use crate::{Code, Error, Kind};
 
 impl TestNode {
@@ -153,6 +154,25 @@ async fn a_standby_consumer_takes_over_when_the_active_one_leaves() {
     let (received, ()) = tokio::join!(waits, detach);
     assert_eq!(bodies(received), ["3"]);
     assert!(started.elapsed() < Duration::from_secs(5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pinned_lease_keeps_its_consumer_active_only_until_its_deadline() {
+    let node = node().await;
+    let settings =
+        [("single_active_consumer", "true"), ("consumer_timeout_ms", "400"), ("lease_ms", "3000")];
+    let queue = node.declare("q", &settings).await;
+    for body in ["1", "2"] {
+        node.send_text("q", body).await;
+    }
+    let leased = node.consume("q", ("a", 0), 1_000).await.expect("a is the active consumer");
+    let (receipt, action) = (leased[0].receipt.clone(), Action::Acknowledge);
+    let settlements = vec![Settle { receipt, action, cause: None }];
+    let key = Some(IdempotencyKey { name: "k".to_owned(), ..IdempotencyKey::default() });
+    let unit = Unit { writes: vec![UnitWrite::Settle { queue, settlements }], key, timeout: None };
+    Box::pin(node.session.prepare_unit(unit)).await.expect("the lease is current");
+    assert_eq!(bodies(node.consume("q", ("b", 0), 1_000).await), [""; 0]);
+    assert_eq!(bodies(node.consume("q", ("b", 0), 10_000).await), ["2"]);
 }
 
 #[tokio::test(start_paused = true)]

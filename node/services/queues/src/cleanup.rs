@@ -172,7 +172,8 @@ pub(crate) fn sweep(
     let mut registry = known.lock_term(shard.role().term);
     // Treat an unreadable lease as live, so that a read error never deletes a queue.
     let is_live = |offset, lease| {
-        rows::lease(view.as_ref(), space, queue, offset).map_or(true, |held| held == Some(lease))
+        rows::lease(view.as_ref(), space, queue, offset, shard.time_ms())
+            .map_or(true, |held| held == Some(lease))
     };
     let has_delivered = || {
         let state = rows::queue(view.as_ref(), space, queue);

@@ -174,7 +174,9 @@ pub fn history(
     row.map(|row| super::FailureHistory::decode(space.shard, &row)).transpose()
 }
 
-/// Returns the number that identifies a message's current lease, if it is leased.
+/// Returns the number that identifies a message's current lease, if it is leased. A pinned lease
+/// never expires, so it is left out once its deadline is at or before `now_ms`: its consumer may be
+/// gone.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -183,12 +185,16 @@ pub fn lease(
     space: Space,
     queue: PartitionId,
     offset: Offset,
+    now_ms: i64,
 ) -> Result<Option<u64>, Error> {
     let Some(row) = view.get(Family::State, &keys::delivery(space, queue, offset))? else {
         return Ok(None);
     };
-    match super::delivery::DeliveryRow::decode(space.shard, &row)?.state {
-        super::DeliveryState::Leased { lease, .. } => Ok(Some(lease)),
+    let delivery = super::delivery::DeliveryRow::decode(space.shard, &row)?;
+    match delivery.state {
+        super::DeliveryState::Leased { lease, until_ms } => {
+            Ok((!delivery.is_pinned || now_ms < until_ms).then_some(lease))
+        }
         super::DeliveryState::Returned { .. } => Ok(None),
     }
 }

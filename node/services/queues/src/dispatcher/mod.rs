@@ -341,7 +341,7 @@ impl Dispatcher {
         // If a lease cannot be read, assume that it is still held, so that a storage error does not
         // evict its consumer.
         let is_live = |offset, lease| {
-            rows::lease(view.as_ref(), space, self.queue, offset)
+            rows::lease(view.as_ref(), space, self.queue, offset, self.replica.time_ms())
                 .map_or(true, |held| held == Some(lease))
         };
         let mut registry = self.consumers.lock_term(self.term);

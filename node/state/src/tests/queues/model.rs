@@ -416,7 +416,7 @@ fn check_rejection(fixture: &mut Fixture, settings: &QueueSettings, rejection: &
 fn batches_with_leases(fixture: &mut Fixture) -> i64 {
     fixture.shard.write();
     let (rows, space) = (&fixture.shard.rows, fixture.shard.space);
-    let lease = |offset| read::lease(rows, space, QUEUE, Offset(offset)).unwrap();
+    let lease = |offset| read::lease(rows, space, QUEUE, Offset(offset), 0).unwrap();
     let batches = read::batches(rows, space, QUEUE, Offset(0), 1_000).unwrap();
     let leased = batches.iter().filter(|batch| {
         (batch.base_offset.0..batch.next_offset().0).any(|offset| lease(offset).is_some())
