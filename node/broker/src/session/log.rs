@@ -11,11 +11,12 @@ use kontiki_log::records::DeleteTarget;
 use kontiki_log::subscriptions::{
     NewSubscription, SubscribeParams, SubscriptionPage, SubscriptionStream,
 };
-use kontiki_shards::{Error, Routing};
+use kontiki_records::BatchHeader;
+use kontiki_shards::{Code, Error, Routing};
 
 use crate::counters::Verb;
-use crate::session::Session;
 use crate::session::audit::Call;
+use crate::session::{Protocol, Session};
 
 impl Session {
     /// Appends records, and returns a future with a result for each partition. Records are stored
@@ -31,7 +32,10 @@ impl Session {
             self.caller.take_denied(Verb::Produce, &mut request.partitions, |one| &one.topic);
         let pending = self.caller.admit().and_then(|()| match denied.covers_all() {
             true => Ok(None),
-            false => self.services.log.produce(request).map(Some),
+            false => {
+                check_transactional(self.caller.protocol, &request)?;
+                self.services.log.produce(request).map(Some)
+            }
         });
         let pending = pending.inspect_err(|error| self.caller.count(Verb::Produce, Some(error)))?;
         let caller = self.caller.clone();
@@ -208,4 +212,20 @@ impl Session {
         let result = listed.await;
         call.finish(result)
     }
+}
+
+/// Refuses transactional batches, except from the Kafka gateway. Only its requests name the
+/// transactional id, on which the client needs a permission.
+fn check_transactional(protocol: Protocol, request: &produce::Request) -> Result<(), Error> {
+    // A malformed batch is reported later, when it is validated.
+    let is_transactional = |one: &produce::PartitionRecords| match &one.data {
+        produce::Data::Batch(batch) => BatchHeader::peek(batch).is_ok_and(|it| it.transactional),
+        produce::Data::Records(_) => false,
+    };
+    if protocol == Protocol::Kafka || !request.partitions.iter().any(is_transactional) {
+        return Ok(());
+    }
+    let detail = "record batch: only Kafka clients can produce transactional batches: use the \
+                  Kafka protocol, or a unit of work";
+    Err(Error::new(kontiki_shards::Kind::Invalid, Code::INVALID_BATCH, detail))
 }

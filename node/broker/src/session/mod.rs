@@ -142,6 +142,13 @@ impl Session {
         }
     }
 
+    /// Returns a session of the same client over another protocol.
+    #[cfg(test)]
+    pub(crate) fn with_protocol(&self, protocol: Protocol) -> Self {
+        let caller = Caller { protocol, ..self.caller.clone() };
+        Self { listener: Listener::unnamed(protocol), caller, ..self.clone() }
+    }
+
     /// Returns the address at which this client can reach `node`, if known.
     #[must_use]
     pub fn client_address(&self, node: NodeId) -> Option<String> {

@@ -10,9 +10,9 @@ use kontiki_state::transaction::{
 };
 use kontiki_storage::id::{ProducerId, ShardId};
 
-use crate::Routing;
 use crate::produce::{Acks, Data, PartitionRecords, Record, Request};
 use crate::tests::node::{BEGIN_MS, TestNode};
+use crate::{Protocol, Routing};
 
 /// The deadline of all transactions: later than any test runs.
 const DEADLINE_MS: i64 = BEGIN_MS + 3_600_000;
@@ -75,7 +75,8 @@ impl<'a> Writer<'a> {
             routing: Routing::Forward,
             partitions: vec![PartitionRecords { topic: "t".to_owned(), partition: 0, data }],
         };
-        let mut results = self.node.session.produce(request).expect("the request is valid").await;
+        let session = self.node.session.with_protocol(Protocol::Kafka);
+        let mut results = session.produce(request).expect("the request is valid").await;
         results.remove(0).expect("write succeeds");
     }
 

@@ -9,7 +9,7 @@ use super::producer::{Producer, committed, partitions};
 use crate::records::DeleteTarget;
 use crate::transactions::Decision::{Abort, Commit};
 use crate::transactions::State;
-use crate::{Code, Error, Kind, Options, Routing};
+use crate::{Code, Error, Kind, Options, Protocol, Routing};
 
 const LONG_MS: i64 = 600_000;
 
@@ -287,4 +287,14 @@ async fn a_transactional_id_expires_only_while_it_is_idle_and_then_frees_its_pla
     assert_eq!(producer.add_partitions().await.unwrap_err().code, Code::PRODUCER_MISMATCH);
     session.init_transactions(&second, None, LONG_MS).await.unwrap();
     assert_eq!(committed(&pipeline).await, stable(&["slow"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_protocol_cannot_write_into_an_open_transaction() {
+    let (pipeline, mut producer) = start(LONG_MS).await;
+    producer.write("kept").await;
+    let error = producer.produce_over(Protocol::Grpc, "refused").await.unwrap_err();
+    assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_BATCH));
+    producer.end(Commit).await.unwrap();
+    assert_eq!(committed(&pipeline).await, stable(&["kept"]));
 }

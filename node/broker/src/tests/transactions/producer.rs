@@ -11,7 +11,7 @@ use crate::groups::coordinator::Committer;
 use crate::produce::{self, Acks, Data, PartitionRecords};
 use crate::tests::node::{BEGIN_MS, at, records};
 use crate::transactions::{Decision, ProducerIdentity};
-use crate::{Error, Routing, Session};
+use crate::{Error, Protocol, Routing, Session};
 
 /// The partitions that a producer writes to, which are in different shards.
 const PARTITIONS: [u32; 2] = [0, 1];
@@ -53,6 +53,14 @@ impl Producer {
 
     /// Appends a record to each partition, without adding them to the transaction.
     pub(super) async fn produce(&mut self, value: &str) -> Result<(), Error> {
+        self.produce_over(Protocol::Kafka, value).await
+    }
+
+    pub(super) async fn produce_over(
+        &mut self,
+        protocol: Protocol,
+        value: &str,
+    ) -> Result<(), Error> {
         let mut builder = BatchBuilder::new(Limits::default());
         builder.push(BEGIN_MS, None, Some(value.as_bytes()), &[]).unwrap();
         let (id, epoch) = (self.identity.id.0.cast_signed(), self.identity.epoch.0);
@@ -69,7 +77,8 @@ impl Producer {
             routing: Routing::Forward,
             partitions: partitions().into_iter().map(to_partition).collect(),
         };
-        for result in self.session.produce(request)?.await {
+        let written = self.session.with_protocol(protocol).produce(request)?;
+        for result in written.await {
             result?;
         }
         self.sequence += 1;
