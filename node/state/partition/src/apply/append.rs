@@ -128,7 +128,11 @@ pub fn check<'a>(
         }
         // A missing transaction is reported first, because it also explains a sequence gap.
         transaction::check_batch(partition, state, producer, is_transactional)?;
-        sequence?;
+        // A transactional producer keeps its sequence when its state here has expired. Refusing it
+        // would be permanent, and some clients then commit the rest of their transaction.
+        if known.is_some() || !is_transactional {
+            sequence?;
+        }
     }
     let wall_ms =
         if let AppendSource::ProducerAt(wall_ms) = source { wall_ms } else { stamp.time_ms };

@@ -103,7 +103,6 @@ fn only_the_producer_and_epoch_of_an_open_transaction_can_append() {
         ("6/1/0", "rejected 313"),
         ("5/2/0", "rejected 313"),
         ("5/0/0", "rejected 105"),
-        ("5/1/1", "rejected 107"),
         ("5/1/0", "appended at 0"),
         ("5/1/2", "rejected 106"),
         ("5/1/0", "duplicate of 0"),
@@ -243,6 +242,27 @@ fn producers_with_an_open_transaction_are_neither_evicted_nor_expired() {
     close(&mut shard, 5, Decision::Commit);
     shard.stamp.time_ms += 60_000;
     assert_eq!(shard.line("expire"), "Expired { producers: 1, partitions: 0, more: false }");
+}
+
+#[test]
+fn a_producer_whose_state_expired_continues_its_sequence_in_a_transaction() {
+    let mut shard = create("producer_expiry_ms=60000");
+    open(&mut shard, 5);
+    produce(&mut shard, "5/0/0");
+    close(&mut shard, 5, Decision::Commit);
+    shard.stamp.time_ms += 60_000;
+    assert_eq!(shard.line("expire"), "Expired { producers: 1, partitions: 0, more: false }");
+    assert_eq!(produce(&mut shard, "5/0/1"), "rejected 313");
+    open_as(&mut shard, 6, ID, (5, 0)).unwrap();
+    for (by, expected) in [
+        ("5/0/1", "appended at 2"),
+        ("5/0/1", "duplicate of 2"),
+        ("5/0/0", "rejected 106"),
+        ("5/0/3", "rejected 106"),
+    ] {
+        assert_eq!(produce(&mut shard, by), expected, "{by}");
+    }
+    assert!(shard.line("append 1 by=7/0/1").starts_with("rejected 107"));
 }
 
 #[test]
