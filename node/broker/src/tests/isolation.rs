@@ -101,7 +101,11 @@ async fn each_isolation_level_returns_its_part_of_the_log() {
 async fn a_fetch_that_starts_or_ends_inside_an_aborted_transaction_lists_it() {
     let node = node_with_topic(1).await;
     Box::pin(write_mixed(&node)).await;
-    assert_eq!(fetch(&node, 2, Committed).await.aborted, [(2, 0), (1, 1)]);
+    assert_eq!(fetch(&node, 1, Committed).await.aborted, [(2, 0), (1, 1)]);
+    assert_eq!(fetch(&node, 2, Committed).await.aborted, [(2, 0)], "producer 1 has only a marker");
+    let no_records = vec![FetchPartition { max_bytes: 1, ..at("t", 0, 4) }];
+    let fetched = fetch_all(&node, no_records, Committed, Duration::ZERO).await.remove(0);
+    assert_eq!((offsets(&fetched), fetched.aborted), ((vec![4], 5), vec![]));
     assert_eq!(fetch(&node, 4, Committed).await.aborted, [(2, 0)], "producer 1 commits offset 4");
     assert_eq!(fetch(&node, 7, Committed).await.aborted, []);
     let one_batch = vec![FetchPartition { max_bytes: 1, ..at("t", 0, 0) }];

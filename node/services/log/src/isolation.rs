@@ -44,7 +44,8 @@ pub(crate) struct VisibleBatches {
     pub(crate) batches: Vec<Batch>,
     /// The end of the range, which includes the batches that are hidden from the reader.
     pub(crate) next: Offset,
-    /// With [`Isolation::Committed`], the aborted transactions, sorted by first offset.
+    /// With [`Isolation::Committed`], the aborted transactions that have records in `batches`,
+    /// sorted by first offset.
     pub(crate) aborted: Vec<AbortedRange>,
 }
 
@@ -116,11 +117,11 @@ impl<'a> IsolatedView<'a> {
             return Ok(VisibleBatches { batches, next, aborted: Vec::new() });
         }
         batches.retain(|batch| batch.base_offset < end);
-        let aborted = self.aborted(id, state, from, next)?;
+        let outcomes = Outcomes::new(self.aborted(id, state, from, next)?);
         if self.isolation == Isolation::Committed {
+            let aborted = outcomes.aborted_among(&batches);
             return Ok(VisibleBatches { batches, next, aborted });
         }
-        let outcomes = Outcomes::new(aborted);
         batches.retain(|batch| outcomes.kind(batch) == BatchKind::Data);
         Ok(VisibleBatches { batches, next, aborted: Vec::new() })
     }
@@ -156,14 +157,26 @@ impl Outcomes {
         if batch.is_marker() {
             return BatchKind::Marker(producer.id);
         }
+        if self.range_of(batch).is_some() { BatchKind::Aborted } else { BatchKind::Data }
+    }
+
+    /// Returns the aborted transactions that have records in `batches`, sorted by first offset.
+    /// kafkajs takes only one list entry per record, so any other entry could make it apply a later
+    /// one after that transaction's marker, and skip committed records.
+    fn aborted_among(&self, batches: &[Batch]) -> Vec<AbortedRange> {
+        let data = batches.iter().filter(|batch| !batch.is_marker());
+        let mut ranges: Vec<_> = data.filter_map(|batch| self.range_of(batch)).collect();
+        ranges.sort_unstable_by_key(|range| range.first_offset);
+        ranges.dedup();
+        ranges
+    }
+
+    fn range_of(&self, batch: &Batch) -> Option<AbortedRange> {
+        let producer = batch.row.producer?.id;
         // While its transaction is open, a producer can append only transactional batches.
-        let position = (producer.id, batch.base_offset);
+        let position = (producer, batch.base_offset);
         let at = self.aborted.partition_point(|it| (it.producer, it.marker_offset) < position);
-        match self.aborted.get(at) {
-            Some(it) if it.producer == producer.id && it.first_offset <= batch.base_offset => {
-                BatchKind::Aborted
-            }
-            Some(_) | None => BatchKind::Data,
-        }
+        let range = *self.aborted.get(at)?;
+        (range.producer == producer && range.first_offset <= batch.base_offset).then_some(range)
     }
 }

@@ -66,7 +66,7 @@ pub struct FetchedRecords {
     /// markers and aborted batches that were skipped, even if `batches` is empty.
     pub next_offset: u64,
     /// With [`Isolation::Committed`], the producer id and first offset of each aborted transaction
-    /// that overlaps `batches`, sorted by first offset.
+    /// that has records in `batches`, sorted by first offset.
     pub aborted: Vec<(u64, u64)>,
 }
 

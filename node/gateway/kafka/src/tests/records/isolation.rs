@@ -53,7 +53,8 @@ async fn read_committed_stops_at_an_open_transaction_and_lists_the_aborted_ones(
         session.end_transaction(name, producer, Decision::Abort, false).await.expect("aborted");
     }
     let open = begin(&session, &mut client, "open", TIME_MS + 5).await;
-    let aborted = vec![(first.id.0.cast_signed(), 0), (second.id.0.cast_signed(), 1)];
+    // The fetches start after the only record of `first`.
+    let aborted = vec![(second.id.0.cast_signed(), 1)];
     for version in [4, 12] {
         for (level, end, listed) in [(0, 5, None), (1, 4, Some(aborted.clone()))] {
             let found = read(&mut client, version, &fetch(1).with_isolation_level(level)).await;
