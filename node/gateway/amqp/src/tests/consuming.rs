@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use amq_protocol::protocol::BasicProperties;
 use amq_protocol::types::AMQPValue;
+use kontiki_broker::records::DeleteTarget;
 use kontiki_broker::testing::Disk;
+use kontiki_broker::transactions::Decision;
 use kontiki_broker::{FeatureLevel, access};
 use tokio::time::sleep;
 
@@ -161,6 +163,26 @@ async fn stream_consumer_starts_at_the_requested_offset() {
     client.consume("s", &[("x-stream-offset", 0.into()), ("x-stream-filter", text("red"))]).await;
     let headers = client.delivery().await.1.headers().clone().unwrap();
     assert_eq!(headers.inner()["x-stream-offset"], 2_i64.into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_search_for_the_last_message_stops_at_the_log_start() {
+    let node = TestNode::start().await;
+    let (mut client, session) = (node.connect().await, node.session());
+    client.declare("s", &[("x-queue-type", text("stream"))]).await;
+    client.publish("s", &["deleted", "a", "b"]).await;
+    sleep(Duration::from_secs(1)).await;
+    // After four markers, the search goes back eight offsets, which is before the log start.
+    let producer = Box::pin(session.init_transactions("t", None, 60_000)).await.unwrap();
+    for _ in 0..4 {
+        let added = session.add_partitions_to_transaction("t", producer, vec![("s".to_owned(), 0)]);
+        assert_eq!(Box::pin(added).await, Ok(vec![None]));
+        Box::pin(session.end_transaction("t", producer, Decision::Abort, false)).await.unwrap();
+    }
+    let target = DeleteTarget { topic: "s".to_owned(), partition: 0, before: Some(1) };
+    assert_eq!(session.delete_records(vec![target]).await, Ok(vec![Ok(1)]));
+    client.consume("s", &[("x-stream-offset", text("last"))]).await;
+    client.expect(&["b"]).await;
 }
 
 #[tokio::test(start_paused = true)]

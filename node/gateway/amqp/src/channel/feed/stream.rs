@@ -149,9 +149,9 @@ async fn fetch_committed(
 /// Returns the offset of the newest message before `end`, which markers and aborted records can
 /// follow. If they exceed the size of a fetch, the result can be an older message, or none.
 async fn last_message(session: &Session, topic: &str, end: u64) -> u64 {
-    let mut from = end;
+    let (mut from, mut log_start) = (end, 0);
     for doublings in 0..=REWIND_DOUBLINGS {
-        from = end.saturating_sub(1 << doublings);
+        from = end.saturating_sub(1 << doublings).max(log_start);
         // After an error, the consumer's first fetch retries or reports it.
         let Ok(fetched) = fetch_committed(session, topic, from, Duration::ZERO).await else {
             break;
@@ -161,7 +161,8 @@ async fn last_message(session: &Session, topic: &str, end: u64) -> u64 {
         if let Some(last) = offsets.rfind(|offset| *offset < end) {
             return last;
         }
-        if from <= fetched.log_start_offset {
+        log_start = fetched.log_start_offset;
+        if from <= log_start {
             break;
         }
     }
