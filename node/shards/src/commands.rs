@@ -27,6 +27,21 @@ impl Node {
         self.catalog.read(level).unwrap_or(FeatureLevel::OLDEST)
     }
 
+    /// Checks a request against the cluster's feature level.
+    ///
+    /// # Errors
+    /// Returns the error of `check`. While this node has no catalog, the level is unknown, so a
+    /// request that the oldest level refuses gets a retryable error instead.
+    pub fn check_level<E: Into<Error>>(
+        &self,
+        check: impl FnOnce(FeatureLevel) -> Result<(), E>,
+    ) -> Result<(), Error> {
+        match self.catalog.read(|catalog| catalog.cluster().map(|one| one.feature_level)) {
+            Some(level) => check(level).map_err(Into::into),
+            None => check(FeatureLevel::OLDEST).map_err(|_| Error::not_ready()),
+        }
+    }
+
     /// Returns the cluster's feature level, for data shards to adopt. Returns `None` if some nodes
     /// may be too old to understand the `RaiseLevel` command.
     #[must_use]

@@ -47,3 +47,4 @@ mod subscribing;
 mod transactions;
 mod transfers;
 mod unit_writes;
+mod unknown_level;

@@ -190,7 +190,7 @@ impl Authenticator {
     /// The role does not exist, a name is invalid, the feature level is too low for the rule's
     /// kind, or the catalog is unavailable.
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
-        rules::check_level(&rule, self.node().feature_level())?;
+        self.node().check_level(|level| rules::check_level(&rule, level))?;
         let exists = || self.node().catalog.read(|catalog| rules::matches_existing(&rule, catalog));
         rules::check_effect(&rule, exists)?;
         let deadline = self.node().default_deadline();

@@ -92,13 +92,14 @@ pub(crate) fn check_feature_level(
     features: &str,
     needed: FeatureLevel,
 ) -> Result<(), Error> {
-    let current = node.feature_level();
-    if current >= needed {
-        return Ok(());
-    }
-    let detail = format!(
-        "{features} require feature level {needed}, but the cluster is at {current}: upgrade \
-         all nodes, then run `kontiki cluster raise-feature-level`"
-    );
-    Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
+    node.check_level(|current| {
+        if current >= needed {
+            return Ok(());
+        }
+        let detail = format!(
+            "{features} require feature level {needed}, but the cluster is at {current}: upgrade \
+             all nodes, then run `kontiki cluster raise-feature-level`"
+        );
+        Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
+    })
 }

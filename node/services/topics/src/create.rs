@@ -49,16 +49,22 @@ impl Topics {
     pub async fn create_topic(&self, create: NewTopic) -> Result<(u64, u32), Error> {
         let node = &self.node;
         let entity = Entity::new(create.queue.is_some());
-        validate_new(&create.topic, create.queue.as_ref(), node.feature_level())
-            .map_err(|rejection| entity.relabel(rejection.into()))?;
+        node.check_level(|level| {
+            validate_new(&create.topic, create.queue.as_ref(), level)
+                .map_err(|rejection| entity.relabel(rejection.into()))
+        })?;
         let partitions = create.partitions.max(1);
         let deadline = node.default_deadline();
         let request = RequestId(node.random());
         let overrides = settings::parse(&create.settings)?;
-        if overrides.check_level(node.feature_level()).is_err() {
+        let check_level = || node.check_level(|level| overrides.check_level(level));
+        if let Err(error) = check_level() {
+            if error.code == Code::NOT_READY {
+                return Err(error);
+            }
             // This node's copy of the catalog may be outdated.
             node.catalog_barrier(deadline).await?;
-            overrides.check_level(node.feature_level())?;
+            check_level()?;
         }
         let command = Command::CreateTopic(CreateTopic {
             name: create.topic.clone(),
