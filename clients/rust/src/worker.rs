@@ -40,7 +40,8 @@ pub struct WorkerOptions {
     /// Long-poll time of one receive request, in milliseconds. Must be less than the client's
     /// `request_timeout_ms`. Default 10,000.
     pub wait_ms: u32,
-    /// Delay after a failed receive request, in milliseconds. Default 500.
+    /// Delay after a failed receive request, or after a queue processor's dropped unit of work, in
+    /// milliseconds. Default 500.
     pub retry_ms: u64,
     /// The consumer name, at most 128 bytes. Required if the queue is exclusive or has a single
     /// active consumer. After the worker stops, the queue keeps it registered for

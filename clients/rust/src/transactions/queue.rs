@@ -28,8 +28,10 @@ const EXTENSIONS_PER_LEASE: u32 = 4;
 ///
 /// If the handler returns an error, the message is released as failed. So is a message whose unit
 /// the node refuses, for example because an output queue does not exist; the class of that failure
-/// is `unit`. A handler can run more than once for a message, so it should have no effects outside
-/// its unit.
+/// is `unit`. If the refusal is temporary, as with a full output queue, the delivery does not count
+/// as an attempt, unless the unit timed out; the step then returns after `retry_ms`.
+///
+/// A handler can run more than once for a message, so it should have no effects outside its unit.
 #[derive(Debug, Clone)]
 pub struct QueueProcessor {
     client: Client,
@@ -38,12 +40,20 @@ pub struct QueueProcessor {
 }
 
 /// The reason why a message is returned to its queue.
+#[derive(Debug, PartialEq)]
 enum Release {
     Failed(Failure),
-    /// The handler ran, but its unit was dropped.
-    Dropped,
+    /// The unit timed out. The delivery counts, because the unit may time out on every attempt.
+    TimedOut,
     /// The message is not at fault, so the delivery does not count.
     Unattempted,
+}
+
+impl Release {
+    /// Returns the reason for a unit that was dropped after a transient error.
+    fn of_dropped(error: &Error) -> Self {
+        if error.code == code::TRANSACTION_TIMED_OUT { Self::TimedOut } else { Self::Unattempted }
+    }
 }
 
 impl Client {
@@ -192,7 +202,7 @@ impl QueueProcessor {
             // Releasing is safe after an unknown outcome too: of the release and the unit's
             // acknowledgement, only the first takes effect.
             Ok(Err(error)) if step::is_transient(&error) => {
-                (Release::Dropped, Ok(Step::Dropped(error)))
+                (Release::of_dropped(&error), Ok(Step::Dropped(error)))
             }
             Ok(Err(error)) if refuses_every_unit(&error) => (Release::Unattempted, Err(error)),
             Ok(Err(error)) => {
@@ -201,6 +211,10 @@ impl QueueProcessor {
             }
         };
         self.release(receipt, release).await;
+        if matches!(step, Ok(Step::Dropped(_))) {
+            // The queue redelivers the message without a backoff.
+            sleep(Duration::from_millis(self.options.retry_ms)).await;
+        }
         step
     }
 
@@ -238,7 +252,7 @@ impl QueueProcessor {
                 let Failure { class, error } = failure.sanitize();
                 (request.failed, request.error_class, request.error) = (true, class, error);
             }
-            Release::Dropped => {}
+            Release::TimedOut => {}
             Release::Unattempted => request.unattempted = true,
         }
         if let Err(error) = self.client.admin().release(request).await {
@@ -260,4 +274,18 @@ fn refuses_every_unit(error: &Error) -> bool {
 fn is_permanent(error: &Error) -> bool {
     refuses_every_unit(error)
         || matches!(error.kind, v1::ErrorKind::Invalid | v1::ErrorKind::NotFound)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dropped_unit_counts_as_an_attempt_only_if_it_timed_out() {
+        let full = Error::new(v1::ErrorKind::Throttled, "the queue is full");
+        assert_eq!(Release::of_dropped(&full), Release::Unattempted);
+        let conflict = Error::new(v1::ErrorKind::Conflict, "the unit timed out");
+        let timed_out = Error { code: code::TRANSACTION_TIMED_OUT, ..conflict };
+        assert_eq!(Release::of_dropped(&timed_out), Release::TimedOut);
+    }
 }

@@ -20,9 +20,10 @@ pub enum Step {
     /// Processing failed, and nothing was written. The input is delivered again, unless its queue
     /// dead-letters it.
     Failed(Failure),
-    /// The unit was dropped because of an ended lease, a rebalance or a node failure. If
-    /// [`Error::surely_not_done`] is false, it may have committed. The input is delivered again if,
-    /// and only if, it did not.
+    /// The unit was dropped because of an ended lease, a rebalance, a full queue, a timeout or a
+    /// node failure. If [`Error::surely_not_done`] is false, it may have committed. The input is
+    /// delivered again if, and only if, it did not. A timeout or an expired lease counts as an
+    /// attempt, so a queue may dead-letter the input instead.
     Dropped(Error),
 }
 

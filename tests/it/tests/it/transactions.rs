@@ -20,10 +20,14 @@ use v1::ErrorKind;
 const PARTITIONS: u32 = 6;
 const GROUP: &str = "copiers";
 
-fn client(cluster: &Cluster) -> Client {
+fn options(cluster: &Cluster) -> Options {
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
-    Client::new(Options::bootstrap(&addresses)).unwrap()
+    Options::bootstrap(&addresses)
+}
+
+fn client(cluster: &Cluster) -> Client {
+    Client::new(options(cluster)).unwrap()
 }
 
 /// Creates the topics `input` and `output` and the queues `jobs` and `done`, and returns a client.
@@ -234,6 +238,31 @@ async fn copy_second_record(cluster: &Cluster) {
         request.unit.get_or_insert_default().writes.push(wire);
     }
     Api::new(cluster.addresses()[0]).transactions().commit(request).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_output_queue_does_not_use_up_the_attempts_of_the_input() {
+    let cluster = Cluster::launch("full-output", 1, LaunchConfig::default()).await;
+    let client = create_resources(&cluster).await;
+    for (queue, name) in [("once", "attempts_max"), ("small", "length_max")] {
+        let (queue, settings) = (queue.to_owned(), [(name.to_owned(), "1".to_owned())].into());
+        let request = v1::CreateQueueRequest { queue, settings, ..Default::default() };
+        client.admin().create_queue(request).await.unwrap();
+    }
+    client.unit().send("once", message("0")).send("small", message("0")).commit().await.unwrap();
+    let impatient = Client::new(Options { retry_timeout_ms: 0, ..options(&cluster) }).unwrap();
+    let processor = impatient.queue_processor("once", WorkerOptions::default()).unwrap();
+    let refused = processor.step(|job, mut unit| async move {
+        unit.send("small", message(job.body));
+        Ok(unit)
+    });
+    let step = refused.await.unwrap();
+    let is_full = matches!(&step, Step::Dropped(error) if error.kind == ErrorKind::Throttled);
+    assert!(is_full, "{step:?}");
+
+    let processor = client.queue_processor("once", WorkerOptions::default()).unwrap();
+    let step = processor.step(copy_message).await.unwrap();
+    assert!(matches!(step, Step::Committed(_)), "{step:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
