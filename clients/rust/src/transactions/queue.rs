@@ -24,7 +24,9 @@ const EXTENSIONS_PER_LEASE: u32 = 4;
 ///
 /// A handler gets a message and an empty [`Unit`], adds its writes, and returns the unit. The
 /// processor adds the acknowledgement, unless the handler has settled the message in the unit, and
-/// commits. It extends the lease meanwhile, so a handler must not block its thread.
+/// commits. It extends the lease meanwhile, so a handler must not block its thread. If the handler
+/// releases or rejects the message in the unit, the unit's [key](Unit::key) is ignored, so that it
+/// stays free for a later delivery.
 ///
 /// If the handler returns an error, the message is released as failed. So is a message whose unit
 /// the node refuses, for example because an output queue does not exist; the class of that failure
@@ -223,6 +225,10 @@ impl QueueProcessor {
             unit.acknowledge(&self.queue, receipt);
             Action::Acknowledge(Acknowledged::default())
         });
+        if !matches!(action, Action::Acknowledge(_)) {
+            // The message can be delivered again, and its outputs must not be a duplicate then.
+            unit.remove_key();
+        }
         let mut input_only = self.client.unit();
         input_only.settle(&self.queue, receipt, action);
         step::commit(&unit, &input_only).await

@@ -233,6 +233,10 @@ impl Unit {
         })
     }
 
+    pub(super) fn remove_key(&mut self) {
+        self.key = None;
+    }
+
     pub(super) fn settle(&mut self, queue: &str, receipt: &str, action: Action) -> &mut Self {
         let settlement = v1::Settlement { receipt: receipt.to_owned(), action: Some(action) };
         self.push(Item::Settle(queue.to_owned(), settlement))

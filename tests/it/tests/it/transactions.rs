@@ -266,6 +266,28 @@ async fn a_full_output_queue_does_not_use_up_the_attempts_of_the_input() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_step_that_releases_or_rejects_its_input_leaves_the_key_free() {
+    let cluster = Cluster::launch("released-key", 1, LaunchConfig::default()).await;
+    let client = create_resources(&cluster).await;
+    let processor = client.queue_processor("jobs", WorkerOptions::default()).unwrap();
+    client.unit().send("jobs", message("0")).commit().await.unwrap();
+    for rejects in [false, true] {
+        let returned = processor.step(|job, mut unit| async move {
+            unit.key("job-0");
+            if rejects {
+                unit.reject("jobs", &job.receipt, Failure::new("test", "rejected"));
+            } else {
+                unit.release("jobs", &job.receipt, None);
+            }
+            Ok(unit)
+        });
+        let step = returned.await.unwrap();
+        assert!(matches!(step, Step::Committed(_)), "{step:?}");
+        assert_eq!(client.describe_key("job-0").await, Ok(None));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_step_repeats_records_until_one_unit_commits_them() {
     let cluster = Cluster::launch("topic-steps", 1, LaunchConfig::default()).await;
     let client = create_resources(&cluster).await;
