@@ -6,7 +6,8 @@ use crate::options::in_range;
 use crate::{ConsumerOptions, Error, OutOfRange};
 
 /// The start position in a partition for which the group has no committed offset, or whose
-/// committed offset is out of range.
+/// committed offset is out of range. In the second case, a
+/// [`TopicProcessor`](crate::transactions::TopicProcessor) always uses the oldest retained record.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Begin {
     /// The oldest retained record.

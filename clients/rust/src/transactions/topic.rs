@@ -68,11 +68,17 @@ struct Batch {
 impl Client {
     /// Joins a consumer group as an exactly-once processor. [`GroupOptions::commit_ms`] is ignored.
     ///
+    /// [`GroupOptions::begin`] applies only to partitions without a committed offset. If retention
+    /// has passed the committed offset, the processor resumes at the oldest retained record.
+    ///
     /// # Errors
     /// Same as [`Client::join_group`].
     pub async fn topic_processor(&self, options: GroupOptions) -> Result<TopicProcessor, Error> {
         let (group, begin) = (options.group.clone(), options.begin);
-        let consumer = self.join_group(GroupOptions { commit_ms: 0, ..options }).await?;
+        // The processor chooses start offsets itself, so the consumer uses its `begin` only when an
+        // offset is out of range.
+        let options = GroupOptions { commit_ms: 0, begin: Begin::Earliest, ..options };
+        let consumer = self.join_group(options).await?;
         let (partitions, stale) = (BTreeMap::new(), BTreeMap::new());
         Ok(TopicProcessor { client: self.clone(), group, begin, consumer, partitions, stale })
     }

@@ -324,6 +324,29 @@ async fn a_topic_step_repeats_records_until_one_unit_commits_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_step_resumes_at_the_oldest_record_if_its_offset_was_deleted() {
+    let cluster = Cluster::launch("deleted-offset", 1, LaunchConfig::default()).await;
+    let client = create_resources(&cluster).await;
+    for number in [0, 6, 12] {
+        let record = NewRecord::new("input", number.to_string()).partition(0);
+        client.unit().produce(record).commit().await.unwrap();
+    }
+    client.unit().commit_offset(GROUP, offset(1), Expected::None).commit().await.unwrap();
+    let topic = "input".to_owned();
+    let target =
+        v1::delete_records_request::Target { topic, before_offset: 2, ..Default::default() };
+    let request = v1::DeleteRecordsRequest { targets: vec![target] };
+    let deleted = client.admin().delete_records(request).await.unwrap();
+    assert_eq!(deleted.results[0].log_start_offset, 2);
+
+    let options = GroupOptions { begin: Begin::Latest, ..GroupOptions::new(GROUP, &["input"]) };
+    let mut processor = client.topic_processor(options).await.unwrap();
+    let step = tokio::time::timeout(wait::TIMEOUT, processor.step(copy_records)).await;
+    step.expect("the retained record is delivered").unwrap();
+    assert_eq!(read_output(&client).await.concat(), [12]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_is_processed_exactly_once_while_its_leader_is_killed() {
     const COUNT: u32 = 600;
     let mut cluster = Cluster::start_three("queue-processor").await;
