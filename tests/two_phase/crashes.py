@@ -16,6 +16,8 @@ import sys
 import tempfile
 import uuid
 from collections.abc import Callable
+from types import SimpleNamespace
+from typing import cast
 
 import grpc
 
@@ -144,6 +146,28 @@ def recover_during_a_pause(shop: Shop, at: int, commits: bool) -> None:
     shop.check_recovery(commits, steps.splitlines())
 
 
+def recover_during_a_prepare(shop: Shop, at: int) -> None:
+    """The unit is open when it is listed, and prepared when it is decided."""
+
+    def list_as_open(
+        request: tx.ListTransactionsRequest, timeout: float
+    ) -> tx.ListTransactionsResponse:
+        if request.only_prepared:
+            return tx.ListTransactionsResponse()
+        page = shop.node.List(request, timeout=timeout)
+        for unit in page.transactions:
+            unit.state = tx.TRANSACTION_STATE_OPEN
+        return page
+
+    shop.crash(at, ORDER)
+    assert shop.prepared() == 1
+    node = SimpleNamespace(List=list_as_open, Decide=shop.node.Decide)
+    db = two_phase.connect(shop.path)
+    two_phase.recover(db, cast(TransactionsStub, node), shop.queue)
+    db.close()
+    assert (shop.prepared(), shop.sent()) == (0, [])
+
+
 def main(address: str) -> None:
     with tempfile.TemporaryDirectory() as directory:
 
@@ -156,6 +180,7 @@ def main(address: str) -> None:
         for at, commits in [(before, False), (after, True)]:
             kill_the_recovery(create, at, commits)
             recover_during_a_pause(create(), at, commits)
+        recover_during_a_prepare(create(), before)
     print(f"the database and the queue agree after a crash at each of {steps}")
 
 

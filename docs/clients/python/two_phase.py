@@ -2,9 +2,10 @@
 
 Usage: python two_phase.py 127.0.0.1:9640 shop.db parcels [ORDER...]
 
-Each run first decides the units of work that earlier runs left prepared, so run it
-again after any failure. It finds them by the key prefix "QUEUE/", which no writer
-with another database may use.
+Each run first decides the units of work that earlier runs left open or prepared. Run
+it again after any failure, and once more after the unit timeout (10 s): a Prepare that
+is still in flight may not be listed yet. It finds the units by the key prefix "QUEUE/",
+which no other key or transactional id may have.
 """
 
 import sqlite3
@@ -56,11 +57,20 @@ def decide(db: sqlite3.Connection, node: TransactionsStub, unit_id: str) -> None
 
 
 def recover(db: sqlite3.Connection, node: TransactionsStub, queue: str) -> None:
-    request = tx.ListTransactionsRequest(prefix=f"{queue}/", only_prepared=True)
+    request = tx.ListTransactionsRequest(prefix=f"{queue}/")
+    # An open unit may be prepared a moment later. The node finishes decided ones.
+    undecided = (tx.TRANSACTION_STATE_OPEN, tx.TRANSACTION_STATE_PREPARED)
     while True:
         page = node.List(request, timeout=TIMEOUT_S)
         for unit in page.transactions:
-            decide(db, node, unit.transaction_id)
+            if unit.state not in undecided:
+                continue
+            try:
+                decide(db, node, unit.transaction_id)
+            except grpc.RpcError as error:
+                # An open unit may have timed out since it was listed.
+                if error.code() != grpc.StatusCode.NOT_FOUND:
+                    raise
         if not page.more:
             return
         request.after = page.transactions[-1].transaction_id

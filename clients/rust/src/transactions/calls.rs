@@ -71,6 +71,11 @@ impl Client {
     /// Returns all unfinished transactions whose idempotency key or transactional id starts with
     /// `prefix`, in id order.
     ///
+    /// Use it to recover a two-phase commit. For each open or prepared unit, record "aborted" in
+    /// the database unless it has a decision there, and then [decide](Client::decide_transaction)
+    /// as the database says. Recover again after the [unit timeout](super::Unit::timeout): a
+    /// prepare request that is still in flight may not be listed yet.
+    ///
     /// # Errors
     /// Returns UNAVAILABLE or UNKNOWN if a shard does not respond within `retry_timeout_ms`.
     pub async fn list_transactions(
@@ -80,8 +85,8 @@ impl Client {
         self.list_all_transactions(prefix, false).await
     }
 
-    /// Like [`Client::list_transactions`], but returns only prepared units. Use it after a crash,
-    /// to find the units that still need a [decision](Client::decide_transaction).
+    /// Like [`Client::list_transactions`], but returns only prepared units. This is not enough
+    /// for recovery after a crash: it omits units that are still being prepared.
     ///
     /// # Errors
     /// Same as [`Client::list_transactions`].

@@ -191,7 +191,8 @@ impl Unit {
     /// # Errors
     /// Same as [`commit`](Self::commit), except that an unknown outcome is never retried: the retry
     /// would wait for the key that the first attempt holds. Find that attempt with
-    /// [`Client::describe_key`] or [`Client::list_prepared`].
+    /// [`Client::describe_key`] or [`Client::list_transactions`], and look again after the unit's
+    /// timeout, because it may still be in flight.
     pub async fn prepare(&self) -> Result<Prepared, Error> {
         if self.key.is_none() {
             return Err(Error::invalid("a prepared unit needs an idempotency key: set one"));
