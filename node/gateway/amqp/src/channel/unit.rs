@@ -46,15 +46,18 @@ pub(super) async fn commit(
     mut entries: Vec<PendingPublish>,
     settlements: Settlements,
 ) -> UnitAttempt {
+    let has_publishes = !entries.is_empty();
     let stored = entries.iter_mut().filter(|entry| entry.reply_address().is_none()).collect();
-    let result = submit(&conn, stored, settlements).await;
+    let result = submit(&conn, stored, settlements, has_publishes).await;
     UnitAttempt { entries, result }
 }
 
+/// Submits the unit. `has_publishes` also covers direct replies, which are not in `entries`.
 async fn submit(
     conn: &ConnectionContext,
     mut entries: Vec<&mut PendingPublish>,
     mut settlements: Settlements,
+    has_publishes: bool,
 ) -> Result<UnitResult, AmqpError> {
     if !conn.host().session().has_feature_level(FeatureLevel::TRANSACTIONS) {
         return Ok(UnitResult::Unsuitable);
@@ -81,7 +84,7 @@ async fn submit(
             return Ok(UnitResult::Unsuitable);
         }
         // The message is redelivered in any case, and there is no publish that this would repeat.
-        if error.code == Code::TRANSACTION_LEASE_ENDED && entries.is_empty() {
+        if error.code == Code::TRANSACTION_LEASE_ENDED && !has_publishes {
             return Ok(UnitResult::Unsuitable);
         }
         if !is_temporary(&error) || retries == RETRIES_MAX || conn.ended_by.get().is_some() {

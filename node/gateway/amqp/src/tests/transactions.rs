@@ -231,6 +231,26 @@ async fn a_direct_reply_is_sent_only_if_its_transaction_commits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_ended_lease_fails_a_transaction_with_only_a_direct_reply() {
+    let node = TestNode::start().await;
+    let (mut caller, mut server) = (node.connect().await, node.connect().await);
+    send!(caller, Basic, basic::Consume, queue = REPLY_QUEUE.into(), no_ack = true);
+    recv!(caller, Basic, basic::ConsumeOk);
+    let properties = BasicProperties::default().with_reply_to(REPLY_QUEUE.into());
+    caller.publish_with("q", properties, "?").await;
+    server.select().await;
+    server.consume("q", &[]).await;
+    let address = server.delivery().await.1.reply_to().clone().unwrap();
+    send!(server, Basic, basic::Ack, delivery_tag = 1);
+    server.publish(address.as_str(), &["reply"]).await;
+    alter(&node, "q", "purge_scope", "all").await;
+    node.session().purge_queue("q").await.unwrap();
+    send!(server, Tx, tx::Commit);
+    server.expect_channel_close(406, "has expired or is already settled").await;
+    caller.expect_no_frame().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_commit_finishes_although_the_client_disconnects() {
     let node = TestNode::start().await;
     let mut client = acknowledging(&node).await;
