@@ -28,6 +28,12 @@ impl<T, U> Default for Codec<T, U> {
     }
 }
 
+/// Returns the encoded size of a message, to which gRPC's size limits apply.
+#[must_use]
+pub fn encoded_len(message: &impl Message) -> usize {
+    message.encoded_len()
+}
+
 fn buffers() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, COALESCE_BYTES)
 }

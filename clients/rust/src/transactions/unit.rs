@@ -5,13 +5,15 @@ use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_proto::v1;
+use kontiki_proto::{codec, details, v1};
+use tonic::{Code, Status};
 use v1::settlement::{Acknowledged, Action, Rejected, Released};
 use v1::unit_write::offset::Expected as WireExpected;
 
 use super::outcome::{Outcome, Prepared};
 use super::request::{Item, RequestBuilder, Slot};
 use crate::client::RetryPolicy;
+use crate::error::code;
 use crate::producer::partitioner::{self, StickyPartitioner};
 use crate::{Client, Error, Failure, NewRecord};
 
@@ -171,15 +173,19 @@ impl Unit {
     /// # Errors
     /// Returns the node's error, which names the write that was refused. If
     /// [`Error::surely_not_done`] is true, no write is or will be visible. Otherwise either all
-    /// writes take effect or none.
+    /// writes take effect or none. A request above the client's `message_bytes_max` is INVALID; a
+    /// response above it leaves the outcome unknown.
     pub async fn commit(&self) -> Result<Outcome, Error> {
         let (unit, slots) = self.to_request().await?;
         let mut request = v1::CommitUnitRequest::default();
         request.unit = Some(unit);
         let policy = if self.key.is_some() { RetryPolicy::Always } else { RetryPolicy::IfNoEffect };
         let client = &self.client;
-        let send =
-            |channel, request| async move { client.transactions(channel).commit(request).await };
+        self.check_size(codec::encoded_len(&request))?;
+        let send = |channel, request| async move {
+            let response = client.transactions(channel).commit(request).await;
+            response.map_err(|status| unknown_if_unread(status, client.options().message_bytes_max))
+        };
         let call = client.call_within(self.route(), self.attempt_timeout(), policy, request, send);
         Ok(Outcome::new(call.await?, &slots))
     }
@@ -201,8 +207,11 @@ impl Unit {
         let mut request = v1::PrepareUnitRequest::default();
         request.unit = Some(unit);
         let (client, policy) = (&self.client, RetryPolicy::IfNoEffect);
-        let send =
-            |channel, request| async move { client.transactions(channel).prepare(request).await };
+        self.check_size(codec::encoded_len(&request))?;
+        let send = |channel, request| async move {
+            let response = client.transactions(channel).prepare(request).await;
+            response.map_err(|status| unknown_if_unread(status, client.options().message_bytes_max))
+        };
         let call = client.call_within(self.route(), self.attempt_timeout(), policy, request, send);
         let response = call.await?;
         Ok(Prepared { id: response.transaction_id, duplicate: response.duplicate })
@@ -276,6 +285,19 @@ impl Unit {
         Ok((unit, slots))
     }
 
+    /// Refuses a request that the transport would fail without a definite outcome.
+    fn check_size(&self, bytes: usize) -> Result<(), Error> {
+        let bytes_max = self.client.options().message_bytes_max;
+        if bytes <= bytes_max {
+            return Ok(());
+        }
+        let message = format!(
+            "the unit has {bytes} bytes, and the client's message_bytes_max is {bytes_max}: split \
+             the unit or raise the limit"
+        );
+        Err(Error { code: code::UNIT_TOO_LARGE, ..Error::invalid(message) })
+    }
+
     /// Returns the queue whose leader to try first, which saves a hop between nodes.
     fn route(&self) -> Option<&str> {
         let queue = self.items.iter().find_map(|item| match item {
@@ -293,6 +315,22 @@ impl Unit {
         let needed = self.timeout.map(|timeout| timeout.min(longest) + TIMEOUT_GRACE);
         needed.unwrap_or_default().max(self.client.request_timeout())
     }
+}
+
+/// Converts the status of a response above the client's limit, `bytes_max`, to an unknown outcome:
+/// the unit may have taken effect.
+fn unknown_if_unread(status: Status, bytes_max: usize) -> Status {
+    // A node refuses a request above its own limit with the same status. Only the limit in the
+    // text tells them apart.
+    let limit = status.message().split_once("the limit is: ").map(|(_, limit)| limit);
+    let is_refused = limit.is_some_and(|limit| !limit.starts_with(&format!("{bytes_max} ")));
+    if status.code() != Code::OutOfRange || is_refused || details::error(&status).is_some() {
+        return status;
+    }
+    Status::unknown(format!(
+        "the unit may have taken effect, but the response exceeds the client's message_bytes_max \
+         of {bytes_max}: raise the limit"
+    ))
 }
 
 /// Returns the number of partitions of a topic, which is at least 1.
@@ -313,4 +351,20 @@ async fn partition_count(client: &Client, topic: &str) -> Result<u32, Error> {
 /// Converts a duration to milliseconds. The result is never 0, which selects a default in the API.
 fn positive_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_size_error_at_the_limit_of_the_node_is_definite() {
+        let is_definite = |message: &str| {
+            let status = unknown_if_unread(Status::out_of_range(message), 100);
+            Error::from_status(&status, "a:1").surely_not_done()
+        };
+        assert!(is_definite("found 90 bytes, the limit is: 10 bytes"));
+        assert!(!is_definite("found 200 bytes, the limit is: 100 bytes"));
+        assert!(!is_definite("too large"));
+    }
 }

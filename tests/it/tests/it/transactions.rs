@@ -185,6 +185,31 @@ async fn a_unit_of_almost_32_mib_commits_and_a_larger_one_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_above_the_client_limit_is_refused_and_such_a_response_is_unknown() {
+    // The ids of this many messages exceed 1 MiB.
+    const COUNT: u64 = 120_000;
+    let cluster = Cluster::launch("client-limit", 1, LaunchConfig::default()).await;
+    create_resources(&cluster).await;
+    let client = Client::new(Options { message_bytes_max: 1 << 20, ..options(&cluster) }).unwrap();
+    let mut large = client.unit();
+    for _ in 0..3 {
+        large.send("done", message(vec![b'x'; 512 << 10]));
+    }
+    large.key("large");
+    for error in [large.commit().await.unwrap_err(), large.prepare().await.unwrap_err()] {
+        assert!(error.code == 1121 && error.surely_not_done(), "{error}");
+    }
+
+    let mut many = client.unit();
+    for _ in 0..COUNT {
+        many.send("done", message(""));
+    }
+    let error = many.timeout(wait::TIMEOUT).commit().await.map(drop).unwrap_err();
+    assert_eq!(error.kind, ErrorKind::Unknown, "{error}");
+    assert_eq!(depth(&client, "done").await, COUNT);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_step_releases_after_a_failure_and_extends_the_lease() {
     let cluster = Cluster::launch("queue-steps", 1, LaunchConfig::default()).await;
     let client = create_resources(&cluster).await;
