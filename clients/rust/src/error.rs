@@ -124,7 +124,12 @@ impl Error {
         if let Some(error) = details::error(status) {
             return error.into();
         }
-        let message = format!("{address}: {}", status.message());
+        let message = match (status.code(), status.message()) {
+            (Code::Unimplemented, "") => {
+                format!("{address} does not support this call: upgrade the node")
+            }
+            (_, message) => format!("{address}: {message}"),
+        };
         let kind = match status.code() {
             Code::InvalidArgument | Code::Unimplemented | Code::OutOfRange => ErrorKind::Invalid,
             Code::NotFound => ErrorKind::NotFound,
@@ -186,6 +191,12 @@ mod tests {
         assert_eq!(error.leader.as_ref().map(|leader| leader.node_id), Some(2));
         assert!(error.surely_not_done() && error.is_retriable());
         assert!(!error.after_unknown().surely_not_done());
+    }
+
+    #[test]
+    fn a_call_that_an_older_node_lacks_says_to_upgrade() {
+        let error = Error::from_status(&Status::unimplemented(""), "a:1");
+        assert_eq!(error.to_string(), "a:1 does not support this call: upgrade the node");
     }
 
     #[test]

@@ -1,24 +1,21 @@
 //! Encodes and decodes the workload's records. A header identifies each record, because a tombstone
 //! has no value that could.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use bytes::Bytes;
 use kontiki_checks::history::kafka::KafkaRecord;
 use kontiki_records::{BatchBuilder, Compression, Header, Limits, Producer};
 
 pub(crate) const HEADER: &str = "record";
+const NO_TIMESTAMP: i64 = -1;
 
 /// Encodes a transactional batch.
 pub(crate) fn encode(records: &[KafkaRecord], codec: Compression, producer: Producer) -> Bytes {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is after 1970");
-    let now_ms = i64::try_from(now.as_millis()).expect("the time fits in an i64");
     let mut builder = BatchBuilder::new(Limits::default());
     for record in records {
         let identity = serde_json::to_vec(record).expect("a record has only numbers");
         let (key, value) = (record.key.to_be_bytes(), value_of(record));
         let headers = [Header::new(HEADER, identity)];
-        let pushed = builder.push(now_ms, Some(key.as_slice()), value.as_deref(), &headers);
+        let pushed = builder.push(NO_TIMESTAMP, Some(key.as_slice()), value.as_deref(), &headers);
         pushed.expect("the record is within the limits");
     }
     let batch = builder.finish_transactional(codec, producer);

@@ -28,7 +28,8 @@ mod submit;
 mod tasks;
 pub mod unit;
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 
 use kontiki_groups::Groups;
 use kontiki_log::Log;
@@ -50,6 +51,8 @@ pub struct Transactions {
     pub(crate) log: Arc<Log>,
     pub(crate) queues: Arc<Queues>,
     pub(crate) groups: Arc<Groups>,
+    /// The shards that are known to have adopted the feature level of transactions.
+    raised: Mutex<BTreeSet<ShardId>>,
     tasks: Tasks,
     metrics: Metrics,
 }
@@ -68,6 +71,7 @@ impl Transactions {
             log: Arc::clone(log),
             queues: Arc::clone(queues),
             groups: Arc::clone(groups),
+            raised: Mutex::default(),
             tasks: Tasks::new(),
             metrics: Metrics::new(),
         })

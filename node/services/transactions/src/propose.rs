@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::{Code, Error, Kind, ProposeOptions, Retries};
-use kontiki_state::Rejection;
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{Command, Decider, Reply, Step, StepReply, Transaction};
+use kontiki_state::{Rejection, partition};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
@@ -81,10 +81,23 @@ impl Transactions {
             // Term 0 means that this node has no replica to ask. A proposal then finds the leader.
             let (leader, term) = router.leader_and_term(shard);
             if leader.is_some() || term == 0 {
-                return Ok(());
+                return self.raise_level(shard, deadline).await;
             }
             self.back_off(router.no_leader(shard), deadline).await?;
         }
+    }
+
+    /// Makes a shard adopt the cluster's feature level before its first transaction. In the
+    /// background, it would do so only about a second after a bootstrap or an upgrade.
+    async fn raise_level(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
+        let raised = || self.raised.lock().expect("the lock is not poisoned");
+        if raised().contains(&shard) {
+            return Ok(());
+        }
+        let raise = partition::Command::RaiseLevel { level: self.node.feature_level() };
+        Box::pin(self.node.call_partitions(shard, raise, deadline)).await.map_err(definite)?;
+        raised().insert(shard);
+        Ok(())
     }
 
     /// Waits before a retry. Returns `error` if there is no time for one.

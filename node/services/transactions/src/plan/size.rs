@@ -27,7 +27,8 @@ impl UnitSize {
     pub(super) fn add(&mut self, items: usize, bytes: usize) -> Result<(), Error> {
         self.items = self.items.saturating_add(items);
         self.bytes = self.bytes.saturating_add(bytes);
-        check(self.bytes, UNIT_BYTES_MAX, "bytes (each copy of a published message counts)")?;
+        let bytes = "bytes (each copy of a message counts, with about 230 bytes of overhead)";
+        check(self.bytes, UNIT_BYTES_MAX, bytes)?;
         check(self.items, ITEMS_MAX, "message copies, settlements and offsets")
     }
 

@@ -19,7 +19,7 @@ pub enum TransactionRejection {
     #[n(300)]
     Unknown(#[n(0)] TransactionId),
     /// The transaction already has a decision, which the step contradicts or cannot follow.
-    #[error("transaction {0} is already {1}: start a new one")]
+    #[error("transaction {0} is already {1}, and its outcome cannot be changed")]
     #[n(301)]
     Decided(#[n(0)] TransactionId, #[n(1)] Decision),
     /// The transaction's deadline has passed, so it is aborted.
@@ -33,7 +33,7 @@ pub enum TransactionRejection {
     /// A lease that the unit of work settles has expired or was already settled.
     #[error(
         "the lease of the message at offset {1} of queue {0} has expired or is already settled: \
-         receive the message again"
+         drop the unit of work; an unsettled message is delivered again"
     )]
     #[n(304)]
     LeaseEnded(

@@ -222,14 +222,9 @@ impl QueueUpdate<'_> {
                 let base = next.base.expect("a leased message has a base offset");
                 let state = DeliveryState::Returned { due_ms };
                 self.queue.state.returned += 1;
-                let delivery = DeliveryRow {
-                    message: next.message,
-                    base,
-                    state,
-                    attempt: None,
-                    is_pinned: false,
-                };
-                self.queue.add_delivery(&mut self.ctx, next.offset, delivery);
+                let message = next.message;
+                let row = DeliveryRow { message, base, state, attempt: None, is_pinned: false };
+                self.queue.add_delivery(&mut self.ctx, next.offset, row);
             }
         }
         Ok(())
