@@ -222,6 +222,13 @@ impl RaftNode {
         node == self.0.node || self.0.links.get(node).is_some_and(|link| link.is_up())
     }
 
+    /// Returns the time since the link to a node last went down; `None` if it never has.
+    #[must_use]
+    pub fn since_link_lost(&self, node: NodeId) -> Option<Duration> {
+        let link = self.0.links.get(node)?;
+        link.lost_at().map(|lost_at| lost_at.elapsed())
+    }
+
     /// Returns the time that a majority of the nodes' clocks agree on, in milliseconds since the
     /// Unix epoch. Until they agree, it is estimated from the timestamp of the latest Raft command.
     #[must_use]

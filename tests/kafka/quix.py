@@ -53,7 +53,11 @@ def work(servers: str, state_dir: str) -> None:
         state_dir=state_dir,
         # Each worker has a new transactional id, so it must wait until the
         # transaction and the session of a killed worker have timed out.
-        producer_extra_config={"transaction.timeout.ms": 6000},
+        producer_extra_config={
+            "transaction.timeout.ms": 6000,
+            # librdkafka finds a new group coordinator only after a failed reconnect.
+            "reconnect.backoff.max.ms": 1000,
+        },
         consumer_extra_config={
             "session.timeout.ms": 6000,
             "heartbeat.interval.ms": 500,

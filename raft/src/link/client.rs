@@ -71,6 +71,8 @@ pub(crate) struct Link {
     /// The address that the peer advertised when it last connected to this node.
     advertised: Mutex<Option<String>>,
     connection: Mutex<Option<Connection>>,
+    /// The time at which the last connection ended.
+    lost_at: Mutex<Option<Instant>>,
     sessions: AtomicU64,
     /// The time for which the peer refuses to vote after responding to a leader; `u32::MAX` until
     /// the peer has reported it.
@@ -219,6 +221,7 @@ impl Links {
                         address: watch::channel(address.clone()).0,
                         advertised: Mutex::default(),
                         connection: Mutex::new(None),
+                        lost_at: Mutex::default(),
                         sessions: AtomicU64::new(1),
                         promise_ms: AtomicU32::new(u32::MAX),
                         frames_max: self.frames_max,
@@ -264,6 +267,7 @@ async fn maintain_link(
                             () = poll_clock(&links, &link), if has_clock => String::new(),
                         };
                         tracing::info!(peer = %link.node, %reason, "peer connection lost");
+                        *link.lost_at() = Some(Instant::now());
                         link.disconnect();
                         links.lost.send_replace(Some(link.node));
                     }
@@ -383,6 +387,10 @@ impl Link {
 
     pub(crate) fn is_up(&self) -> bool {
         self.lock().is_some()
+    }
+
+    pub(crate) fn lost_at(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
+        self.lost_at.lock().expect("nothing panics under this lock")
     }
 
     pub(super) fn advertised(&self) -> std::sync::MutexGuard<'_, Option<String>> {

@@ -1,6 +1,7 @@
 //! Administration of nodes and shards.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kontiki_access::{Kind, Right};
 use kontiki_cluster::{ClusterDescription, DiskSpace, Rebalance, ReplicaState};
@@ -26,6 +27,12 @@ impl Session {
     #[must_use]
     pub fn is_reachable(&self, node: u32) -> bool {
         self.services.node.raft.reachable(NodeId(node))
+    }
+
+    /// Returns the time since this node last lost its connection to `node`, if it ever has.
+    #[must_use]
+    pub fn since_connection_lost(&self, node: u32) -> Option<Duration> {
+        self.services.node.raft.since_link_lost(NodeId(node))
     }
 
     /// Returns (shard, node) for each replica that is catching up with its leader. The data may be

@@ -1,6 +1,7 @@
 //! This node's view of the live brokers and in-sync replicas, as reported to clients.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
@@ -8,6 +9,11 @@ use kontiki_broker::Session;
 use kontiki_broker::metadata::{Metadata, PartitionInfo};
 
 use crate::data::metadata::broker_id;
+
+/// How long an unreachable node stays in the broker list; Kafka's takes 9 s by default. librdkafka
+/// stops reconnecting to a broker that is not listed, and only a failed reconnect makes it look up
+/// a group's new coordinator for `send_offsets_to_transaction`, which would otherwise hang.
+const LISTED_AFTER_LOSS: Duration = Duration::from_secs(15);
 
 /// Broker liveness and replica lag, as seen by this node.
 pub(crate) struct Brokers {
@@ -34,8 +40,9 @@ impl Brokers {
         let topics = found.topics.iter().filter_map(|topic| topic.outcome.as_ref().ok());
         let partitions = topics.flat_map(|(_, partitions)| partitions);
         let nodes = found.nodes.iter().map(|node| node.node).collect();
-        let brokers =
-            Self::new(session.node().0, nodes, partitions, |node| session.is_reachable(node));
+        let is_reachable = |node| session.is_reachable(node);
+        let since_loss = |node| session.since_connection_lost(node);
+        let brokers = Self::new(session.node().0, nodes, partitions, is_reachable, since_loss);
         Self { lagging: session.lagging_replicas(), ..brokers }
     }
 
@@ -44,6 +51,7 @@ impl Brokers {
         mut listed: BTreeSet<u32>,
         partitions: impl Iterator<Item = &'a PartitionInfo>,
         is_reachable: impl Fn(u32) -> bool,
+        since_loss: impl Fn(u32) -> Option<Duration>,
     ) -> Self {
         let (mut down, mut leaders) = (listed.clone(), BTreeSet::new());
         for partition in partitions {
@@ -58,7 +66,8 @@ impl Brokers {
         // Omit unreachable brokers, unless this node is the one that is cut off. Its clients need
         // the full broker list to switch to another node.
         if !is_isolated {
-            listed.retain(|node| !down.contains(node));
+            let is_recent = |node| since_loss(node).is_some_and(|time| time < LISTED_AFTER_LOSS);
+            listed.retain(|node| !down.contains(node) || is_recent(*node));
         }
         Self { local_node, listed, down, lagging: BTreeSet::new() }
     }
@@ -98,7 +107,8 @@ mod tests {
         let replicas = vec![1, 2, 3];
         let partition = PartitionInfo { partition: 0, shard: 7, leader, leader_epoch: 1, replicas };
         let is_reachable = |node| reachable.contains(&node);
-        let mut brokers = Brokers::new(1, [1, 2, 3].into(), [&partition].into_iter(), is_reachable);
+        let mut brokers =
+            Brokers::new(1, [1, 2, 3].into(), [&partition].into_iter(), is_reachable, |_| None);
         brokers.lagging.extend(lagging);
         let result = brokers.replicas_of(&partition);
         let numbers = |ids: Vec<BrokerId>| ids.iter().map(|id| id.0.cast_unsigned()).collect();
@@ -108,6 +118,18 @@ mod tests {
     #[test]
     fn a_dead_node_is_not_listed_and_its_replicas_are_offline() {
         assert_eq!(reported(Some(1), &[1, 2], &[]), [vec![1, 2], vec![1, 2], vec![3]]);
+    }
+
+    #[test]
+    fn a_node_stays_listed_for_a_while_after_its_connection_is_lost() {
+        let is_listed_after = |seconds| {
+            let since_loss = |_| Some(Duration::from_secs(seconds));
+            let brokers =
+                Brokers::new(1, [1, 2, 3].into(), [].iter(), |node| node != 3, since_loss);
+            assert_eq!(brokers.down, BTreeSet::from([3]));
+            brokers.is_listed(3)
+        };
+        assert_eq!([14, 15].map(is_listed_after), [true, false]);
     }
 
     #[test]
