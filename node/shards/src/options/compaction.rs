@@ -18,7 +18,7 @@ pub struct CompactionOptions {
     /// large one. Default 16 MiB.
     pub small_bytes_max: u64,
     /// Maximum time that all sweeps together spend reading and processing records, in percent of
-    /// one core. 1 ..= 100; default 40.
+    /// one core. 1 ..= 100; default 25.
     pub busy_percent_max: u32,
 }
 
@@ -28,7 +28,7 @@ impl Default for CompactionOptions {
             check_ms: 1_000,
             map_bytes_max: 32 << 20,
             small_bytes_max: 16 << 20,
-            busy_percent_max: 40,
+            busy_percent_max: 25,
         }
     }
 }
