@@ -44,6 +44,8 @@ impl Fault for DiskFull {
         if !cluster.now().is_multiple_of(POLL_MS) {
             return;
         }
+        // The end of an overlapping fault of this kind has freed the same disk.
+        set_full(cluster, self.node, true);
         let led = (0..=cluster.params.cluster.shards)
             .find(|shard| cluster.leader(*shard) == Some(self.node));
         match led {
