@@ -12,4 +12,3 @@ pub(crate) use self::kafka::check_batch;
 pub use self::kafka::{cancel_open, close, open};
 pub use self::staged::{check_produce, commit_produce, stage_payload, take_payload};
 pub use self::state::{OPEN_MAX, OpenTransaction, TransactionState};
-pub use crate::read::AbortedRange;
