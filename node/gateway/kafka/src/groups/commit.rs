@@ -4,7 +4,8 @@ use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use kafka_protocol::messages::{ApiKey, OffsetCommitRequest, OffsetCommitResponse};
+use kafka_protocol::messages::{ApiKey, OffsetCommitRequest, OffsetCommitResponse, TopicName};
+use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::groups::coordinator::Committer;
 use kontiki_broker::groups::offsets::Offset;
@@ -24,12 +25,8 @@ impl Api for OffsetCommit {
     type Response = OffsetCommitResponse;
 
     async fn handle(call: RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
-        let committer = Committer {
-            member: request.member_id.to_string(),
-            instance: optional_string(&request.group_instance_id),
-            epoch: u32::try_from(request.generation_id_or_member_epoch).ok(),
-            ..Committer::default()
-        };
+        let epoch = request.generation_id_or_member_epoch;
+        let committer = committer(&request.member_id, &request.group_instance_id, epoch);
         let offsets = request.topics.iter().flat_map(offsets).collect();
         let group = &request.group_id.0;
         let result =
@@ -59,13 +56,37 @@ impl Api for OffsetCommit {
 }
 
 fn offsets(topic: &OffsetCommitRequestTopic) -> impl Iterator<Item = Offset> {
-    topic.partitions.iter().map(|partition| Offset {
-        topic: topic.name.to_string(),
-        partition: partition.partition_index.cast_unsigned(),
-        offset: u64::try_from(partition.committed_offset).unwrap_or(Offset::NONE),
-        leader_epoch: u32::try_from(partition.committed_leader_epoch).ok(),
-        metadata: optional_string(&partition.committed_metadata).unwrap_or_default(),
+    topic.partitions.iter().map(|it| {
+        let position = (it.committed_offset, it.committed_leader_epoch);
+        offset(&topic.name, it.partition_index, position, &it.committed_metadata)
     })
+}
+
+/// Converts the member fields of a commit request. A negative epoch means that there is none.
+pub(crate) fn committer(member: &StrBytes, instance: &Option<StrBytes>, epoch: i32) -> Committer {
+    Committer {
+        member: member.to_string(),
+        instance: optional_string(instance),
+        epoch: u32::try_from(epoch).ok(),
+        ..Committer::default()
+    }
+}
+
+/// Converts one partition of a commit request. A negative offset or leader epoch means that there
+/// is none.
+pub(crate) fn offset(
+    topic: &TopicName,
+    partition: i32,
+    (offset, leader_epoch): (i64, i32),
+    metadata: &Option<StrBytes>,
+) -> Offset {
+    Offset {
+        topic: topic.to_string(),
+        partition: partition.cast_unsigned(),
+        offset: u64::try_from(offset).unwrap_or(Offset::NONE),
+        leader_epoch: u32::try_from(leader_epoch).ok(),
+        metadata: optional_string(metadata).unwrap_or_default(),
+    }
 }
 
 /// Returns the Kafka error code for the offset commit of one partition; 0 on success.

@@ -20,6 +20,7 @@ mod sync;
 
 use kafka_protocol::protocol::StrBytes;
 
+pub(crate) use self::commit::{committer, offset};
 use crate::api::{ApiEntry, RequestContext};
 
 /// The consumer group APIs.

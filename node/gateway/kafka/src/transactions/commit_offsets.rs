@@ -6,13 +6,12 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 };
 use kafka_protocol::messages::{ApiKey, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use kontiki_broker::Error;
-use kontiki_broker::groups::coordinator::Committer;
 use kontiki_broker::groups::offsets::Offset;
 
 use super::error::{code_with_group, partition_code};
 use super::identity;
 use crate::api::{Api, RequestContext};
-use crate::groups::optional_string;
+use crate::groups::{committer, offset};
 
 /// The first version that needs no earlier `AddOffsetsToTxn` (KIP-890).
 const ADDS_GROUP_SINCE: i16 = 5;
@@ -31,12 +30,7 @@ impl Api for TxnOffsetCommit {
     ) -> TxnOffsetCommitResponse {
         let (name, group) = (request.transactional_id.as_str(), request.group_id.as_str());
         let producer = identity(request.producer_id.0, request.producer_epoch);
-        let by = Committer {
-            member: request.member_id.to_string(),
-            instance: optional_string(&request.group_instance_id),
-            epoch: u32::try_from(request.generation_id).ok(),
-            ..Committer::default()
-        };
+        let by = committer(&request.member_id, &request.group_instance_id, request.generation_id);
         let offsets: Vec<Offset> = request.topics.iter().flat_map(offsets).collect();
         let (count, begins) = (offsets.len(), call.version >= ADDS_GROUP_SINCE);
         let staged =
@@ -64,12 +58,9 @@ impl Api for TxnOffsetCommit {
 }
 
 fn offsets(topic: &TxnOffsetCommitRequestTopic) -> impl Iterator<Item = Offset> {
-    topic.partitions.iter().map(|partition| Offset {
-        topic: topic.name.to_string(),
-        partition: partition.partition_index.cast_unsigned(),
-        offset: u64::try_from(partition.committed_offset).unwrap_or(Offset::NONE),
-        leader_epoch: u32::try_from(partition.committed_leader_epoch).ok(),
-        metadata: optional_string(&partition.committed_metadata).unwrap_or_default(),
+    topic.partitions.iter().map(|it| {
+        let position = (it.committed_offset, it.committed_leader_epoch);
+        offset(&topic.name, it.partition_index, position, &it.committed_metadata)
     })
 }
 
