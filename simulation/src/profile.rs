@@ -165,6 +165,13 @@ impl Profile {
         matches!(seed % 20, 10 | 18)
             && (FAULT_PROFILES.contains(&self) || self == Self::Conservation)
     }
+
+    /// Whether a seed adds the suites of [`Suite::RESTARTABLE`]. No regression seed or mutant of
+    /// these profiles has one of the remainders.
+    fn adds_restartable_suites(self, seed: u64) -> bool {
+        matches!(self, Self::Restore | Self::Liveness)
+            && matches!(seed % 20, 10 | 12 | 14 | 16 | 18)
+    }
 }
 
 /// The parameters of a run that are derived from its seed and profile.
@@ -221,6 +228,9 @@ impl SeedParams {
         match profile.only_suite() {
             Some(suite) => Self { clients: suite.clients().to_vec(), ..params },
             None if params.profile.adds_suites(seed) => params.with_added_suites(),
+            None if params.profile.adds_restartable_suites(seed) => {
+                params.with_restartable_suites(duration_ms)
+            }
             None => params,
         }
     }
@@ -320,6 +330,16 @@ impl SeedParams {
     fn with_added_suites(mut self) -> Self {
         self.clients.extend(Suite::ADDED.iter().flat_map(|suite| suite.clients()));
         self.kinds.retain(|kind| suits_compaction(kind));
+        self
+    }
+
+    fn with_restartable_suites(mut self, duration_ms: Option<u64>) -> Self {
+        self.clients.extend(Suite::RESTARTABLE.iter().flat_map(|suite| suite.clients()));
+        if self.profile == Profile::Restore {
+            self.clients.push(Workload::OutlivingProducer);
+            // The suites need time before the backup, after it, and after the restore.
+            self.work_ms = duration_ms.unwrap_or(20_000);
+        }
         self
     }
 
@@ -507,76 +527,5 @@ fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Workload> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn regression_seeds_keep_their_profile() {
-        for line in include_str!("../seeds.txt").lines() {
-            if let [seed, "swarm", ..] = line.split(' ').collect::<Vec<_>>()[..] {
-                assert_eq!(
-                    Profile::Swarm.for_seed(seed.parse().unwrap()),
-                    Profile::Swarm,
-                    "{line}"
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn every_fault_profile_adds_the_newer_suites_to_two_seeds_in_twenty() {
-        for profile in FAULT_PROFILES {
-            for suite in Suite::ADDED {
-                let has_suite = |seed: &u64| {
-                    let clients = SeedParams::new(*seed, profile, None, None).clients;
-                    suite.clients().iter().all(|kind| clients.contains(kind))
-                };
-                let seeds: Vec<u64> = (0..20).filter(has_suite).collect();
-                assert_eq!(seeds, [10, 18], "{suite:?} in {profile:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn transactions_runs_only_units_under_every_fault_profile() {
-        for (seed, profile) in (0..).zip(FAULT_PROFILES.iter().cycle().take(24)) {
-            let params = SeedParams::new(seed, Profile::Transactions, None, None);
-            assert_eq!(params.profile, *profile, "seed {seed}");
-            assert_eq!(params.clients, Suite::Units.clients(), "seed {seed}");
-        }
-    }
-
-    #[test]
-    fn kafka_transactions_runs_under_every_fault_profile() {
-        for (seed, profile) in (0..).zip(FAULT_PROFILES) {
-            let params = SeedParams::new(seed, Profile::KafkaTransactions, None, None);
-            assert_eq!(params.profile, profile, "seed {seed}");
-            assert_eq!(params.clients, [Workload::KafkaTransactions], "seed {seed}");
-        }
-    }
-
-    #[test]
-    fn swarm_reaches_every_scenario() {
-        let all_params = (0..100).map(|seed| SeedParams::new(seed, Profile::Swarm, None, None));
-        let names: std::collections::BTreeSet<_> =
-            all_params.filter_map(|params| params.scenario).map(Scenario::name).collect();
-        assert_eq!(names, (0..100).map(|seed| Scenario::for_seed(seed).name()).collect());
-    }
-
-    #[test]
-    fn every_scenario_is_one_fault_with_valid_settings() {
-        for seed in 0..18 {
-            let params = SeedParams::new(seed, Profile::Liveness, None, None);
-            assert_eq!(params.raft.validate(), Ok(()), "seed {seed}");
-            assert_eq!(crate::faults::Nemesis::new(&params, 0, &[]).plan().len(), 1, "seed {seed}");
-        }
-    }
-
-    #[test]
-    fn swarm_covers_exactly_the_known_fault_kinds() {
-        let all_params = (0..400).map(|seed| SeedParams::new(seed, Profile::Swarm, None, None));
-        let names: std::collections::BTreeSet<_> =
-            all_params.flat_map(|params| params.kinds).collect();
-        assert_eq!(names, KINDS.iter().map(|kind| kind.name).collect());
-    }
-}
+#[path = "profile_test.rs"]
+mod tests;

@@ -1,8 +1,9 @@
 //! One run: bootstraps the cluster, runs clients and faults, repairs all faults, lets the clients
 //! finish, reads all data, and runs the checks on the collected evidence.
 
+mod restore;
+
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use kontiki_client::Client;
@@ -11,6 +12,7 @@ use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
 
+use self::restore::RestartableClient;
 use crate::bug::Bug;
 use crate::check::{self, Evidence, FinalLog, Replica, RunEnd, ScenarioRecord, Violation};
 use crate::cluster::{AdminCommand, CLIENT_PORT, Cluster, Connector, LAG_MAX, host};
@@ -20,7 +22,9 @@ use crate::history::{ClientId, Ms, Outcome, Recorder};
 use crate::profile::{Profile, SeedParams};
 use crate::report::{Plan, RunResult};
 use crate::trace::Trace;
-use crate::workload::{self, Context, Decisions, DirectClient, DrainProgress, Suite, Topics};
+use crate::workload::{
+    self, Context, Decisions, DirectClient, DrainProgress, RestoreState, Suite, Topics, Workload,
+};
 
 /// The validated inputs of a run.
 #[derive(Debug, Clone)]
@@ -104,7 +108,9 @@ struct Run {
     evidence: Evidence,
     samples: Vec<Replica>,
     stop: watch::Sender<bool>,
-    replace_cluster: Arc<AtomicBool>,
+    restore: RestoreState,
+    /// The clients that wait to be killed or restarted for a restore.
+    restartable: Vec<RestartableClient>,
     decisions: Decisions,
     /// Each client's name and result; the result is `None` while the client is running.
     clients: Vec<(String, ClientResult)>,
@@ -133,7 +139,8 @@ impl Run {
             evidence: Evidence::default(),
             samples: Vec::new(),
             stop: watch::channel(false).0,
-            replace_cluster: Arc::default(),
+            restore: RestoreState::default(),
+            restartable: Vec::new(),
             decisions: Decisions::default(),
             clients: Vec::new(),
         }
@@ -154,6 +161,7 @@ impl Run {
             while self.cluster.now() < end {
                 self.step()?;
             }
+            self.wait_for_restart()?;
         }
         self.heal()?;
         self.finish()?;
@@ -197,6 +205,7 @@ impl Run {
         if now.is_multiple_of(POLL_MS) {
             self.poll_cluster();
             self.check_identity()?;
+            self.poll_restore();
         }
         if now.is_multiple_of(COMPARE_MS) {
             self.samples.extend(self.cluster.replicas(false));
@@ -226,20 +235,11 @@ impl Run {
         }
     }
 
-    /// Fails the run immediately if the nodes have formed two separate clusters. Also wipes all
-    /// disks if a simulated client has asked to replace the cluster.
+    /// Fails the run immediately if the nodes have formed two separate clusters.
     fn check_identity(&mut self) -> Result<(), Violation> {
         self.cluster.observe_members();
         self.evidence.observations.clone_from(&self.cluster.observations);
-        (check::ONE_CLUSTER.run)(&self.evidence)?;
-        if self.replace_cluster.swap(false, Ordering::Relaxed) {
-            self.cluster.wipe_all_disks();
-            // Forget what was observed so far: the new cluster reuses terms, indexes and replica
-            // IDs.
-            self.probes().clear();
-            self.samples.clear();
-        }
-        Ok(())
+        (check::ONE_CLUSTER.run)(&self.evidence)
     }
 
     /// If the cluster was bootstrapped with a single node, spreads its shards over the nodes that
@@ -294,7 +294,9 @@ impl Run {
             stop: self.stop.subscribe(),
             topics: self.topics.clone(),
             pace_ms: pace(&mut rng),
-            replace_cluster: Arc::clone(&self.replace_cluster),
+            restore: self.restore.clone(),
+            is_restarted: self.evidence.restore.is_some(),
+            has_scenario: self.cluster.params.scenario.is_some(),
             decisions: self.decisions.clone(),
             rng,
         }
@@ -348,10 +350,7 @@ impl Run {
         let seed = self.cluster.params.seed;
         for (index, kind) in self.cluster.params.clients.clone().into_iter().enumerate() {
             let id = ClientId(u32::try_from(index).expect("the client count fits in u32") + 1);
-            let name = format!("c{}", id.0);
-            let pace = |rng: &mut SmallRng| kind.pace_ms(rng.random_range(100..400));
-            let context = self.context(id, &name, pace);
-            self.add(name, workload::run(kind, context));
+            self.add_workload(id, kind);
         }
         let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "operator"));
         let (client, operator) = (self.client("operator", &mut rng), self.cluster.operator.clone());
@@ -360,6 +359,17 @@ impl Run {
             operator.run(client, direct).await;
             Ok(())
         });
+    }
+
+    fn add_workload(&mut self, id: ClientId, kind: Workload) {
+        let name = format!("c{}", id.0);
+        let pace = |rng: &mut SmallRng| kind.pace_ms(rng.random_range(100..400));
+        let context = self.context(id, &name, pace);
+        if self.will_restart(kind, &context) {
+            self.add_restartable(name, kind, context);
+        } else {
+            self.add(name, workload::run(kind, context));
+        }
     }
 
     /// Repairs all faults and waits, with a time limit, for the cluster to become healthy.

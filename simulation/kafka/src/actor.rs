@@ -34,6 +34,8 @@ pub type Dial = Box<dyn Fn(String) -> LocalBoxFuture<'static, io::Result<Box<dyn
 pub struct Environment {
     /// The seed of all random choices of the workload.
     pub seed: u64,
+    /// The first transaction number. Workloads that share a history need distant ones.
+    pub first_number: u64,
     /// The Kafka addresses of the initial nodes.
     pub bootstrap: Vec<String>,
     /// Opens Kafka connections.
@@ -68,7 +70,8 @@ pub(crate) struct Actor {
 impl Actor {
     pub(crate) fn root(environment: Environment) -> Self {
         let rng = SmallRng::seed_from_u64(environment.seed);
-        let (environment, next_number) = (Rc::new(environment), Rc::default());
+        let next_number = Rc::new(Cell::new(environment.first_number));
+        let environment = Rc::new(environment);
         Self { environment, id: ClientId(FIRST_CLIENT), rng, next_number }
     }
 

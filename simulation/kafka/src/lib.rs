@@ -10,11 +10,13 @@
 //! | `record` | the encoding of the workload's records |
 //! | `topics` | creates the topics |
 //! | `writer`, `pipeline`, `reader` | the clients that run during faults |
+//! | `outliving` | producers that keep running during a restore |
 //! | `verify` | the final reads, after the faults have ended |
 
 mod actor;
 mod client;
 mod consumer;
+mod outliving;
 mod pipeline;
 mod producer;
 mod reader;
@@ -29,17 +31,19 @@ use kontiki_checks::history::kafka::OUTPUTS;
 
 use self::actor::Actor;
 pub use self::actor::{Dial, Environment, Socket};
+pub use self::outliving::outlive_restore;
 use self::producer::Variant;
 
 /// Runs all clients of the workload until they are stopped, then reads their topics. A run can have
-/// only one such workload, because the topic names are fixed.
+/// only one such workload at a time, because the topic names are fixed. `has_steady_writer` adds a
+/// writer whose commits show whether the cluster is available.
 ///
 /// # Errors
 /// Fails if the topics cannot be created, or if no transaction succeeds after the faults.
 ///
 /// # Panics
 /// Panics if a node sends a malformed response.
-pub async fn run(environment: Environment) -> Result<(), String> {
+pub async fn run(environment: Environment, has_steady_writer: bool) -> Result<(), String> {
     let mut actor = Actor::root(environment);
     Box::pin(topics::create(&mut actor)).await?;
     let [same_id, new_id] = OUTPUTS;
@@ -52,6 +56,9 @@ pub async fn run(environment: Environment) -> Result<(), String> {
         reader::run_native(actor.child(6)).boxed_local(),
     ];
     let mut clients = FuturesUnordered::from_iter(clients);
+    if has_steady_writer {
+        clients.push(writer::run_steady(actor.child(7)).boxed_local());
+    }
     while clients.next().await.is_some() {}
     Box::pin(verify::run(actor)).await
 }

@@ -1,6 +1,8 @@
 //! Writes transactions to several partitions. Most are committed; others are aborted, exceed their
 //! timeout, or belong to an instance that a newer one has fenced.
 
+use std::time::Duration;
+
 use kontiki_checks::history::kafka::{INPUT, TABLE};
 use rand::Rng as _;
 use tokio::time::sleep;
@@ -10,10 +12,32 @@ use crate::producer::{Producer, Variant};
 
 /// Number of keys in each partition.
 const KEYS: u32 = 6;
+const STEADY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(actor: Actor, variant: Variant) {
     let name = format!("writer-{}", actor.id.0);
     actor.run_instances(|actor| run_instance(Producer::new(actor, name.clone(), variant))).await;
+}
+
+/// Commits the smallest transactions with a long timeout, so that only an unavailable cluster keeps
+/// them from succeeding.
+pub(crate) async fn run_steady(mut actor: Actor) {
+    while !actor.is_stopped() {
+        let mut producer = Producer::new(actor.fork(), "steady".to_owned(), Variant::Implicit);
+        producer.transaction_timeout = STEADY_TIMEOUT;
+        let mut has_failed = false;
+        while !has_failed && !actor.is_stopped() {
+            has_failed = Box::pin(commit_one_record(&mut producer)).await.is_err();
+            actor.pause(100..=400).await;
+        }
+    }
+}
+
+async fn commit_one_record(producer: &mut Producer) -> Result<(), Failure> {
+    producer.begin().await?;
+    let record = producer.record(0, Some(1));
+    producer.produce(INPUT.partition(0), vec![record]).await?;
+    producer.end(true).await
 }
 
 async fn run_instance(mut producer: Producer) {

@@ -18,7 +18,7 @@ use super::{DEFAULTS, Fault, FaultKind};
 use crate::check::{ReplicaEvent, ScenarioRecord};
 use crate::cluster::{AdminCommand, Cluster, LAG_MAX, StopMode};
 use crate::history::Ms;
-use crate::workload::{BALLAST_RECORDS, Workload};
+use crate::workload::{BALLAST_RECORDS, Suite, Topics, Workload};
 
 /// The only data shard in these scenarios.
 const SHARD: u32 = 1;
@@ -155,9 +155,11 @@ impl Fault for ScenarioFault {
         let victims = inject(cluster, scenario, leader, &followers, number);
         let needs_rebuild = matches!(scenario, Scenario::UnreadableLeader);
         let unreadable = status(cluster, leader).filter(|_| needs_rebuild).map(|it| it.replica);
+        let suites = Topics::of(&cluster.params.clients).suites.into_iter();
         let record = ScenarioRecord {
             name: scenario.name().to_owned(),
             writer: u32::try_from(writer).expect("the client count fits in u32") + 1,
+            steady_calls: suites.filter_map(Suite::steady_call).map(str::to_owned).collect(),
             sound_nodes: cluster.members().filter(|node| !victims.contains(node)).collect(),
             from: now,
             write_bound_ms: WRITE_BOUND_MS,

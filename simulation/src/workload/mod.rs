@@ -19,6 +19,7 @@ mod queue_receive;
 mod queue_send;
 mod record;
 mod redrive;
+mod restore_state;
 mod retention;
 mod rewind;
 mod setup;
@@ -30,7 +31,6 @@ mod units;
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 pub use kontiki_checks::names::*;
@@ -45,6 +45,7 @@ pub use self::direct::DirectClient;
 pub use self::groups::{DrainProgress, drain_groups};
 pub use self::load::BALLAST_RECORDS;
 pub use self::queue_receive::drain;
+pub use self::restore_state::{RestorePhase, RestoreState};
 pub use self::setup::{final_logs, set_up};
 pub use self::subscribe::drain_subscription;
 pub use self::suite::*;
@@ -146,6 +147,8 @@ pub enum Workload {
     TopicProcessor,
     /// Runs transactional Kafka producers, pipelines and consumers, all on one host.
     KafkaTransactions,
+    /// Runs transactional Kafka producers that are not restarted after a restore.
+    OutlivingProducer,
 }
 
 impl Workload {
@@ -271,8 +274,12 @@ pub struct Context {
     pub topics: Topics,
     /// Minimum and maximum pause between two operations.
     pub pace_ms: (u64, u64),
-    /// Set by a client to have all disks wiped; the harness clears it when that is done.
-    pub replace_cluster: Arc<AtomicBool>,
+    /// The progress of the run's backup and restore.
+    pub restore: RestoreState,
+    /// Whether the client was started after a restore.
+    pub is_restarted: bool,
+    /// Whether the run has a scripted fault, during which [`Suite::steady_call`] must succeed.
+    pub has_scenario: bool,
     /// The outside database in which clients store their decisions on prepared units of work.
     pub decisions: Decisions,
 }
@@ -327,6 +334,7 @@ pub async fn run(kind: Workload, context: Context) -> Result<(), String> {
         Workload::SteadyWriter | Workload::BusyWriter => Box::pin(load::write(context)).await,
         Workload::BallastWriter => Box::pin(load::store_ballast(context)).await,
         Workload::KafkaTransactions => Box::pin(kafka::run(context)).await?,
+        Workload::OutlivingProducer => Box::pin(kafka::outlive_restore(context)).await,
     }
     Ok(())
 }

@@ -50,6 +50,19 @@ impl Suite {
     /// the runs of the regression seeds.
     pub const ADDED: &[Self] = &[Self::Compaction, Self::Units, Self::KafkaTransactions];
 
+    /// The suites that `restore` and `liveness` add to fixed seeds. A restore kills their clients
+    /// and starts new ones, which must continue with the same topics and queues.
+    pub const RESTARTABLE: &[Self] = &[Self::Units, Self::KafkaTransactions];
+
+    /// Returns the [name](crate::history::Call::name) of the operation that must keep succeeding
+    /// during a scripted fault.
+    #[must_use]
+    pub fn steady_call(self) -> Option<&'static str> {
+        [(Self::Units, "unit-commit"), (Self::KafkaTransactions, "kafka-commit")]
+            .into_iter()
+            .find_map(|(suite, name)| (suite == self).then_some(name))
+    }
+
     /// Returns the workloads of the suite's clients.
     #[must_use]
     pub fn clients(self) -> &'static [Workload] {
@@ -152,6 +165,12 @@ impl Suite {
 }
 
 impl Workload {
+    /// Whether a restore kills and restarts the client.
+    #[must_use]
+    pub fn is_restartable(self) -> bool {
+        Suite::RESTARTABLE.iter().any(|suite| suite.clients().contains(&self))
+    }
+
     /// Returns the minimum and maximum pause between two operations of this workload. `base_max_ms`
     /// is the maximum for the basic workloads; the many optional ones mostly pause longer.
     #[must_use]
@@ -193,6 +212,7 @@ impl Workload {
             | Self::GroupReader
             | Self::KeyedWriter
             | Self::KafkaTransactions
+            | Self::OutlivingProducer
             | Self::QueueProcessor
             | Self::TopicProcessor
             | Self::AllNodesWriter

@@ -45,6 +45,7 @@ use super::queues::{
 use super::reads_are_linearizable::READS_ARE_LINEARIZABLE;
 use super::redriven_once::REDRIVEN_ONCE;
 use super::redrives_end::REDRIVES_END;
+use super::restore::{self, RESTORE_FENCES_PRODUCERS, RESTORE_KEEPS_PREPARED};
 use super::routed_as_bound::ROUTED_AS_BOUND;
 use super::same_entries_applied::SAME_ENTRIES_APPLIED;
 use super::same_state_at_same_index::SAME_STATE_AT_SAME_INDEX;
@@ -76,6 +77,7 @@ pub const ALL: &[&Check] = &[
     &READS_ARE_LINEARIZABLE,
     &DELETED_STAY_DELETED,
     &COMPACTION_KEEPS_LATEST,
+    &RESTORE_FENCES_PRODUCERS,
     &KAFKA_READS_COMMITTED,
     &KAFKA_TRANSACTIONS_END,
     &KAFKA_COMMITS_ATOMIC,
@@ -110,6 +112,7 @@ pub const ALL: &[&Check] = &[
     &GROUP_SETTLES,
     &GROUP_READS_ALL,
     &UNITS_FINISH,
+    &RESTORE_KEEPS_PREPARED,
     &UNITS_ATOMIC,
     &ONE_COMMIT_PER_KEY,
     &PIPELINES_EXACT,
@@ -119,10 +122,20 @@ pub const ALL: &[&Check] = &[
     &LIVENESS,
 ];
 
-/// Runs the checks in order and returns the first violation, if any.
+/// Runs the checks in order and returns the first violation, if any. After a restore, they run
+/// once for the old cluster and once for the restored one.
 #[must_use]
 pub fn first_violation(evidence: &Evidence) -> Option<Violation> {
-    ALL.iter().find_map(|check| (check.run)(evidence).err())
+    let Some(record) = evidence.restore else {
+        return ALL.iter().find_map(|check| (check.run)(evidence).err());
+    };
+    let old = restore::old_cluster(evidence, record);
+    let restored = restore::restored_cluster(evidence, record);
+    ALL.iter().find_map(|check| {
+        // The old cluster is stopped before it can recover.
+        let in_old = (check.run)(&old).err().filter(|_| check.name != LIVENESS.name);
+        in_old.or_else(|| (check.run)(&restored).err())
+    })
 }
 
 #[cfg(test)]

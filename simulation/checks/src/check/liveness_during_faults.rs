@@ -5,14 +5,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Check, Evidence, Violation};
-use crate::history::{Call, ClientId, Ms};
+use crate::history::{Call, ClientId, Ms, Op, OpResponse, UnitResponse};
 
 /// Checks write availability and recovery time in a scripted scenario.
 pub const LIVENESS_DURING_FAULTS: Check = Check {
     name: "liveness_during_faults",
-    guarantee: "while a healthy majority is connected, writes through each healthy node succeed \
-              within a time limit, and an impaired replica recovers within a time limit while \
-              writes continue",
+    guarantee: "while a healthy majority is connected, writes through each healthy node and \
+                transactions succeed within a time limit, and an impaired replica recovers within \
+                a time limit while writes continue",
     run,
 };
 
@@ -24,6 +24,9 @@ pub struct ScenarioRecord {
     /// The id of the client that writes continuously during the scenario. It uses one producer per
     /// node, and records the node's id as the `session` of each write.
     pub writer: u32,
+    /// The [names](Call::name) of other operations, such as commits, that must succeed as often as
+    /// writes, through any node.
+    pub steady_calls: Vec<String>,
     /// Nodes that were healthy and connected to a majority during the whole scenario.
     pub sound_nodes: Vec<u32>,
     /// The time at which the fault began.
@@ -59,6 +62,14 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             return fail(text, begin + write_bound_ms, vec![node]);
         }
     }
+    for name in &scenario.steady_calls {
+        if let Some((begin, end)) = first_gap(evidence, scenario, |op| is_progress(op, name)) {
+            let text = format!(
+                "no {name} succeeded from {begin} ms to {end} ms; the limit is {write_bound_ms} ms"
+            );
+            return fail(text, begin + write_bound_ms, Vec::new());
+        }
+    }
     if !scenario.not_whole.is_empty() || until > recovery_from + scenario.recovery_bound_ms {
         let text = format!(
             "the cluster did not recover within {} ms after {recovery_from} ms: {}",
@@ -80,12 +91,27 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
 
 /// Returns the first period without an acknowledged write that exceeds the time limit.
 fn write_gap(evidence: &Evidence, scenario: &ScenarioRecord, node: u32) -> Option<(Ms, Ms)> {
-    let writes = evidence.history.ops.iter().filter(|op| {
+    first_gap(evidence, scenario, |op| {
         op.client == ClientId(scenario.writer)
-            && op.invoked >= scenario.from
             && matches!(&op.call, Call::Produce { producer, .. } if producer.session == node)
-    });
-    let acknowledged = writes.filter_map(|op| Some(op.response()?.0));
+    })
+}
+
+/// Whether an operation has this name, and is not a duplicate, which writes nothing.
+fn is_progress(op: &Op, name: &str) -> bool {
+    op.call.name() == name
+        && !matches!(op.response(), Some((_, OpResponse::Unit(UnitResponse::Duplicate(_)))))
+}
+
+/// Returns the first period that exceeds the time limit in which no selected operation succeeded.
+fn first_gap(
+    evidence: &Evidence,
+    scenario: &ScenarioRecord,
+    is_selected: impl Fn(&Op) -> bool,
+) -> Option<(Ms, Ms)> {
+    let ops = evidence.history.ops.iter();
+    let selected = ops.filter(|op| op.invoked >= scenario.from && is_selected(op));
+    let acknowledged = selected.filter_map(|op| Some(op.response()?.0));
     let mut times: Vec<Ms> = acknowledged.filter(|at| *at <= scenario.until).collect();
     times.extend([scenario.from, scenario.until]);
     times.sort_unstable();

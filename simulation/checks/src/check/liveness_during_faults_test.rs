@@ -1,7 +1,8 @@
 //! Tests with scenarios that pass the check, and one for each way to fail it.
 
 use super::*;
-use crate::history::{Op, OpId, OpResponse, Outcome, PartitionName, Producer, RecordName};
+use crate::check::unit_sample::{committed, duplicate, unit, unknown};
+use crate::history::{OpId, Outcome, PartitionName, Producer, RecordName, UnitCall};
 
 const WRITER: u32 = 1;
 
@@ -71,6 +72,25 @@ fn only_acknowledged_writes_of_the_writer_begun_in_the_interval_count() {
 #[test]
 fn every_healthy_node_must_accept_writes() {
     assert_eq!(violation_after(|scenario, _| scenario.sound_nodes.push(2)).nodes, [2]);
+}
+
+#[test]
+fn steady_calls_must_succeed_as_often_as_writes() {
+    let with_commits = |second: (Ms, Outcome)| {
+        let mut evidence = evidence(&[200, 300]);
+        evidence.scenario.as_mut().unwrap().steady_calls = vec!["unit-commit".to_owned()];
+        for returned in [(200, committed()), second] {
+            let call = Call::Unit(UnitCall::Commit(unit(None, &[("a", 1)])));
+            let op = Op { call, returned: Some(returned), ..evidence.history.ops[0].clone() };
+            evidence.history.ops.push(op);
+        }
+        run(&evidence)
+    };
+    assert_eq!(with_commits((300, committed())), Ok(()));
+    for second in [(301, committed()), (300, unknown()), (300, duplicate(1))] {
+        let text = with_commits(second).unwrap_err().text;
+        assert!(text.contains("no unit-commit succeeded from 200 ms"), "{text}");
+    }
 }
 
 #[test]

@@ -45,6 +45,7 @@ mod queues;
 mod reads_are_linearizable;
 mod redriven_once;
 mod redrives_end;
+mod restore;
 mod routed_as_bound;
 mod routes;
 mod same_entries_applied;
@@ -193,6 +194,17 @@ pub struct Incident {
     pub text: String,
 }
 
+/// The times of a backup that was restored into a new cluster.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreRecord {
+    /// Time at which the backup was requested. It has every write that was acknowledged earlier.
+    pub backup_from: Ms,
+    /// Time by which the point-in-time copy was taken. It has no write that began later.
+    pub backup_until: Ms,
+    /// Time at which the old cluster was stopped. Later operations run on the restored cluster.
+    pub replaced_at: Ms,
+}
+
 /// All data recorded about a run; the input of every check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
@@ -213,6 +225,8 @@ pub struct Evidence {
     /// The record of the scripted fault scenario. Only simulations with the `liveness` profile have
     /// one.
     pub scenario: Option<ScenarioRecord>,
+    /// The backup and restore. Only simulations with the `restore` profile have one.
+    pub restore: Option<RestoreRecord>,
     /// How the cluster recovered after all faults had ended.
     pub end: RunEnd,
 }

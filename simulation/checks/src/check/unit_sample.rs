@@ -7,7 +7,7 @@ use crate::history::{
 };
 
 #[derive(Default)]
-pub(super) struct Sample(Evidence);
+pub(super) struct Sample(pub(super) Evidence);
 
 pub(super) fn ok(response: UnitResponse) -> Outcome {
     Outcome::Ok(OpResponse::Unit(response))

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::PartitionName;
+use super::{ClientId, PartitionName};
 
 /// A topic of the Kafka workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +39,9 @@ pub const OUTPUTS: [KafkaTopic; 2] = [
     KafkaTopic { name: "kafka-same-id", partitions: 2 },
     KafkaTopic { name: "kafka-new-id", partitions: 2 },
 ];
+
+/// The client whose producers are initialized before a backup, and write only after its restore.
+pub const OUTLIVING_PRODUCER: ClientId = ClientId(2_100);
 
 /// An operation of the Kafka workload, including its retries. Transactions are numbered within a
 /// run, and a commit is requested only after all writes of its transaction have succeeded.

@@ -2,13 +2,14 @@
 //! its old receipts and producer IDs alongside new ones, to check that they are not confused.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use kontiki_client::{Admin, Error, v1};
 use rand::Rng as _;
 
 use super::{Context, Lease, Ledger, RETRY_PAUSE, Settlement, retry};
 use crate::history::{LedgerCall, OpResponse};
+use crate::workload::RestorePhase;
 use crate::workload::direct::failure;
 
 const QUEUE: &str = "restored";
@@ -31,9 +32,11 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         producers = append(&mut ledger, producers).await;
     }
     ledger.context.pause().await;
+    let_suites_work(&mut ledger.context).await;
 
     let admin = ledger.context.client.admin();
-    let backup = retry("backup", async || back_up(&admin).await).await?;
+    let backup = retry("backup", async || back_up(&ledger.context).await).await?;
+    ledger.context.restore.enter(RestorePhase::BackedUp);
     ledger.record(LedgerCall::Backup, OpResponse::Done).await;
     leases.extend(send_and_receive(&mut ledger).await);
     producers.extend(init_producers(&ledger).await);
@@ -41,12 +44,12 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         producers = append(&mut ledger, producers).await;
     }
     ledger.context.pause().await;
+    let_suites_work(&mut ledger.context).await;
 
-    ledger.context.replace_cluster.store(true, Ordering::Relaxed);
-    while ledger.context.replace_cluster.load(Ordering::Relaxed) {
-        tokio::time::sleep(RETRY_PAUSE).await;
-    }
+    ledger.context.restore.enter(RestorePhase::Replacing);
+    ledger.context.restore.wait_for(RestorePhase::Replaced, RETRY_PAUSE).await;
     retry("restore", async || restore(&admin, &backup).await).await?;
+    ledger.context.restore.enter(RestorePhase::Restored);
     ledger.record(LedgerCall::Restore, OpResponse::Done).await;
 
     // Lease messages and never settle them. If one disappears, a receipt from before the restore
@@ -66,6 +69,13 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
     }
     ledger.list(QUEUE, &BTreeSet::new()).await?;
     ledger.list_topic(TOPIC).await
+}
+
+/// Gives the clients of the run's suites time to begin and to end transactions.
+async fn let_suites_work(context: &mut Context) {
+    if !context.topics.suites.is_empty() {
+        tokio::time::sleep(Duration::from_millis(context.rng.random_range(500..5_000))).await;
+    }
 }
 
 async fn send_and_receive(ledger: &mut Ledger) -> Vec<Lease> {
@@ -100,8 +110,11 @@ async fn append(
     next
 }
 
-async fn back_up(admin: &Admin) -> Result<Backup, Error> {
+async fn back_up(context: &Context) -> Result<Backup, Error> {
+    let admin = context.client.admin();
+    context.restore.record(|times| times.backup_from = context.trace.now());
     let begun = admin.begin_backup(v1::BeginBackupRequest {}).await?;
+    context.restore.record(|times| times.backup_until = context.trace.now());
     let mut shards = Vec::new();
     for v1::BackupShard { shard, node_id } in begun.shards.iter().copied() {
         let backup_id = begun.backup_id.clone();

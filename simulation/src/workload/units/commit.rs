@@ -1,5 +1,7 @@
 //! Commits units of work with and without idempotency keys, and repeats those with a key.
 
+use std::collections::BTreeSet;
+
 use kontiki_client::transactions::Expected;
 use kontiki_client::v1;
 use rand::Rng as _;
@@ -17,6 +19,9 @@ const SHARED_KEY_MS: u64 = 3_000;
 
 pub(in crate::workload) async fn run(mut context: Context) {
     let mut drafts = Drafts::default();
+    if context.is_restarted {
+        Box::pin(repeat_earlier_keys(&mut context, &mut drafts)).await;
+    }
     while !context.stopped() {
         let key = match context.rng.random_range(0..10) {
             0..4 => None,
@@ -30,6 +35,19 @@ pub(in crate::workload) async fn run(mut context: Context) {
             }
         }
         context.pause().await;
+    }
+}
+
+/// Repeats half of the keys from before a restore. Only those in the backup are duplicates.
+async fn repeat_earlier_keys(context: &mut Context, drafts: &mut Drafts) {
+    let keys = context.recorder.history().ops.into_iter().filter_map(|op| {
+        let Call::Unit(UnitCall::Commit(spec)) = op.call else { return None };
+        spec.key
+    });
+    for key in keys.collect::<BTreeSet<_>>() {
+        if !context.stopped() && context.rng.random_bool(0.5) {
+            Box::pin(commit(context, drafts, Some(key))).await;
+        }
     }
 }
 

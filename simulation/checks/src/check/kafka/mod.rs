@@ -4,7 +4,7 @@ mod atomic;
 mod pipeline;
 mod read_committed;
 #[cfg(test)]
-mod sample;
+pub(super) mod sample;
 mod table;
 mod transactions_end;
 mod view;

@@ -4,29 +4,29 @@ use crate::check::{Check, Evidence};
 use crate::history::kafka::{KafkaCall, KafkaRead, KafkaRecord, KafkaTopic, Reader};
 use crate::history::{Call, ClientId, Op, OpId, OpRejection, OpResponse, Outcome};
 
-pub(super) const DONE: Outcome = Outcome::Ok(OpResponse::Done);
-pub(super) const UNKNOWN: Outcome = Outcome::Unknown(String::new());
-pub(super) const REJECTED: Outcome =
+pub(crate) const DONE: Outcome = Outcome::Ok(OpResponse::Done);
+pub(crate) const UNKNOWN: Outcome = Outcome::Unknown(String::new());
+pub(crate) const REJECTED: Outcome =
     Outcome::Rejected(OpRejection { kind: String::new(), text: String::new() });
 
-pub(super) fn record(transaction: u64, index: u32) -> KafkaRecord {
+pub(crate) fn record(transaction: u64, index: u32) -> KafkaRecord {
     KafkaRecord { transaction, index, key: 0, value_bytes: Some(1), source: None }
 }
 
 /// All operations use partition 0 of their topic.
-pub(super) struct Sample {
-    pub(super) evidence: Evidence,
+pub(crate) struct Sample {
+    pub(crate) evidence: Evidence,
 }
 
 impl Sample {
     /// Returns an empty history of a cluster that has recovered.
-    pub(super) fn recovered() -> Self {
+    pub(crate) fn recovered() -> Self {
         let mut evidence = Evidence::default();
         evidence.end.whole_at = Some(0);
         Self { evidence }
     }
 
-    pub(super) fn op(&mut self, call: KafkaCall, outcome: Outcome) -> &mut Self {
+    pub(crate) fn op(&mut self, call: KafkaCall, outcome: Outcome) -> &mut Self {
         let ops = &mut self.evidence.history.ops;
         let id = OpId(ops.len() as u64);
         let (invoked, returned) = (id.0 * 10, Some((id.0 * 10 + 5, outcome)));
@@ -34,16 +34,16 @@ impl Sample {
         self
     }
 
-    pub(super) fn write(&mut self, topic: KafkaTopic, at: u64, record: KafkaRecord) -> &mut Self {
+    pub(crate) fn write(&mut self, topic: KafkaTopic, at: u64, record: KafkaRecord) -> &mut Self {
         let call = KafkaCall::Produce { at: topic.partition(0), records: vec![record] };
         self.op(call, Outcome::Ok(OpResponse::Produced { offset: Some(at) }))
     }
 
-    pub(super) fn commit(&mut self, transaction: u64, outcome: Outcome) -> &mut Self {
+    pub(crate) fn commit(&mut self, transaction: u64, outcome: Outcome) -> &mut Self {
         self.op(KafkaCall::Commit(transaction), outcome)
     }
 
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         topic: KafkaTopic,
         offsets: std::ops::Range<u64>,
@@ -54,7 +54,7 @@ impl Sample {
     }
 
     /// Adds a final read that ends at `next`. The high watermark is 10.
-    pub(super) fn final_read(
+    pub(crate) fn final_read(
         &mut self,
         topic: KafkaTopic,
         next: u64,
@@ -65,12 +65,12 @@ impl Sample {
     }
 
     #[track_caller]
-    pub(super) fn passes(&self, check: &Check) {
+    pub(crate) fn passes(&self, check: &Check) {
         assert_eq!((check.run)(&self.evidence), Ok(()));
     }
 
     #[track_caller]
-    pub(super) fn fails(&self, check: &Check, expected: &str) {
+    pub(crate) fn fails(&self, check: &Check, expected: &str) {
         let violation = (check.run)(&self.evidence).expect_err("the check must fail");
         assert_eq!(violation.check, check.name);
         assert!(violation.text.contains(expected), "{}", violation.text);

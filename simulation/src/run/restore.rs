@@ -1,0 +1,86 @@
+//! Replaces the cluster for a restore. The clients of restartable suites are killed with the old
+//! cluster, and started again once the restore is complete, as `docs/backup.md` requires of
+//! transactional producers and of readers that track their own offsets.
+
+use futures_util::future::{AbortHandle, abortable};
+
+use super::{CLIENTS_MS, Run};
+use crate::check::Violation;
+use crate::history::{ClientId, Outcome};
+use crate::profile::Profile;
+use crate::trace::Event;
+use crate::workload::{self, Context, RestorePhase, Workload};
+
+/// The difference between the IDs of a killed client and its replacement.
+const RESTARTED_ID_OFFSET: u32 = 100;
+
+/// A client that a restore kills and starts again.
+pub(super) struct RestartableClient {
+    id: ClientId,
+    kind: Workload,
+    kill: AbortHandle,
+}
+
+impl Run {
+    /// Whether a client must be added with [`Self::add_restartable`].
+    pub(super) fn will_restart(&self, kind: Workload, context: &Context) -> bool {
+        let is_restore = self.cluster.params.profile == Profile::Restore;
+        is_restore && kind.is_restartable() && !context.is_restarted
+    }
+
+    /// Adds a client that can be killed. Its pending operations then have an unknown outcome.
+    pub(super) fn add_restartable(&mut self, name: String, kind: Workload, context: Context) {
+        let (id, recorder, trace) = (context.id, context.recorder.clone(), context.trace.clone());
+        let (work, kill) = abortable(Box::pin(workload::run(kind, context)));
+        self.restartable.push(RestartableClient { id, kind, kill });
+        self.add(name, async move {
+            if let Ok(result) = work.await {
+                return result;
+            }
+            let ops = recorder.history().ops;
+            for op in ops.iter().filter(|op| op.client == id && op.returned.is_none()) {
+                let outcome = Outcome::Unknown("the client was killed".to_owned());
+                recorder.complete(trace.now(), op.id, outcome.clone());
+                trace.add(Event::Return { op: op.id, outcome });
+            }
+            Ok(())
+        });
+    }
+
+    /// Wipes all disks once the restoring client asks for it, and restarts the killed clients once
+    /// it has finished.
+    pub(super) fn poll_restore(&mut self) {
+        match self.restore.phase() {
+            RestorePhase::Replacing => self.replace_cluster(),
+            RestorePhase::Restored => {
+                for RestartableClient { id, kind, .. } in std::mem::take(&mut self.restartable) {
+                    self.add_workload(ClientId(id.0 + RESTARTED_ID_OFFSET), kind);
+                }
+            }
+            RestorePhase::Initial | RestorePhase::BackedUp | RestorePhase::Replaced => {}
+        }
+    }
+
+    fn replace_cluster(&mut self) {
+        self.cluster.wipe_all_disks();
+        // Forget what was observed so far: the new cluster reuses terms, indexes and replica IDs.
+        self.probes().clear();
+        self.samples.clear();
+        for client in &self.restartable {
+            client.kill.abort();
+        }
+        let now = self.cluster.now();
+        self.evidence.restore = Some(self.restore.record(|times| times.replaced_at = now));
+        self.restore.enter(RestorePhase::Replaced);
+    }
+
+    /// Waits for a late restore, so that the final reads of the suites follow it. If it fails, the
+    /// restoring client reports why.
+    pub(super) fn wait_for_restart(&mut self) -> Result<(), Violation> {
+        let end = self.cluster.now() + CLIENTS_MS;
+        while !self.restartable.is_empty() && self.cluster.now() < end {
+            self.step()?;
+        }
+        Ok(())
+    }
+}
