@@ -235,7 +235,7 @@ impl Transactions {
     fn transaction_info(&self, row: Transaction) -> TransactionInfo {
         let (name, producer, partitions) = match row.origin {
             Origin::Unit { key } => (key.unwrap_or_default(), None, Vec::new()),
-            Origin::Kafka { name, producer, partitions } => {
+            Origin::Kafka { name, producer, partitions, .. } => {
                 (name, Some(producer), self.with_topic_names(&partitions))
             }
         };

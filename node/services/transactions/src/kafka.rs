@@ -14,8 +14,8 @@ use kontiki_state::group::{Expected, StageOffsets, TopicPartition};
 use kontiki_state::partition::ProducerEpoch;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{
-    EPOCH_MAX, PARTITIONS_MAX, Participant, Phase, RETRY_WINDOW_MS, Refusal, Step, StepReply,
-    Transaction, Write, read,
+    EPOCH_MAX, Origin, PARTITIONS_MAX, Participant, Phase, RETRY_WINDOW_MS, Refusal, Step,
+    StepReply, Transaction, Write, read,
 };
 use kontiki_storage::id::{NodeId, PartitionId, ProducerId, ShardId};
 use tokio::time::Instant;
@@ -113,9 +113,14 @@ impl Transactions {
         }
         let named = named.into_iter().collect();
         let row = self.enlist(name, producer, true, participants, named).await?;
+        let is_new_epoch = matches!(row.origin, Origin::Kafka { reuses_epoch: false, .. });
         let mut stages = Vec::with_capacity(by_shard.len());
         for (shard, partitions) in by_shard {
-            let opens = partitions.into_iter().map(|partition| Write::Open { partition, producer });
+            let opens = partitions.into_iter().map(|partition| Write::Open {
+                partition,
+                producer,
+                is_new_epoch,
+            });
             stages.push(self.stage(&row, shard, opens.collect()));
         }
         try_join_all(stages).await?;

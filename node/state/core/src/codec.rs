@@ -204,6 +204,17 @@ pub mod unset {
     }
 }
 
+/// Like [`unset`], for a `bool` in an enum variant. There, minicbor passes `is_nil` a double
+/// reference, which only a concrete parameter type dereferences.
+#[allow(missing_docs, reason = "minicbor requires these signatures")]
+pub mod flag {
+    pub use super::unset::{decode, encode, nil};
+
+    pub fn is_nil(value: &bool) -> bool {
+        !*value
+    }
+}
+
 /// Codec that omits a number while it equals [`crate::settings::UNLIMITED`], and decodes a missing
 /// field as that value.
 #[allow(missing_docs, reason = "minicbor requires these signatures")]

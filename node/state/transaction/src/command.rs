@@ -305,6 +305,9 @@ pub enum Write {
         /// The producer.
         #[n(1)]
         producer: ProducerIdentity,
+        /// Whether this is the first transaction of the epoch, so that sequences start at 0.
+        #[cbor(n(2), with = "crate::codec::flag", has_nil)]
+        is_new_epoch: bool,
     },
 }
 

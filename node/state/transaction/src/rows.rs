@@ -121,6 +121,9 @@ pub enum Origin {
         /// The partitions that the producer has added, in ascending order.
         #[n(2)]
         partitions: Vec<TopicPartition>,
+        /// Whether an earlier transaction had the same epoch, so that sequences may continue.
+        #[cbor(n(3), with = "crate::codec::flag", has_nil)]
+        reuses_epoch: bool,
     },
 }
 

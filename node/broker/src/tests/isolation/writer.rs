@@ -50,7 +50,8 @@ impl<'a> Writer<'a> {
         let partition = self.node.broker.node().catalog.locate("t", 0).expect("t exists").partition;
         let producer =
             ProducerIdentity { id: ProducerId(self.producer.into()), epoch: ProducerEpoch(0) };
-        let (id, writes) = (self.id(), vec![Write::Open { partition, producer }]);
+        let (id, writes) =
+            (self.id(), vec![Write::Open { partition, producer, is_new_epoch: false }]);
         self.apply(Step::Stage {
             id,
             deadline_ms: DEADLINE_MS,

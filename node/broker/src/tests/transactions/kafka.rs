@@ -59,6 +59,31 @@ async fn a_repeated_end_succeeds_and_writes_no_second_marker() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_batch_cannot_overtake_the_first_one_of_a_new_epoch() {
+    // The first transaction after initialization, after a raised epoch, and in a reused epoch.
+    for raises_epoch in [None, Some(true), Some(false)] {
+        let (_pipeline, mut producer) = start(LONG_MS).await;
+        if let Some(raises) = raises_epoch {
+            producer.add_group().await.unwrap();
+            let Producer { session, name, identity, .. } = &producer;
+            let next = session.end_transaction(name, *identity, Commit, raises).await.unwrap();
+            producer.adopt(next);
+        }
+        assert_eq!(producer.add_partitions().await, Ok(vec![None, None]));
+        producer.sequence = 1;
+        let early = producer.produce("second").await.map_err(|error| error.code);
+        if raises_epoch == Some(false) {
+            assert_eq!(early, Ok(()), "the state of this epoch may have expired");
+            continue;
+        }
+        assert_eq!(early, Err(Code(106)), "out of order");
+        producer.sequence = 0;
+        producer.produce("first").await.unwrap();
+        producer.produce("second").await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_write_outside_an_open_transaction_is_refused() {
     let (pipeline, mut producer) = start(LONG_MS).await;
     assert_eq!(producer.produce("early").await.unwrap_err().code, Code::NOT_IN_TRANSACTION);

@@ -22,7 +22,7 @@ pub(super) struct Producer {
     pub(super) name: String,
     pub(super) identity: ProducerIdentity,
     group: String,
-    sequence: i32,
+    pub(super) sequence: i32,
 }
 
 pub(super) fn partitions() -> Vec<(String, u32)> {

@@ -128,9 +128,9 @@ pub fn check<'a>(
         }
         // A missing transaction is reported first, because it also explains a sequence gap.
         transaction::check_batch(partition, state, producer, is_transactional)?;
-        // A transactional producer keeps its sequence when its state here has expired. Refusing it
-        // would be permanent, and some clients then commit the rest of their transaction.
-        if known.is_some() || !is_transactional {
+        if is_transactional && known.is_none() {
+            transaction::check_first_sequence(partition, state, producer)?;
+        } else {
             sequence?;
         }
     }

@@ -12,9 +12,10 @@ use crate::append::{self, ValidAppend};
 use crate::level::FeatureLevel;
 use crate::read::AbortedRow;
 use crate::rejection::{BatchFault, Rejection, TransactionLimit, TransactionRejection};
-use crate::{PartitionState, Partitions, ProducerStamp};
+use crate::{PartitionState, Partitions, ProducerStamp, Sequence};
 
 /// Lets `producer` append transactional batches to a partition until [`close`]. Idempotent.
+/// With `is_new_epoch`, its first batch must have sequence 0.
 ///
 /// # Errors
 /// Rejects a missing partition, a queue, a producer id that has another open transaction in the
@@ -25,6 +26,7 @@ pub fn open(
     id: TransactionId,
     partition: PartitionId,
     producer: ProducerIdentity,
+    is_new_epoch: bool,
 ) -> Result<(), ApplyError> {
     let state = partitions.live_log(partition)?;
     if partitions.level < FeatureLevel::TRANSACTIONS {
@@ -47,7 +49,7 @@ pub fn open(
         }
         None => {}
     }
-    partitions.row_mut(partition).insert_open(id, producer);
+    partitions.row_mut(partition).insert_open(id, producer, is_new_epoch);
     partitions.put(partition, context.batch);
     Ok(())
 }
@@ -130,4 +132,22 @@ pub(crate) fn check_batch(
             Err(TransactionRejection::NotInTransaction(partition, producer).into())
         }
     }
+}
+
+/// Checks the sequence of an admitted batch whose producer has no state in the partition.
+///
+/// After an earlier transaction of the same epoch, the state may have expired while the producer
+/// kept its sequence. Refusing it would be permanent, and some clients then commit the rest of
+/// their transaction.
+pub(crate) fn check_first_sequence(
+    partition: PartitionId,
+    state: &PartitionState,
+    ProducerStamp { id: producer, epoch, base_sequence: got }: ProducerStamp,
+) -> Result<(), Rejection> {
+    let expected = Sequence(0);
+    if got != expected && state.open_transaction_of(producer).is_some_and(|it| it.is_new_epoch) {
+        // Clients retry this error if an earlier batch is still unacknowledged.
+        return Err(Rejection::OutOfOrderSequence { partition, producer, epoch, expected, got });
+    }
+    Ok(())
 }

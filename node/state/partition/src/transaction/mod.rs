@@ -8,7 +8,7 @@ pub(crate) mod marker;
 mod staged;
 mod state;
 
-pub(crate) use self::kafka::check_batch;
 pub use self::kafka::{cancel_open, close, open};
+pub(crate) use self::kafka::{check_batch, check_first_sequence};
 pub use self::staged::{check_produce, commit_produce, stage_payload, take_payload};
 pub use self::state::{OPEN_MAX, OpenTransaction, TransactionState};

@@ -24,6 +24,9 @@ pub struct OpenTransaction {
     /// can be below the log start.
     #[cbor(n(2), with = "crate::codec::id")]
     pub first_offset: Option<Offset>,
+    /// Whether this is the first transaction of the producer's epoch, so that sequences start at 0.
+    #[cbor(n(3), with = "crate::codec::unset", has_nil)]
+    pub is_new_epoch: bool,
 }
 
 /// The Kafka transactions of a partition.
@@ -84,10 +87,15 @@ impl PartitionState {
     }
 
     /// Adds the transaction of a producer that has no open one.
-    pub(super) fn insert_open(&mut self, id: TransactionId, producer: ProducerIdentity) {
+    pub(super) fn insert_open(
+        &mut self,
+        id: TransactionId,
+        producer: ProducerIdentity,
+        is_new_epoch: bool,
+    ) {
         let state = self.transactions.get_or_insert_default();
         let at = state.position(producer.id).expect_err("the producer has no open transaction");
-        state.open.insert(at, OpenTransaction { id, producer, first_offset: None });
+        state.open.insert(at, OpenTransaction { id, producer, first_offset: None, is_new_epoch });
     }
 
     pub(super) fn remove_open(&mut self, id: TransactionId) {

@@ -62,7 +62,7 @@ fn open_as(
 ) -> Result<(), Rejection> {
     let producer = ProducerIdentity { id: ProducerId(producer), epoch: ProducerEpoch(epoch) };
     let open = |all: &mut Partitions, context: Context<'_>| {
-        transaction::open(all, context, id(number), partition, producer)
+        transaction::open(all, context, id(number), partition, producer, false)
     };
     outcome(call(shard, open)).unwrap()
 }

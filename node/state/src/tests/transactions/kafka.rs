@@ -202,7 +202,10 @@ fn enlist_merges_shards_and_partitions_up_to_a_limit() {
     let shards =
         [participant(1, true, true), participant(2, false, true), participant(3, true, true)];
     assert_eq!((row.id, &row.participants[..]), (id(1), &shards[..]));
-    assert_eq!(row.origin, Origin::Kafka { name: NAME.to_owned(), producer, partitions: all });
+    assert_eq!(
+        row.origin,
+        Origin::Kafka { name: NAME.to_owned(), producer, partitions: all, reuses_epoch: false }
+    );
 }
 
 #[test]

@@ -384,7 +384,7 @@ fn stage_kafka(id: TransactionId, writes: Vec<Write>) -> Step {
 }
 
 fn open(partition: PartitionId, producer: ProducerIdentity) -> Write {
-    Write::Open { partition, producer }
+    Write::Open { partition, producer, is_new_epoch: false }
 }
 
 fn end(name: &str, producer: ProducerIdentity, decision: Decision, raises_epoch: bool) -> Step {

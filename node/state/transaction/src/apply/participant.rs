@@ -159,11 +159,11 @@ impl Machine<'_> {
     ) -> Result<Option<PartitionId>, ApplyError> {
         let context = self.context.reborrow();
         match write {
-            &Write::Open { partition: target, producer } => {
+            &Write::Open { partition: target, producer, is_new_epoch } => {
                 let place = part.partitions.binary_search(&target).err();
                 let count = part.partitions.len() + usize::from(place.is_some());
                 check_count("the number of partitions in the transaction", count, PARTITIONS_MAX)?;
-                partition::open(self.partitions, context, id, target, producer)?;
+                partition::open(self.partitions, context, id, target, producer, is_new_epoch)?;
                 let Some(place) = place else { return Ok(None) };
                 part.partitions.insert(place, target);
                 Ok(Some(target))

@@ -132,7 +132,10 @@ impl Machine<'_> {
         };
         let mut sorted = Vec::new();
         add_partitions(&mut sorted, partitions)?;
-        let origin = Origin::Kafka { name: name.to_owned(), producer, partitions: sorted };
+        // `Init` clears the outcome, and every other usable change of the epoch sets `previous`.
+        let reuses_epoch = row.outcome.is_some() && row.previous.is_none();
+        let origin =
+            Origin::Kafka { name: name.to_owned(), producer, partitions: sorted, reuses_epoch };
         let deadline_ms = self.now_ms().saturating_add(row.timeout_ms);
         let transaction = self.create(id, origin, deadline_ms, participants, open_max)?;
         // The producer has received its current identity, so it has no request left to retry.
