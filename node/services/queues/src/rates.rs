@@ -1,11 +1,14 @@
 //! Enforces `send_rate_max` by counting the messages that this node accepted in the current second.
 //!
-//! Memory: about 40 bytes per rate-limited queue or group that got a message in this second.
+//! One request can exceed the rate by less than [`MESSAGES_MAX`] messages at no cost. The rest of a
+//! larger unit of work counts toward the following seconds.
+//!
+//! Memory: about 60 bytes per rate-limited queue or group that has messages counted in this second.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::Error;
 use kontiki_state::queue::{QueueSettings, Scope};
 use kontiki_storage::id::PartitionId;
 
@@ -18,7 +21,33 @@ pub(crate) struct SendRates(Mutex<RateWindow>);
 #[derive(Debug, Default)]
 struct RateWindow {
     number: i64,
-    taken: BTreeMap<RateKey, usize>,
+    taken: BTreeMap<RateKey, Taken>,
+}
+
+/// The messages that count toward a limit in the current second.
+#[derive(Debug, Default)]
+struct Taken {
+    count: usize,
+    /// The limit when the latest message was counted.
+    max: usize,
+}
+
+impl RateWindow {
+    fn is_used_up(&self, key: &RateKey, max: usize) -> bool {
+        self.taken.get(key).is_some_and(|taken| taken.count >= max)
+    }
+
+    fn add(&mut self, key: RateKey, count: usize, max: usize) {
+        let taken = self.taken.entry(key).or_default();
+        *taken = Taken { count: taken.count + count, max };
+    }
+}
+
+/// Returns how many of `count` messages still count after `seconds`. Each second removes as many as
+/// plain sends can add in one.
+fn carried(count: usize, max: usize, seconds: u64) -> usize {
+    let seconds = usize::try_from(seconds).unwrap_or(usize::MAX);
+    count.saturating_sub((max + MESSAGES_MAX).saturating_mul(seconds))
 }
 
 /// A queue, and the hash of a message group if the limit applies to each group.
@@ -41,29 +70,21 @@ pub struct RateDemand {
 }
 
 impl RateDemand {
-    /// Returns `None` if the queue has no rate limit. Fails if the messages could never be taken.
+    /// Returns `None` if the queue has no rate limit.
     pub(crate) fn of(
         queue: PartitionId,
         settings: &QueueSettings,
         messages: &[NewMessage],
-    ) -> Result<Option<Self>, Error> {
+    ) -> Option<Self> {
         let max = settings.send_rate_max as usize;
         if max == 0 {
-            return Ok(None);
+            return None;
         }
         let mut counts: BTreeMap<RateKey, usize> = BTreeMap::new();
         for message in messages {
             *counts.entry(key(queue, settings, message)).or_default() += 1;
         }
-        let limit = max.max(MESSAGES_MAX);
-        if counts.values().any(|count| *count > limit) {
-            let detail = format!(
-                "the unit of work exceeds the limit of {limit} messages under a send_rate_max of \
-                 {max}: split it into smaller units, or raise send_rate_max"
-            );
-            return Err(Error::new(Kind::Invalid, Code::UNIT_TOO_LARGE, detail));
-        }
-        Ok(Some(Self { max, counts }))
+        Some(Self { max, counts })
     }
 }
 
@@ -83,17 +104,17 @@ impl SendRates {
         }
         let keys: Vec<_> = messages.iter().map(|message| key(queue, settings, message)).collect();
         let mut second = self.window(now_ms);
-        if keys.iter().any(|key| second.taken.get(key).is_some_and(|taken| *taken >= max)) {
+        if keys.iter().any(|key| second.is_used_up(key, max)) {
             return Err(throttled(max, now_ms));
         }
         for key in keys {
-            *second.taken.entry(key).or_default() += 1;
+            second.add(key, 1, max);
         }
         Ok(())
     }
 
-    /// Counts all demands or none. Each may cross its limit by no more than a plain send can. An
-    /// error has the index of the rejected demand.
+    /// Counts all demands or none. Like a send, a demand that crosses its limit is accepted whole.
+    /// An error has the index of the rejected demand.
     pub(crate) fn take_all(
         &self,
         demands: &[RateDemand],
@@ -104,28 +125,27 @@ impl SendRates {
         }
         let mut second = self.window(now_ms);
         for (index, RateDemand { max, counts }) in demands.iter().enumerate() {
-            for (key, count) in counts {
-                let taken = second.taken.get(key).copied().unwrap_or(0);
-                if taken >= *max || taken + count >= max + MESSAGES_MAX {
-                    return Err((index, throttled(*max, now_ms)));
-                }
+            if counts.keys().any(|key| second.is_used_up(key, *max)) {
+                return Err((index, throttled(*max, now_ms)));
             }
         }
-        for (key, count) in demands.iter().flat_map(|demand| &demand.counts) {
-            *second.taken.entry(*key).or_default() += count;
+        for RateDemand { max, counts } in demands {
+            for (key, count) in counts {
+                second.add(*key, *count, *max);
+            }
         }
         Ok(())
     }
 
-    /// Undoes the [`take_all`](Self::take_all) at `taken_ms`, unless its second is over.
+    /// Undoes the [`take_all`](Self::take_all) at `taken_ms`, as far as it still counts.
     pub(crate) fn refund(&self, demands: &[RateDemand], taken_ms: i64) {
         let mut second = self.0.lock().expect("nothing panics under this lock");
-        if second.number != taken_ms.div_euclid(1_000) {
-            return;
-        }
-        for (key, count) in demands.iter().flat_map(|demand| &demand.counts) {
-            if let Some(taken) = second.taken.get_mut(key) {
-                *taken = taken.saturating_sub(*count);
+        let seconds = second.number.abs_diff(taken_ms.div_euclid(1_000));
+        for RateDemand { max, counts } in demands {
+            for (key, count) in counts {
+                if let Some(taken) = second.taken.get_mut(key) {
+                    taken.count = taken.count.saturating_sub(carried(*count, *max, seconds));
+                }
             }
         }
     }
@@ -134,7 +154,12 @@ impl SendRates {
         let mut second = self.0.lock().expect("nothing panics under this lock");
         let number = now_ms.div_euclid(1_000);
         if second.number != number {
-            *second = RateWindow { number, taken: BTreeMap::new() };
+            let seconds = second.number.abs_diff(number);
+            second.number = number;
+            second.taken.retain(|_, taken| {
+                taken.count = carried(taken.count, taken.max, seconds);
+                taken.count > 0
+            });
         }
         second
     }
@@ -166,13 +191,13 @@ mod tests {
         let settings = QueueSettings { send_rate_max: 2_000, ..QueueSettings::default() };
         let demand = |queue, count| {
             let messages = vec![NewMessage::default(); count];
-            RateDemand::of(PartitionId(queue), &settings, &messages).unwrap().unwrap()
+            RateDemand::of(PartitionId(queue), &settings, &messages).unwrap()
         };
         let rates = SendRates::default();
         let take = |demands: &[RateDemand], now_ms| {
             rates.take_all(demands, now_ms).map_err(|(index, _)| index)
         };
-        assert_eq!(take(&[demand(2, 1_500)], 0), Ok(()));
+        assert_eq!(take(&[demand(2, 2_000)], 0), Ok(()));
         assert_eq!(take(&[demand(1, 2_000), demand(2, 1_500)], 1), Err(1));
         assert_eq!(take(&[demand(1, 2_000)], 2), Ok(()));
         rates.refund(&[demand(1, 2_000)], 2);
@@ -180,5 +205,22 @@ mod tests {
         assert_eq!(take(&[demand(1, 2_000)], 1_000), Ok(()));
         rates.refund(&[demand(1, 2_000)], 3);
         assert_eq!(take(&[demand(1, 1)], 1_001), Err(0));
+    }
+
+    #[test]
+    fn a_large_unit_is_accepted_beside_other_sends_and_counts_toward_later_seconds() {
+        let (queue, rates) = (PartitionId(1), SendRates::default());
+        let settings = QueueSettings { send_rate_max: 2_000, ..QueueSettings::default() };
+        let send = |now_ms| rates.take(queue, &settings, &[NewMessage::default()], now_ms).is_ok();
+        let messages = vec![NewMessage::default(); 9_000];
+        let unit = [RateDemand::of(queue, &settings, &messages).unwrap()];
+        assert!(send(0));
+        rates.take_all(&unit, 1).unwrap();
+        assert_eq!([2, 1_000, 2_000, 3_000].map(send), [false, false, false, true]);
+
+        rates.take_all(&unit, 10_000).unwrap();
+        assert!(!send(11_000));
+        rates.refund(&unit, 10_000);
+        assert!(send(11_001));
     }
 }

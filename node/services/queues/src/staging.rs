@@ -25,12 +25,9 @@ impl Destination {
 
     /// Returns the demand of all messages that a unit of work has for this destination; `None` if
     /// it has no `send_rate_max`.
-    ///
-    /// # Errors
-    /// There are more messages than both the rate and a plain send allow.
-    pub fn rate_demand(&self, messages: &[NewMessage]) -> Result<Option<RateDemand>, Error> {
-        let Some(settings) = &self.settings else { return Ok(None) };
-        RateDemand::of(self.location.partition, settings, messages)
+    #[must_use]
+    pub fn rate_demand(&self, messages: &[NewMessage]) -> Option<RateDemand> {
+        RateDemand::of(self.location.partition, self.settings.as_deref()?, messages)
     }
 }
 

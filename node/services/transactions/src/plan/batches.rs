@@ -36,13 +36,10 @@ impl PendingMessages {
     }
 
     /// Adds the messages to `rates` if their queue has a rate limit.
-    pub(super) fn add_demand(&self, rates: &mut Rates) -> Result<(), Error> {
-        let subject = || subject(&self.to, &self.origins);
-        let demand = self.to.rate_demand(&self.messages).map_err(|error| error.about(subject()))?;
-        if let Some(demand) = demand {
-            rates.push(demand, subject());
+    pub(super) fn add_demand(&self, rates: &mut Rates) {
+        if let Some(demand) = self.to.rate_demand(&self.messages) {
+            rates.push(demand, subject(&self.to, &self.origins));
         }
-        Ok(())
     }
 
     /// Encodes the messages, and passes each batch to `add`.
