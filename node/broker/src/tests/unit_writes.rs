@@ -178,3 +178,16 @@ async fn a_unit_cannot_multiply_a_send_rate_and_a_refused_one_does_not_use_it() 
     let error = commit(&node, vec![send("out", &["m"])]).await.unwrap_err();
     assert_eq!(error.kind, Kind::Throttled, "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_unit_that_can_never_fit_into_a_queue_is_invalid() {
+    let node = node().await;
+    queue(&node, "out", &[("length_max", "2")]).await;
+    queue(&node, "newest", &[("length_max", "2"), ("overflow", "drop-head")]).await;
+    let three = |queue| vec![send(queue, &["a", "b"]), send(queue, &["c"])];
+    let error = commit(&node, three("out")).await.unwrap_err();
+    assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD), "{error}");
+    assert!(error.detail.contains("length_max of 2"), "{error}");
+    commit(&node, vec![send("out", &["a", "b"])]).await.unwrap();
+    commit(&node, three("newest")).await.unwrap();
+}

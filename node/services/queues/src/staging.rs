@@ -23,6 +23,24 @@ impl Destination {
         self.settings.as_deref().map_or(Ok(()), |settings| send::check(message, settings))
     }
 
+    /// Checks that the queue could accept `count` messages at once if it were empty. A `length_max`
+    /// of 0 counts as a full queue: it refuses every unit, so this one is not at fault.
+    ///
+    /// # Errors
+    /// The messages exceed `length_max`, and can neither replace others nor be exempt from it.
+    pub fn check_length(&self, count: usize) -> Result<(), Error> {
+        let Some(settings) = &self.settings else { return Ok(()) };
+        let max = settings.length_max;
+        let exceeds = usize::try_from(max).is_ok_and(|max| max > 0 && count > max);
+        if !exceeds || settings.overflow.evicts() || settings.exempts_demand() {
+            return Ok(());
+        }
+        let expected = format!(
+            "at most the queue's length_max of {max}: split the unit of work, or raise length_max"
+        );
+        Err(Error::invalid("the number of messages", count, &expected))
+    }
+
     /// Returns the demand of all messages that a unit of work has for this destination; `None` if
     /// it has no `send_rate_max`.
     #[must_use]

@@ -35,6 +35,12 @@ impl PendingMessages {
         Ok(())
     }
 
+    /// Refuses messages that would not fit into their queue even if it were empty.
+    pub(super) fn check_length(&self) -> Result<(), Error> {
+        let checked = self.to.check_length(self.messages.len());
+        checked.map_err(|error| error.about(subject(&self.to, &self.origins)))
+    }
+
     /// Adds the messages to `rates` if their queue has a rate limit.
     pub(super) fn add_demand(&self, rates: &mut Rates) {
         if let Some(demand) = self.to.rate_demand(&self.messages) {

@@ -98,6 +98,7 @@ impl<'a> Planner<'a> {
         // Only the messages for topics are encoded earlier, and topics have no rate limit.
         let mut rates = Rates::default();
         while let Some((_, pending)) = self.pending.pop_first() {
+            pending.check_length()?;
             pending.add_demand(&mut rates);
             self.encode(pending)?;
         }
