@@ -19,7 +19,9 @@ use tokio::time::Instant;
 use crate::finish::{Finish, Results};
 use crate::metrics::{Form, Outcome};
 use crate::parts::{Part, Piece};
-use crate::propose::{GRACE, definite, may_be_applied, outcome_unknown, with_grace};
+use crate::propose::{
+    GRACE, definite, may_be_applied, outcome_unknown, rejection_error, with_grace,
+};
 use crate::{Decision, TransactionId, Transactions};
 
 /// The step that follows staging.
@@ -243,12 +245,21 @@ impl Attempt {
                     }
                     Err(error) => {
                         let may_exist = may_be_applied(&error);
-                        (definite(error).into(), may_exist)
+                        (self.staging_error(error).into(), may_exist)
                     }
                 };
             return Err((failure, may_exist || number > 0));
         }
         Ok(())
+    }
+
+    /// Converts the error of a `Stage`. A unit that needs more time than it has must get a timeout,
+    /// because clients repeat it without limit if a shard is unavailable.
+    fn staging_error(&self, error: Error) -> Error {
+        if error.kind == Kind::Unknown && Instant::now() >= self.deadline {
+            return rejection_error(TransactionRejection::TimedOut(self.id));
+        }
+        definite(error)
     }
 
     /// Aborts a unit that can no longer be committed or prepared. The parts need not wait for the
@@ -353,6 +364,19 @@ mod tests {
             Failure::refused(refusal, &[None, Some(4)]).planned
         };
         assert_eq!([None, Some(0), Some(1), Some(2)].map(planned), [None, None, Some(4), None]);
+    }
+
+    #[test]
+    fn an_unanswered_stage_is_a_timeout_once_the_deadline_has_passed() {
+        let code = |deadline, error| {
+            let (goal, parts) = (Goal::Commit, Vec::new());
+            let attempt = Attempt { id: ID, goal, key: None, deadline, deadline_ms: 0, parts };
+            attempt.staging_error(error).code
+        };
+        let (now, unanswered) = (Instant::now(), || Error::outcome_unknown("shard 1"));
+        assert_eq!(code(now, unanswered()), Code::TRANSACTION_TIMED_OUT);
+        assert_eq!(code(now + GRACE * 1_000, unanswered()), Code::NO_LEADER);
+        assert_eq!(code(now, Error::stopping()), Code::STOPPING);
     }
 
     #[test]
