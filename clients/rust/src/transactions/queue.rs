@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use v1::settlement::{Acknowledged, Action};
 
+use super::Unit;
 use super::step::{self, Step, Summary};
-use super::{Outcome, Unit};
 use crate::error::code;
 use crate::worker::{LAST_RECEIVE_TIMEOUT, stopped};
 use crate::{Client, Error, Failure, WorkerOptions};
@@ -26,7 +26,7 @@ const EXTENSIONS_PER_LEASE: u32 = 4;
 /// processor adds the acknowledgement, unless the handler has settled the message in the unit, and
 /// commits. It extends the lease meanwhile, so a handler must not block its thread. If the handler
 /// releases or rejects the message in the unit, the unit's [key](Unit::key) is ignored, so that it
-/// stays free for a later delivery.
+/// stays free for a later delivery. Such a unit fails if it has both a key and other writes.
 ///
 /// If the handler returns an error, the message is released as failed. So is a message whose unit
 /// the node refuses, for example because an output queue does not exist; the class of that failure
@@ -191,7 +191,8 @@ impl QueueProcessor {
         // Boxed to keep the futures of all callers small.
         let work = Box::pin(async {
             let unit = handler(message, self.client.unit()).await?;
-            Ok::<_, Failure>(self.commit(unit, &receipt).await)
+            let (unit, input_only) = self.add_input(unit, &receipt)?;
+            Ok::<_, Failure>(step::commit(&unit, &input_only).await)
         });
         let result = tokio::select! {
             biased;
@@ -220,18 +221,22 @@ impl QueueProcessor {
         step
     }
 
-    async fn commit(&self, mut unit: Unit, receipt: &str) -> Result<Outcome, Error> {
+    /// Returns the unit with the settlement of its input, and a unit with only that settlement.
+    fn add_input(&self, mut unit: Unit, receipt: &str) -> Result<(Unit, Unit), Failure> {
         let action = unit.settlement(receipt).cloned().unwrap_or_else(|| {
             unit.acknowledge(&self.queue, receipt);
             Action::Acknowledge(Acknowledged::default())
         });
-        if !matches!(action, Action::Acknowledge(_)) {
-            // The message can be delivered again, and its outputs must not be a duplicate then.
-            unit.remove_key();
+        // The message can be delivered again, and its outputs must not be a duplicate then. But
+        // without the key, this unit's other writes could be repeated.
+        if !matches!(action, Action::Acknowledge(_)) && unit.remove_key() && unit.item_count() > 1 {
+            let error = "a unit that releases or rejects its input cannot have both an idempotency \
+                         key and other writes: acknowledge the input, or remove the key";
+            return Err(Failure::new("unit", error));
         }
         let mut input_only = self.client.unit();
         input_only.settle(&self.queue, receipt, action);
-        step::commit(&unit, &input_only).await
+        Ok((unit, input_only))
     }
 
     /// Extends a lease until the future is dropped. Errors are ignored: if the lease has ended, the

@@ -243,8 +243,13 @@ impl Unit {
         })
     }
 
-    pub(super) fn remove_key(&mut self) {
-        self.key = None;
+    /// Removes the idempotency key, and returns whether there was one.
+    pub(super) fn remove_key(&mut self) -> bool {
+        self.key.take().is_some()
+    }
+
+    pub(super) fn item_count(&self) -> usize {
+        self.items.len()
     }
 
     pub(super) fn settle(&mut self, queue: &str, receipt: &str, action: Action) -> &mut Self {

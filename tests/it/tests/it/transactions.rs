@@ -313,6 +313,22 @@ async fn a_queue_step_that_releases_or_rejects_its_input_leaves_the_key_free() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_step_cannot_return_its_input_and_commit_keyed_outputs() {
+    let cluster = Cluster::launch("rejected-outputs", 1, LaunchConfig::default()).await;
+    let client = create_resources(&cluster).await;
+    let processor = client.queue_processor("jobs", WorkerOptions::default()).unwrap();
+    client.unit().send("jobs", message("0")).commit().await.unwrap();
+    let refused = processor.step(|job, mut unit| async move {
+        unit.key("job-0").send("done", message(job.body));
+        unit.reject("jobs", &job.receipt, Failure::new("test", "rejected"));
+        Ok(unit)
+    });
+    let step = refused.await.unwrap();
+    assert!(matches!(&step, Step::Failed(failure) if failure.class == "unit"), "{step:?}");
+    assert_eq!(depth(&client, "done").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_step_repeats_records_until_one_unit_commits_them() {
     let cluster = Cluster::launch("topic-steps", 1, LaunchConfig::default()).await;
     let client = create_resources(&cluster).await;
