@@ -1020,6 +1020,1319 @@ impl ErrorKind {
         }
     }
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateStoreRequest {
+    /// Topic name.
+    #[prost(string, tag = "1")]
+    pub store: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateStoreResponse {}
+/// An event to append.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewEvent {
+    /// Stream name: 1 to 512 bytes without control characters. Names that start with "$" are reserved.
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    /// Unique within the stream, at most 128 bytes. Empty: the node generates a UUID, and a retry can
+    /// append the event twice.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Event type: 1 to 255 bytes without control characters. Types that start with "$" are reserved.
+    #[prost(string, tag = "3")]
+    pub r#type: ::prost::alloc::string::String,
+    /// The event's content.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub data: ::prost::bytes::Bytes,
+    /// Application data about the event, such as a correlation id.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub metadata: ::prost::bytes::Bytes,
+    /// Media type of `data`, at most 128 bytes. Empty means "application/json".
+    #[prost(string, tag = "6")]
+    pub content_type: ::prost::alloc::string::String,
+    /// At most 16 tags of 1 to 255 bytes without control characters, for tag queries and conditions.
+    #[prost(string, repeated, tag = "7")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A stored event.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Event {
+    /// The stream that the event belongs to.
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    /// The event's id.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// The event's type.
+    #[prost(string, tag = "3")]
+    pub r#type: ::prost::alloc::string::String,
+    /// The event's content.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub data: ::prost::bytes::Bytes,
+    /// Application data about the event.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub metadata: ::prost::bytes::Bytes,
+    /// Media type of `data`; never empty.
+    #[prost(string, tag = "6")]
+    pub content_type: ::prost::alloc::string::String,
+    /// The event's tags.
+    #[prost(string, repeated, tag = "7")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Number of the event in its stream, from 0.
+    #[prost(uint64, tag = "8")]
+    pub revision: u64,
+    /// Number of the event in the store, from 1.
+    #[prost(uint64, tag = "9")]
+    pub position: u64,
+    /// Append time, in milliseconds since 1970. It never decreases with the position.
+    #[prost(int64, tag = "10")]
+    pub time_ms: i64,
+}
+/// A condition on one stream, which the append need not write to.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamCondition {
+    /// Stream name.
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    /// Absent: any state, except a tombstoned stream.
+    #[prost(oneof = "stream_condition::Expected", tags = "2, 3, 4, 5")]
+    pub expected: ::core::option::Option<stream_condition::Expected>,
+}
+/// Nested message and enum types in `StreamCondition`.
+pub mod stream_condition {
+    /// Absent: any state, except a tombstoned stream.
+    #[non_exhaustive]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Expected {
+        /// The stream has no events, or is soft-deleted. Must be true.
+        #[prost(bool, tag = "2")]
+        NoStream(bool),
+        /// The stream has events and is not deleted. Must be true.
+        #[prost(bool, tag = "3")]
+        Exists(bool),
+        /// The stream's last event has this revision.
+        #[prost(uint64, tag = "4")]
+        Revision(u64),
+        /// This many events were ever appended to the stream; 0 for a new stream.
+        #[prost(uint64, tag = "5")]
+        Count(u64),
+    }
+}
+/// Selects the events that match any of the items.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TagQuery {
+    /// 1 to 16 items.
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<tag_query::Item>,
+}
+/// Nested message and enum types in `TagQuery`.
+pub mod tag_query {
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Item {
+        /// The event must have all of these tags; 1 to 16.
+        #[prost(string, repeated, tag = "1")]
+        pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// The event must have one of these types, at most 64. Empty: any type.
+        #[prost(string, repeated, tag = "2")]
+        pub types: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
+/// Holds if no event after a position matches a query. Deleted and truncated events do not count.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TagCondition {
+    /// The events that must not exist.
+    #[prost(message, optional, tag = "1")]
+    pub query: ::core::option::Option<TagQuery>,
+    /// Only later positions are checked; 0 checks all. Use the `head` of the read that the decision
+    /// is based on.
+    #[prost(uint64, tag = "2")]
+    pub after: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendRequest {
+    /// Store name.
+    #[prost(string, tag = "1")]
+    pub store: ::prost::alloc::string::String,
+    /// 1 to 10,000 events, which get consecutive positions. Together they must fit the store's
+    /// `message_bytes_max`, by default 1 MiB.
+    #[prost(message, repeated, tag = "2")]
+    pub events: ::prost::alloc::vec::Vec<NewEvent>,
+    /// At most 1,000 conditions, one per stream.
+    #[prost(message, repeated, tag = "3")]
+    pub conditions: ::prost::alloc::vec::Vec<StreamCondition>,
+    /// An optional condition on tagged events.
+    #[prost(message, optional, tag = "4")]
+    pub tag_condition: ::core::option::Option<TagCondition>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendResponse {
+    /// The position of the last event.
+    #[prost(uint64, tag = "1")]
+    pub position: u64,
+    /// For each stream that was written, in order of first appearance: its last appended event.
+    #[prost(message, repeated, tag = "2")]
+    pub streams: ::prost::alloc::vec::Vec<StreamRevision>,
+    /// Whether all events were already stored with these ids. The conditions were then not checked,
+    /// nothing was written, and the other fields are those of the first response.
+    #[prost(bool, tag = "3")]
+    pub duplicate: bool,
+}
+/// The last event that an append wrote to a stream.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamRevision {
+    /// Stream name.
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    /// The event's revision.
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendBatchRequest {
+    /// 1 to 1,000 appends.
+    #[prost(message, repeated, tag = "1")]
+    pub appends: ::prost::alloc::vec::Vec<AppendRequest>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendBatchResponse {
+    /// One for each append, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<AppendResult>,
+}
+/// The result of one append. Either `appended` or `error` is set.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendResult {
+    /// Set if the events are stored.
+    #[prost(message, optional, tag = "1")]
+    pub appended: ::core::option::Option<AppendResponse>,
+    /// Set if the append failed.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+    /// With error code 1130: each condition that does not hold.
+    #[prost(message, repeated, tag = "3")]
+    pub conflicts: ::prost::alloc::vec::Vec<AppendConflict>,
+}
+/// A condition that does not hold.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendConflict {
+    /// The stream condition; absent if the tag condition failed.
+    #[prost(message, optional, tag = "1")]
+    pub expected: ::core::option::Option<StreamCondition>,
+    /// The actual state of that stream.
+    #[prost(message, optional, tag = "2")]
+    pub actual: ::core::option::Option<StreamDescription>,
+    /// For the tag condition: the position of an event that matches.
+    #[prost(uint64, tag = "3")]
+    pub position: u64,
+}
+/// Selects texts. With no field set, it selects all; otherwise those that match any field.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TextMatch {
+    /// Whole values, at most 256.
+    #[prost(string, repeated, tag = "1")]
+    pub values: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Prefixes, at most 256.
+    #[prost(string, repeated, tag = "2")]
+    pub prefixes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A regular expression of at most 4,096 bytes that matches anywhere in the text. `^(?!(X))`
+    /// selects the texts that do not start with a match of X.
+    #[prost(string, tag = "3")]
+    pub regex: ::prost::alloc::string::String,
+}
+/// Selects events by stream and type. An event must match both.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EventFilter {
+    /// The stream names.
+    #[prost(message, optional, tag = "1")]
+    pub stream: ::core::option::Option<TextMatch>,
+    /// The event types.
+    #[prost(message, optional, tag = "2")]
+    pub r#type: ::core::option::Option<TextMatch>,
+    /// Also select the events that change or delete streams. Their types start with "$".
+    #[prost(bool, tag = "3")]
+    pub include_system: bool,
+}
+/// The events to read. A cursor is a revision if `stream` is set, and otherwise a position.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EventSelection {
+    /// Store name.
+    #[prost(string, tag = "1")]
+    pub store: ::prost::alloc::string::String,
+    /// Applied to the events of the source.
+    #[prost(message, optional, tag = "4")]
+    pub filter: ::core::option::Option<EventFilter>,
+    /// Absent: the whole store. It includes deleted and truncated events until they are removed in the
+    /// background.
+    #[prost(oneof = "event_selection::Source", tags = "2, 3")]
+    pub source: ::core::option::Option<event_selection::Source>,
+}
+/// Nested message and enum types in `EventSelection`.
+pub mod event_selection {
+    /// Absent: the whole store. It includes deleted and truncated events until they are removed in the
+    /// background.
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Source {
+        /// One stream. Fails with CONFLICT (code 1132) if it is tombstoned.
+        #[prost(string, tag = "2")]
+        Stream(::prost::alloc::string::String),
+        /// The events with these tags.
+        #[prost(message, tag = "3")]
+        Tags(super::TagQuery),
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadEventsRequest {
+    /// The events to read.
+    #[prost(message, optional, tag = "1")]
+    pub selection: ::core::option::Option<EventSelection>,
+    /// Read from newer to older events.
+    #[prost(bool, tag = "2")]
+    pub backward: bool,
+    /// The first cursor to read, inclusive. Absent: the oldest event, or with `backward` the newest.
+    #[prost(uint64, optional, tag = "3")]
+    pub start: ::core::option::Option<u64>,
+    /// The last cursor to read, inclusive. Absent: no limit.
+    #[prost(uint64, optional, tag = "4")]
+    pub end: ::core::option::Option<u64>,
+    /// Omit events appended before this time, in milliseconds since 1970.
+    #[prost(int64, optional, tag = "5")]
+    pub since_ms: ::core::option::Option<i64>,
+    /// Omit events appended after this time, in milliseconds since 1970.
+    #[prost(int64, optional, tag = "6")]
+    pub as_of_ms: ::core::option::Option<i64>,
+    /// Maximum number of events, at most 10,000; 0 means 1,000. A page may have fewer, even none.
+    #[prost(uint32, tag = "7")]
+    pub limit: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadEventsResponse {
+    /// The events, in the direction of the read.
+    #[prost(message, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<Event>,
+    /// The `start` of the next page. Absent if no events remain.
+    #[prost(uint64, optional, tag = "2")]
+    pub next: ::core::option::Option<u64>,
+    /// The position of the store's last event when the page was read; 0 if it has none.
+    #[prost(uint64, tag = "3")]
+    pub head: u64,
+    /// Set if one stream was read.
+    #[prost(message, optional, tag = "4")]
+    pub stream: ::core::option::Option<StreamDescription>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SubscribeEventsRequest {
+    /// The events to receive.
+    #[prost(message, optional, tag = "1")]
+    pub selection: ::core::option::Option<EventSelection>,
+    /// The first cursor to receive, inclusive; 0 starts at the oldest event. Absent: only new events.
+    #[prost(uint64, optional, tag = "2")]
+    pub start: ::core::option::Option<u64>,
+}
+/// The first response is sent at once. Later ones are sent when `next` advances, and at least every
+/// 10 seconds.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SubscribeEventsResponse {
+    /// The next events, in order. May be empty.
+    #[prost(message, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<Event>,
+    /// The `start` to resume from: all earlier events were sent or did not match.
+    #[prost(uint64, tag = "2")]
+    pub next: u64,
+    /// Whether no later event existed when these were read.
+    #[prost(bool, tag = "3")]
+    pub caught_up: bool,
+}
+/// The state of a stream.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamDescription {
+    /// Whether the stream exists.
+    #[prost(enumeration = "StreamStatus", tag = "1")]
+    pub status: i32,
+    /// Number of events ever appended: the last revision plus one.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// The position of the last event; 0 if there is none.
+    #[prost(uint64, tag = "3")]
+    pub position: u64,
+    /// Only this many of the newest events are kept; 0: no limit.
+    #[prost(uint64, tag = "4")]
+    pub count_max: u64,
+    /// Events are kept for this long, in milliseconds; 0: no limit.
+    #[prost(uint64, tag = "5")]
+    pub age_ms_max: u64,
+    /// Events with a lower revision are removed.
+    #[prost(uint64, tag = "6")]
+    pub truncate_before: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeStreamRequest {
+    /// Store name.
+    #[prost(string, tag = "1")]
+    pub store: ::prost::alloc::string::String,
+    /// Stream name.
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeStreamResponse {
+    /// The stream's state.
+    #[prost(message, optional, tag = "1")]
+    pub stream: ::core::option::Option<StreamDescription>,
+}
+/// Absent limits are not changed. Events that exceed a limit are hidden from stream reads at once,
+/// and removed in the background.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterStreamRequest {
+    /// Store name.
+    #[prost(string, tag = "1")]
+    pub store: ::prost::alloc::string::String,
+    /// Stream name.
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    /// Keep only this many of the newest events; 0 removes the limit. Use 1 for a stream of snapshots.
+    #[prost(uint64, optional, tag = "3")]
+    pub count_max: ::core::option::Option<u64>,
+    /// Keep events for this long, rounded up to seconds; 0 removes the limit.
+    #[prost(uint64, optional, tag = "4")]
+    pub age_ms_max: ::core::option::Option<u64>,
+    /// Remove the events with a lower revision.
+    #[prost(uint64, optional, tag = "5")]
+    pub truncate_before: ::core::option::Option<u64>,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterStreamResponse {}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteStreamRequest {
+    /// Store name.
+    #[prost(string, tag = "1")]
+    pub store: ::prost::alloc::string::String,
+    /// The stream, and the state that it must have.
+    #[prost(message, optional, tag = "2")]
+    pub condition: ::core::option::Option<StreamCondition>,
+    /// Delete the stream permanently. Otherwise a later append continues its revisions.
+    #[prost(bool, tag = "3")]
+    pub tombstone: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteStreamResponse {
+    /// The position of the event that records the deletion.
+    #[prost(uint64, tag = "1")]
+    pub position: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StreamStatus {
+    /// Not used.
+    Unspecified = 0,
+    /// No event was ever appended.
+    NotFound = 1,
+    /// The stream has events, although limits may hide them.
+    Exists = 2,
+    /// The stream is soft-deleted. An append continues its revisions.
+    Deleted = 3,
+    /// The stream is deleted permanently, and its name cannot be used again.
+    Tombstoned = 4,
+}
+impl StreamStatus {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STREAM_STATUS_UNSPECIFIED",
+            Self::NotFound => "STREAM_STATUS_NOT_FOUND",
+            Self::Exists => "STREAM_STATUS_EXISTS",
+            Self::Deleted => "STREAM_STATUS_DELETED",
+            Self::Tombstoned => "STREAM_STATUS_TOMBSTONED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STREAM_STATUS_UNSPECIFIED" => Some(Self::Unspecified),
+            "STREAM_STATUS_NOT_FOUND" => Some(Self::NotFound),
+            "STREAM_STATUS_EXISTS" => Some(Self::Exists),
+            "STREAM_STATUS_DELETED" => Some(Self::Deleted),
+            "STREAM_STATUS_TOMBSTONED" => Some(Self::Tombstoned),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod events_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Appends and reads the events of an event store. Any node can handle any call.
+    ///
+    /// A store is a topic with one partition and the setting `event_store=true`. Each event belongs to a
+    /// stream, in which it has a revision: 0 for the first event, without gaps. It also has a position
+    /// in the store: its record's offset plus one. In all requests, an empty `store` means `_events`,
+    /// which is created on first use.
+    #[derive(Debug, Clone)]
+    pub struct EventsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> EventsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> EventsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            EventsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a store. Succeeds if it exists.
+        pub async fn create_store(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateStoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateStoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Events/CreateStore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Events", "CreateStore"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Appends events atomically, if all conditions hold. Otherwise it fails with CONFLICT (code 1130),
+        /// and the message has the expected and actual values. If all events have ids, a retry is safe
+        /// after any error.
+        pub async fn append(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendRequest>,
+        ) -> std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Events/Append");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Events", "Append"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Performs independent appends in order. Each has its own result, with conflicts as fields.
+        pub async fn append_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendBatchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Events/AppendBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Events", "AppendBatch"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns one page of events. It includes every append that was acknowledged before the call.
+        pub async fn read(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadEventsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Events/Read");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Events", "Read"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns stored events, then new ones as they are appended. A slow client is slowed down, never
+        /// dropped. After an error, subscribe again from the last `next`.
+        pub async fn subscribe(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SubscribeEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SubscribeEventsResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Events/Subscribe",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Events", "Subscribe"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Returns a stream's last revision and limits. A stream that does not exist is not an error.
+        pub async fn describe_stream(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeStreamRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeStreamResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Events/DescribeStream",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Events", "DescribeStream"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes the limits of a stream, which need not exist yet.
+        pub async fn alter_stream(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterStreamRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterStreamResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Events/AlterStream",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Events", "AlterStream"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a stream's events.
+        pub async fn delete_stream(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteStreamRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteStreamResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Events/DeleteStream",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Events", "DeleteStream"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod events_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with EventsServer.
+    #[async_trait]
+    pub trait Events: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a store. Succeeds if it exists.
+        async fn create_store(
+            &self,
+            request: tonic::Request<super::CreateStoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateStoreResponse>,
+            tonic::Status,
+        >;
+        /// Appends events atomically, if all conditions hold. Otherwise it fails with CONFLICT (code 1130),
+        /// and the message has the expected and actual values. If all events have ids, a retry is safe
+        /// after any error.
+        async fn append(
+            &self,
+            request: tonic::Request<super::AppendRequest>,
+        ) -> std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status>;
+        /// Performs independent appends in order. Each has its own result, with conflicts as fields.
+        async fn append_batch(
+            &self,
+            request: tonic::Request<super::AppendBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendBatchResponse>,
+            tonic::Status,
+        >;
+        /// Returns one page of events. It includes every append that was acknowledged before the call.
+        async fn read(
+            &self,
+            request: tonic::Request<super::ReadEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadEventsResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the Subscribe method.
+        type SubscribeStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::SubscribeEventsResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Returns stored events, then new ones as they are appended. A slow client is slowed down, never
+        /// dropped. After an error, subscribe again from the last `next`.
+        async fn subscribe(
+            &self,
+            request: tonic::Request<super::SubscribeEventsRequest>,
+        ) -> std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>;
+        /// Returns a stream's last revision and limits. A stream that does not exist is not an error.
+        async fn describe_stream(
+            &self,
+            request: tonic::Request<super::DescribeStreamRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeStreamResponse>,
+            tonic::Status,
+        >;
+        /// Changes the limits of a stream, which need not exist yet.
+        async fn alter_stream(
+            &self,
+            request: tonic::Request<super::AlterStreamRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterStreamResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a stream's events.
+        async fn delete_stream(
+            &self,
+            request: tonic::Request<super::DeleteStreamRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteStreamResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Appends and reads the events of an event store. Any node can handle any call.
+    ///
+    /// A store is a topic with one partition and the setting `event_store=true`. Each event belongs to a
+    /// stream, in which it has a revision: 0 for the first event, without gaps. It also has a position
+    /// in the store: its record's offset plus one. In all requests, an empty `store` means `_events`,
+    /// which is created on first use.
+    #[derive(Debug)]
+    pub struct EventsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> EventsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for EventsServer<T>
+    where
+        T: Events,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/kontiki.v1.Events/CreateStore" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateStoreSvc<T: Events>(pub Arc<T>);
+                    impl<
+                        T: Events,
+                    > tonic::server::UnaryService<super::CreateStoreRequest>
+                    for CreateStoreSvc<T> {
+                        type Response = super::CreateStoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateStoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Events>::create_store(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateStoreSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Events/Append" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendSvc<T: Events>(pub Arc<T>);
+                    impl<T: Events> tonic::server::UnaryService<super::AppendRequest>
+                    for AppendSvc<T> {
+                        type Response = super::AppendResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AppendRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Events>::append(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Events/AppendBatch" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendBatchSvc<T: Events>(pub Arc<T>);
+                    impl<
+                        T: Events,
+                    > tonic::server::UnaryService<super::AppendBatchRequest>
+                    for AppendBatchSvc<T> {
+                        type Response = super::AppendBatchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AppendBatchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Events>::append_batch(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendBatchSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Events/Read" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadSvc<T: Events>(pub Arc<T>);
+                    impl<T: Events> tonic::server::UnaryService<super::ReadEventsRequest>
+                    for ReadSvc<T> {
+                        type Response = super::ReadEventsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadEventsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Events>::read(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Events/Subscribe" => {
+                    #[allow(non_camel_case_types)]
+                    struct SubscribeSvc<T: Events>(pub Arc<T>);
+                    impl<
+                        T: Events,
+                    > tonic::server::ServerStreamingService<
+                        super::SubscribeEventsRequest,
+                    > for SubscribeSvc<T> {
+                        type Response = super::SubscribeEventsResponse;
+                        type ResponseStream = T::SubscribeStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SubscribeEventsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Events>::subscribe(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SubscribeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Events/DescribeStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeStreamSvc<T: Events>(pub Arc<T>);
+                    impl<
+                        T: Events,
+                    > tonic::server::UnaryService<super::DescribeStreamRequest>
+                    for DescribeStreamSvc<T> {
+                        type Response = super::DescribeStreamResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeStreamRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Events>::describe_stream(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeStreamSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Events/AlterStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterStreamSvc<T: Events>(pub Arc<T>);
+                    impl<
+                        T: Events,
+                    > tonic::server::UnaryService<super::AlterStreamRequest>
+                    for AlterStreamSvc<T> {
+                        type Response = super::AlterStreamResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterStreamRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Events>::alter_stream(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterStreamSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Events/DeleteStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteStreamSvc<T: Events>(pub Arc<T>);
+                    impl<
+                        T: Events,
+                    > tonic::server::UnaryService<super::DeleteStreamRequest>
+                    for DeleteStreamSvc<T> {
+                        type Response = super::DeleteStreamResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteStreamRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Events>::delete_stream(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteStreamSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for EventsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Events";
+    impl<T> tonic::server::NamedService for EventsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A header of a record. Names may repeat; order is kept.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Header {
@@ -7452,6 +8765,902 @@ pub mod exchanges_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateFeedRequest {
+    /// The subscription: its name, topic pattern, filter and start.
+    #[prost(message, optional, tag = "1")]
+    pub subscription: ::core::option::Option<CreateSubscriptionRequest>,
+    /// The queue to copy records to.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Start at this offset in each existing partition, instead of at `subscription.from`. An event's
+    /// offset is its position minus one.
+    #[prost(uint64, optional, tag = "3")]
+    pub start_offset: ::core::option::Option<u64>,
+    /// Applied to the records of event stores. Absent: all events except system events.
+    #[prost(message, optional, tag = "4")]
+    pub events: ::core::option::Option<EventFilter>,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateFeedResponse {}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeFeedRequest {
+    /// Subscription name.
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeFeedResponse {
+    /// The topic pattern.
+    #[prost(string, tag = "1")]
+    pub pattern: ::prost::alloc::string::String,
+    /// The queue that records are copied to.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// One for each matching partition.
+    #[prost(message, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<FeedPartition>,
+}
+/// The progress of a feed in one partition.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedPartition {
+    /// Topic name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Partition number.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// All earlier records were copied or did not match.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// The partition's end offset.
+    #[prost(uint64, tag = "4")]
+    pub end_offset: u64,
+    /// The reason why copying is paused; empty if it is not.
+    #[prost(string, tag = "5")]
+    pub error: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod feeds_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
+    /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    /// `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
+    ///
+    /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",
+    /// "kontiki.source.partition" and "kontiki.source.offset". In a FIFO queue, the record's key
+    /// determines the message group, so the events of a stream stay in order.
+    #[derive(Debug, Clone)]
+    pub struct FeedsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> FeedsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> FeedsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            FeedsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a feed. The queue must exist.
+        pub async fn create_feed(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateFeedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateFeedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Feeds/CreateFeed",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Feeds", "CreateFeed"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a feed's definition and progress.
+        pub async fn describe_feed(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeFeedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeFeedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Feeds/DescribeFeed",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Feeds", "DescribeFeed"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod feeds_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with FeedsServer.
+    #[async_trait]
+    pub trait Feeds: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a feed. The queue must exist.
+        async fn create_feed(
+            &self,
+            request: tonic::Request<super::CreateFeedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateFeedResponse>,
+            tonic::Status,
+        >;
+        /// Returns a feed's definition and progress.
+        async fn describe_feed(
+            &self,
+            request: tonic::Request<super::DescribeFeedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeFeedResponse>,
+            tonic::Status,
+        >;
+    }
+    /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
+    /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    /// `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
+    ///
+    /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",
+    /// "kontiki.source.partition" and "kontiki.source.offset". In a FIFO queue, the record's key
+    /// determines the message group, so the events of a stream stay in order.
+    #[derive(Debug)]
+    pub struct FeedsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> FeedsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for FeedsServer<T>
+    where
+        T: Feeds,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/kontiki.v1.Feeds/CreateFeed" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateFeedSvc<T: Feeds>(pub Arc<T>);
+                    impl<T: Feeds> tonic::server::UnaryService<super::CreateFeedRequest>
+                    for CreateFeedSvc<T> {
+                        type Response = super::CreateFeedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateFeedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Feeds>::create_feed(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateFeedSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Feeds/DescribeFeed" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeFeedSvc<T: Feeds>(pub Arc<T>);
+                    impl<
+                        T: Feeds,
+                    > tonic::server::UnaryService<super::DescribeFeedRequest>
+                    for DescribeFeedSvc<T> {
+                        type Response = super::DescribeFeedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeFeedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Feeds>::describe_feed(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeFeedSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for FeedsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Feeds";
+    impl<T> tonic::server::NamedService for FeedsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Makes a read wait until a projector has processed an event, so that a client sees the effect of
+/// its own append. If it has not in time, the read fails with UNAVAILABLE (code 1131).
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AfterPosition {
+    /// The projector's consumer group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The event store that it reads; empty means `_events`.
+    #[prost(string, tag = "2")]
+    pub store: ::prost::alloc::string::String,
+    /// The position that it must have processed, from `AppendResponse`.
+    #[prost(uint64, tag = "3")]
+    pub position: u64,
+    /// Maximum time to wait, at most 60,000; 0 means 5,000.
+    #[prost(uint32, tag = "4")]
+    pub timeout_ms: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRecordsRequest {
+    /// Topic name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// 1 to 1,000 keys.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The partition to look in. Absent: the one that Kafka's default partitioner chooses for the key.
+    #[prost(uint32, optional, tag = "3")]
+    pub partition: ::core::option::Option<u32>,
+    /// Wait for a projector first.
+    #[prost(message, optional, tag = "4")]
+    pub after: ::core::option::Option<AfterPosition>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetRecordsResponse {
+    /// One for each key, in order. If they would exceed the size limit of a response, only those of
+    /// the first keys, at least one: request the others again.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<KeyedRecord>,
+}
+/// The newest record of a key.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyedRecord {
+    /// Absent if the key has no record, or its newest record is a tombstone.
+    #[prost(message, optional, tag = "1")]
+    pub record: ::core::option::Option<Record>,
+    /// The record's partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRecordsRequest {
+    /// Topic name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Only keys with this prefix, at most 1,024 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// Only keys from this one on, inclusive; at most 1,024 bytes.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub start: ::prost::bytes::Bytes,
+    /// Only keys before this one, exclusive; at most 1,024 bytes. Empty: no limit.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub end: ::prost::bytes::Bytes,
+    /// Maximum number of records, at most 1,000; 0 means 100.
+    #[prost(uint32, tag = "5")]
+    pub limit: u32,
+    /// The `next_page_token` of the previous response; empty for the first page.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub page_token: ::prost::bytes::Bytes,
+    /// Wait for a projector first.
+    #[prost(message, optional, tag = "7")]
+    pub after: ::core::option::Option<AfterPosition>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRecordsResponse {
+    /// The records, each with `record` set.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<KeyedRecord>,
+    /// Empty on the last page.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub next_page_token: ::prost::bytes::Bytes,
+}
+/// Generated client implementations.
+pub mod lookups_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Reads the newest record of each key in a compacted topic that has the setting `lookups=true`.
+    /// Any node can handle any call. A read includes every write that was acknowledged before it, except
+    /// those behind an open Kafka transaction.
+    #[derive(Debug, Clone)]
+    pub struct LookupsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> LookupsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LookupsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LookupsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns the newest record of each key.
+        pub async fn get(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Lookups/Get");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Lookups", "Get"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the newest records of a range of keys from all partitions, in byte order of the keys.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Lookups/List");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Lookups", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod lookups_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LookupsServer.
+    #[async_trait]
+    pub trait Lookups: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the newest record of each key.
+        async fn get(
+            &self,
+            request: tonic::Request<super::GetRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetRecordsResponse>,
+            tonic::Status,
+        >;
+        /// Returns the newest records of a range of keys from all partitions, in byte order of the keys.
+        async fn list(
+            &self,
+            request: tonic::Request<super::ListRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRecordsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Reads the newest record of each key in a compacted topic that has the setting `lookups=true`.
+    /// Any node can handle any call. A read includes every write that was acknowledged before it, except
+    /// those behind an open Kafka transaction.
+    #[derive(Debug)]
+    pub struct LookupsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LookupsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LookupsServer<T>
+    where
+        T: Lookups,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/kontiki.v1.Lookups/Get" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSvc<T: Lookups>(pub Arc<T>);
+                    impl<
+                        T: Lookups,
+                    > tonic::server::UnaryService<super::GetRecordsRequest>
+                    for GetSvc<T> {
+                        type Response = super::GetRecordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetRecordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Lookups>::get(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Lookups/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: Lookups>(pub Arc<T>);
+                    impl<
+                        T: Lookups,
+                    > tonic::server::UnaryService<super::ListRecordsRequest>
+                    for ListSvc<T> {
+                        type Response = super::ListRecordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRecordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Lookups>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LookupsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Lookups";
+    impl<T> tonic::server::NamedService for LookupsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A partition of a topic.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicPartition {
@@ -9731,7 +11940,7 @@ pub struct Unit {
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UnitWrite {
-    #[prost(oneof = "unit_write::Write", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "unit_write::Write", tags = "1, 2, 3, 4, 5, 6")]
     pub write: ::core::option::Option<unit_write::Write>,
 }
 /// Nested message and enum types in `UnitWrite`.
@@ -9836,6 +12045,11 @@ pub mod unit_write {
         /// Commits offsets of a consumer group.
         #[prost(message, tag = "5")]
         Offsets(Offsets),
+        /// Appends events. A unit can have one append, and cannot be prepared then. The unit fails with
+        /// CONFLICT (code 1130) if a condition does not hold, and is a duplicate if the events are stored
+        /// already.
+        #[prost(message, tag = "6")]
+        Append(super::AppendRequest),
     }
 }
 /// Makes a unit of work safe to repeat. The key is stored only if its unit commits.
@@ -9872,7 +12086,8 @@ pub struct CommitUnitResponse {
     #[prost(string, tag = "1")]
     pub transaction_id: ::prost::alloc::string::String,
     /// Set if an earlier unit committed the same key, to the result that it stored. This unit has then
-    /// written nothing, and has not settled its messages or committed its offsets.
+    /// written nothing, and has not settled its messages or committed its offsets. Set and empty if
+    /// the unit's events were stored already.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub duplicate: ::core::option::Option<::prost::bytes::Bytes>,
     /// One for each write, in order. Empty for a duplicate, and if the results would exceed the size
@@ -9885,7 +12100,7 @@ pub struct CommitUnitResponse {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UnitWriteResult {
     /// Absent for settlements and offsets, and if the write's target was deleted during the commit.
-    #[prost(oneof = "unit_write_result::Result", tags = "1, 2, 3")]
+    #[prost(oneof = "unit_write_result::Result", tags = "1, 2, 3, 4")]
     pub result: ::core::option::Option<unit_write_result::Result>,
 }
 /// Nested message and enum types in `UnitWriteResult`.
@@ -9903,6 +12118,9 @@ pub mod unit_write_result {
         /// For `publish`: the copies of each message. No result has an error.
         #[prost(message, tag = "3")]
         Published(super::PublishResponse),
+        /// For `append`: the position and revisions.
+        #[prost(message, tag = "4")]
+        Appended(super::AppendResponse),
     }
 }
 #[non_exhaustive]
@@ -10172,8 +12390,8 @@ pub mod transactions_client {
     /// Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
     ///
     /// A unit of work is a list of writes that take effect together or not at all. Its outputs are
-    /// records and messages; its inputs are settlements and group offsets. No write is visible before
-    /// the commit. Outputs become visible before inputs, and different shards a moment apart.
+    /// records, messages and events; its inputs are settlements and group offsets. No write is visible
+    /// before the commit. Outputs become visible before inputs, and different shards a moment apart.
     ///
     /// A unit never waits for another. If an unfinished transaction holds one of its leases, offsets or
     /// its key, it fails with UNAVAILABLE (code 303) and can be retried.
@@ -10479,8 +12697,8 @@ pub mod transactions_server {
     /// Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
     ///
     /// A unit of work is a list of writes that take effect together or not at all. Its outputs are
-    /// records and messages; its inputs are settlements and group offsets. No write is visible before
-    /// the commit. Outputs become visible before inputs, and different shards a moment apart.
+    /// records, messages and events; its inputs are settlements and group offsets. No write is visible
+    /// before the commit. Outputs become visible before inputs, and different shards a moment apart.
     ///
     /// A unit never waits for another. If an unfinished transaction holds one of its leases, offsets or
     /// its key, it fails with UNAVAILABLE (code 303) and can be retried.

@@ -5,10 +5,13 @@ use std::path::Path;
 
 use prost::Message as _;
 
-const FILES: [&str; 13] = [
+const FILES: [&str; 16] = [
     "kontiki/v1/backup.proto",
     "kontiki/v1/errors.proto",
+    "kontiki/v1/events.proto",
     "kontiki/v1/exchange.proto",
+    "kontiki/v1/feeds.proto",
+    "kontiki/v1/lookups.proto",
     "kontiki/v1/log.proto",
     "kontiki/v1/groups.proto",
     "kontiki/v1/pubsub.proto",

@@ -40,6 +40,7 @@
 //!   27 pending     [length of name u8][name][topic u64][partition u32] the offsets that
 //!                  unfinished transactions will commit
 //!   28 aborted     [partition u64][marker offset u64] the range of an aborted transaction
+//!   29 index       [partition u64]... event streams and lookups by key; see [`index`]
 //!   31 floor       [] no partition with a lower id can be created any more
 //!   32 to 48: message state of a queue, see [`queue`]; each [partition u64]...
 //!   52 to 59: transactions, their parts and idempotency keys, see [`transaction`]
@@ -55,6 +56,7 @@ pub mod access;
 mod catalog;
 pub mod floor;
 pub mod group;
+pub mod index;
 mod local;
 mod log;
 pub mod parameter;

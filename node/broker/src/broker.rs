@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::{BoxFuture, join5};
 use kontiki_access::{Authenticator, Client};
 use kontiki_backup::Backups;
 use kontiki_cluster::{self as cluster, Cluster, ClusterDescription, Severity};
 use kontiki_cluster::{Identity, IdentityError};
+use kontiki_events::Events;
+use kontiki_feeds::Feeds;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
+use kontiki_lookups::Lookups;
 use kontiki_proto::node::peer_server::PeerServer;
 use kontiki_proto::node::raft_server::RaftServer;
 use kontiki_queues::{Events, Queues};
@@ -170,7 +173,10 @@ impl Broker {
         let queues = Queues::new(&node, &topics, &events);
         let backups = Backups::new(&node);
         let groups = Groups::new(&node, &log);
-        let transactions = Transactions::new(&node, &log, &queues, &groups);
+        let stores = Events::new(&node, &topics);
+        let lookups = Lookups::new(&node, &groups);
+        let transactions = Transactions::new(&node, &log, &queues, &groups, &stores);
+        let feeds = Feeds::new(&node, &log, &queues, &transactions);
         let sampler = Sampler::default();
         let services = Arc::new(Services {
             node,
@@ -179,6 +185,9 @@ impl Broker {
             queues,
             groups,
             transactions,
+            events: stores,
+            lookups,
+            feeds,
             backups,
             sampler,
         });
@@ -212,14 +221,17 @@ impl Broker {
 
     async fn run_inner(&self) -> Result<(), Error> {
         let Services { node, topics, log, queues, groups, transactions, .. } = &*self.services;
+        let Services { events, lookups, feeds, .. } = &*self.services;
+        let others =
+            join5(groups.run(), transactions.run(), events.run(), lookups.run(), feeds.run());
         tokio::select! {
             result = self.cluster.run() => result,
             () = node.watch_shards() => Ok(()),
             () = topics.run() => Ok(()),
             () = log.run() => Ok(()),
             () = queues.run() => Ok(()),
-            // One branch for both, because simulation seeds depend on the number of branches.
-            _ = join(groups.run(), transactions.run()) => Ok(()),
+            // One branch for these, because simulation seeds depend on the number of branches.
+            _ = others => Ok(()),
             () = self.auth.run() => Ok(()),
             () = node.stopped() => Ok(()),
         }
@@ -308,6 +320,9 @@ impl Broker {
         queues.register(broker);
         groups.register(broker);
         transactions.register(broker);
+        self.services.events.register(broker);
+        self.services.lookups.register(broker);
+        self.services.feeds.register(broker);
         node.register_shared(registry);
         self.auth.register(registry);
         registry.register_collector(Box::new(queues.gauges()));

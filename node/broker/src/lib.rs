@@ -45,6 +45,9 @@ pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKe
 pub use kontiki_state::partition::ProducerEpoch;
 pub use kontiki_topics as topics;
 pub use kontiki_topics::metadata;
+pub use kontiki_events as events;
+pub use kontiki_feeds as feeds;
+pub use kontiki_lookups as lookups;
 pub use kontiki_transactions as transactions;
 
 pub use self::broker::{Broker, BrokerConfig, StartError};

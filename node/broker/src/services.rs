@@ -4,8 +4,11 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use kontiki_backup::Backups;
+use kontiki_events::Events;
+use kontiki_feeds::Feeds;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
+use kontiki_lookups::Lookups;
 use kontiki_queues::{QueueRequest, Queues};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
@@ -26,6 +29,9 @@ pub(crate) struct Services {
     pub(crate) queues: Arc<Queues>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
+    pub(crate) events: Arc<Events>,
+    pub(crate) lookups: Arc<Lookups>,
+    pub(crate) feeds: Arc<Feeds>,
     pub(crate) backups: Backups,
     pub(crate) sampler: Sampler,
 }
@@ -50,6 +56,13 @@ impl ReadHandler for Services {
                     return self.groups.serve(&reading, &query).await;
                 }
                 Request::Transaction(query) => return Transactions::serve(&reading, &query).await,
+                Request::AppendEvents(appends) => {
+                    return self.events.serve_append(&reading, &appends).await;
+                }
+                Request::ReadEvents { request: query, wait_ms } => {
+                    return self.events.serve_read(&reading, &query, wait_ms).await;
+                }
+                Request::Lookup(query) => return self.lookups.serve(&reading, &query).await,
                 Request::Sizes(ids) => return Topics::sizes(&reading, &ids).await,
                 Request::Receive(receive) => QueueRequest::Receive(receive),
                 Request::Peek(peek) => QueueRequest::Peek(peek),

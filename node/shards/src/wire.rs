@@ -75,6 +75,22 @@ pub enum Request {
     /// reject it.
     #[n(13)]
     Transaction(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    /// Appends of events, in the encoding of the event service. Earlier releases reject it.
+    #[n(14)]
+    AppendEvents(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    /// A read of events, in the encoding of the event service. Earlier releases reject it.
+    #[n(15)]
+    ReadEvents {
+        /// The encoded request.
+        #[cbor(n(0), with = "minicbor::bytes")]
+        request: Vec<u8>,
+        /// The time to wait for new events.
+        #[n(1)]
+        wait_ms: u32,
+    },
+    /// A lookup by key, in the encoding of the lookup service. Earlier releases reject it.
+    #[n(16)]
+    Lookup(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }
 
 impl Request {
@@ -85,6 +101,7 @@ impl Request {
             Self::Fetch(fetch) => fetch.wait_ms,
             Self::Receive(receive) => receive.wait_ms,
             Self::Select(select) => select.wait_ms,
+            Self::ReadEvents { wait_ms, .. } => *wait_ms,
             Self::Offsets(_)
             | Self::Sizes(_)
             | Self::Peek(_)
@@ -94,6 +111,8 @@ impl Request {
             | Self::Redrives(_)
             | Self::Group { .. }
             | Self::Transaction(_)
+            | Self::AppendEvents(_)
+            | Self::Lookup(_)
             | Self::Consumer(_) => 0,
         }
     }
@@ -105,6 +124,7 @@ impl Request {
             Self::Fetch(fetch) => fetch.wait_ms = wait_ms,
             Self::Receive(receive) => receive.wait_ms = wait_ms,
             Self::Select(select) => select.wait_ms = wait_ms,
+            Self::ReadEvents { wait_ms: own, .. } => *own = wait_ms,
             Self::Offsets(_)
             | Self::Sizes(_)
             | Self::Peek(_)
@@ -114,13 +134,15 @@ impl Request {
             | Self::Redrives(_)
             | Self::Group { .. }
             | Self::Transaction(_)
+            | Self::AppendEvents(_)
+            | Self::Lookup(_)
             | Self::Consumer(_) => {}
         }
     }
 
     /// Whether the request is not idempotent, and must be served at most once.
     pub(crate) fn is_at_most_once(&self) -> bool {
-        matches!(self, Self::Receive(_) | Self::Group { once: true, .. })
+        matches!(self, Self::Receive(_) | Self::Group { once: true, .. } | Self::AppendEvents(_))
     }
 }
 
@@ -385,6 +407,11 @@ pub enum Response {
     Group(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     #[n(13)]
     Transaction(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    /// The result of [`Request::AppendEvents`] and [`Request::ReadEvents`].
+    #[n(14)]
+    Events(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    #[n(16)]
+    Lookup(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }
 
 /// One partition's part of [`Response::Fetched`].

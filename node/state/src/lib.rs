@@ -31,7 +31,7 @@ pub use kontiki_state_core::effect::Effect;
 pub use kontiki_state_core::rejection::Rejection;
 pub use kontiki_state_core::stamp::Stamp;
 pub use kontiki_state_core::{
-    codec, effect, era, filter, hash, mutant, rejection, restore, settings, stamp,
+    codec, effect, era, event_filter, filter, hash, mutant, rejection, restore, settings, stamp,
 };
 pub use kontiki_transaction as transaction;
 

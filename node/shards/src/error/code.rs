@@ -169,6 +169,24 @@ impl Code {
     pub const TRANSACTION_TIMEOUT: Self = Self(1120);
     /// The unit of work is too large.
     pub const UNIT_TOO_LARGE: Self = Self(1121);
+    /// A condition of an append of events does not hold.
+    pub const APPEND_CONFLICT: Self = Self(1130);
+    /// A projector has not reached the position that a read waits for.
+    pub const PROJECTOR_BEHIND: Self = Self(1131);
+    /// The stream is deleted permanently.
+    pub const STREAM_TOMBSTONED: Self = Self(1132);
+    /// An event id is already stored, but the append is not a repeat.
+    pub const EVENT_ID_REUSED: Self = Self(1133);
+    /// The topic is not an event store.
+    pub const NOT_AN_EVENT_STORE: Self = Self(1134);
+    /// The operation is not allowed on an event store.
+    pub const IS_AN_EVENT_STORE: Self = Self(1135);
+    /// The topic has no index for lookups by key.
+    pub const LOOKUPS_DISABLED: Self = Self(1136);
+    /// Too many events would have to be checked for a tag condition.
+    pub const CONDITION_SCAN_LIMIT: Self = Self(1137);
+    /// The events of an append exceed the store's size limit.
+    pub const APPEND_TOO_LARGE: Self = Self(1138);
     /// An internal error, which indicates a bug.
     pub const INTERNAL: Self = Self(1060);
 }

@@ -71,6 +71,8 @@ impl FeatureLevel {
     pub const COMPACTION: Self = Self(8);
     /// The feature level that introduces Kafka transactions and units of work.
     pub const TRANSACTIONS: Self = Self(8);
+    /// The feature level that introduces event stores, lookups by key and feeds.
+    pub const EVENTS: Self = Self(8);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(8);
 }

@@ -21,6 +21,7 @@ pub mod apply;
 pub mod codec;
 pub mod effect;
 pub mod era;
+pub mod event_filter;
 pub mod filter;
 pub mod hash;
 pub mod header;

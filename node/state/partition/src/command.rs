@@ -10,6 +10,7 @@ use kontiki_storage::key::{Space, queue as keys};
 use minicbor::{Decode, Encode};
 
 use crate::compaction::BatchChange;
+use crate::events::AppendEvents;
 use crate::level::FeatureLevel;
 use crate::queue_settings::QueueSettings;
 use crate::settings::Settings;
@@ -195,6 +196,10 @@ pub enum Command {
         #[cbor(n(3), with = "crate::codec::id")]
         first_tombstone: Option<Offset>,
     },
+    /// Appends a batch to an event store, and indexes its events. Requires the feature level
+    /// [`EVENTS`](FeatureLevel::EVENTS).
+    #[n(16)]
+    AppendEvents(#[n(0)] AppendEvents),
 }
 
 /// Identifies the row with which a queue deduplicates the messages moved to it from one source

@@ -4,11 +4,12 @@
 //! [`Partitions`] is the state machine. It holds every partition's metadata in memory, but no
 //! batches and only a bounded cache of producer sequences. Readers use [`read`], which works
 //! directly on rows and never waits for the state machine. The transaction state machine writes to
-//! partitions through [`transaction`].
+//! partitions through [`transaction`]. [`events`] is the index of a partition that is an event store.
 
 mod apply;
 mod command;
 mod compaction;
+pub mod events;
 mod hooks;
 mod kind;
 mod machine;

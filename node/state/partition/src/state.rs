@@ -121,6 +121,9 @@ pub struct PartitionState {
     /// The Kafka transactions; `None` if the partition never took part in one.
     #[n(14)]
     pub transactions: Option<Box<TransactionState>>,
+    /// The [token](crate::events::AppendEvents::token) of an event store's last append.
+    #[n(15)]
+    pub event_token: Option<u64>,
 }
 
 impl PartitionState {
@@ -141,6 +144,7 @@ impl PartitionState {
             kind: PartitionKind::Log,
             compaction: None,
             transactions: None,
+            event_token: None,
         }
     }
 

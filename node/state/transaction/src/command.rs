@@ -2,6 +2,7 @@
 
 use kontiki_group::{StageOffsets, TopicPartition};
 use kontiki_partition::Append;
+use kontiki_partition::events::AppendEvents;
 use kontiki_queue::{ConsumerWakeup, Enqueue, StageSettle};
 use kontiki_storage::id::{PartitionId, ProducerId, ShardId};
 use minicbor::{Decode, Encode};
@@ -9,7 +10,8 @@ use minicbor::{Decode, Encode};
 use crate::{Decision, ProducerIdentity, TransactionId};
 
 /// Steps that one shard applies in order. The first refusal skips the remaining steps; the earlier
-/// ones keep their effect. Every step except [`Step::Execute`] can be repeated safely.
+/// ones keep their effect. Every step can be repeated safely, except [`Step::Execute`] and
+/// [`Step::CommitWithEvents`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Command {
     /// The steps, at least one.
@@ -21,7 +23,8 @@ impl Command {
     /// Whether the command may be proposed again after a lost response.
     #[must_use]
     pub fn is_idempotent(&self) -> bool {
-        !self.steps.iter().any(|step| matches!(step, Step::Execute { .. }))
+        let writes = |step| matches!(step, &Step::Execute { .. } | &Step::CommitWithEvents { .. });
+        !self.steps.iter().any(writes)
     }
 
     /// Whether the command claims an idempotency key.
@@ -220,6 +223,17 @@ pub enum Step {
         /// other one. A repeated commit succeeds while its row exists, even after fencing.
         #[n(5)]
         expected: Option<TransactionId>,
+    },
+    /// Coordinator: commits an open unit of work and appends its events, or does neither. The
+    /// events are not staged, so no stream is locked. It cannot be repeated.
+    #[n(11)]
+    CommitWithEvents {
+        /// The unit.
+        #[n(0)]
+        id: TransactionId,
+        /// The events, for a store on this shard.
+        #[n(1)]
+        events: AppendEvents,
     },
 }
 

@@ -32,7 +32,7 @@ pub struct Refusal {
 /// The result of one [`Step`](crate::Step).
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum StepReply {
-    /// The reply to `Stage` and `Complete`.
+    /// The reply to `Stage`, `CommitWithEvents` and `Complete`.
     #[n(0)]
     Done,
     /// The reply to `Begin`, `Enlist`, `Prepare` and `Decide`: the row after the step.

@@ -1,6 +1,7 @@
 //! Deletes a partition. Clients lose access at once; the rows are removed over several commands.
 
 use kontiki_storage::id::PartitionId;
+use kontiki_storage::key::index::IndexKeys;
 use kontiki_storage::{Family, key};
 
 use super::{ApplyError, Context, check_limit};
@@ -62,6 +63,7 @@ pub(super) fn apply(
             state.phase = Phase::Deleting { since_ms: now_ms };
             state.transactions = None;
             queues.clear(view, batch, key::positions(machine.space, partition))?;
+            queues.clear(view, batch, IndexKeys { space: machine.space, partition }.all())?;
             if queues.delete(view, batch, partition, state.log_end_offset)? {
                 effects.push(Effect::QueueChanged { queue: partition });
             }

@@ -16,6 +16,7 @@ use kontiki_state_core::apply::{ApplyError, Context, outcome};
 use kontiki_storage::{Error, WriteBatch};
 
 use super::{Command, Partitions, QueueHooks, Reply};
+use crate::events;
 use crate::rejection::Rejection;
 
 impl Partitions {
@@ -98,6 +99,11 @@ impl Partitions {
             }
             &Command::FinishSweep { partition, end, clean_bytes, first_tombstone } => {
                 compact::finish_sweep(self, context, partition, end, clean_bytes, first_tombstone)
+            }
+            Command::AppendEvents(command) => {
+                let mut context = context;
+                let valid = events::check(self, &mut context, command)?;
+                Ok(Reply::Appended(events::perform(self, context, command, valid)))
             }
         }
     }

@@ -1,5 +1,6 @@
 //! The states of a transaction on its coordinator: open, prepared, decided and complete.
 
+use kontiki_partition::events::{self, AppendEvents};
 use kontiki_state_core::apply::ApplyError;
 use kontiki_state_core::rejection::{Rejection, TransactionLimit, TransactionRejection};
 use kontiki_storage::Error;
@@ -126,6 +127,22 @@ impl Machine<'_> {
         }
         self.set_state(&mut transaction, State::Decided(decision))?;
         Ok(transaction)
+    }
+
+    pub(super) fn commit_with_events(
+        &mut self,
+        id: TransactionId,
+        command: &AppendEvents,
+    ) -> Result<(), ApplyError> {
+        // Deciding again would succeed, and the events would then be appended twice.
+        let transaction = self.transaction(id)?.ok_or(TransactionRejection::Unknown(id))?;
+        if let State::Decided(first) | State::Complete(first) = transaction.state {
+            return Err(self.already_decided(&transaction, first));
+        }
+        let valid = events::check(self.partitions, &mut self.context, command)?;
+        self.decide(id, Decision::Commit, Decider::Proposer)?;
+        events::perform(self.partitions, self.context.reborrow(), command, valid);
+        Ok(())
     }
 
     pub(super) fn complete(&mut self, id: TransactionId) -> Result<(), ApplyError> {

@@ -110,6 +110,10 @@ impl Machine<'_> {
                 row(self.prepare(id, retention_ms, prepared_max)?)
             }
             Step::Decide { id, decision, by } => row(self.decide(id, decision, by)?),
+            Step::CommitWithEvents { id, ref events } => {
+                self.commit_with_events(id, events)?;
+                StepReply::Done
+            }
             Step::Finish { id, deadline_ms, decision, phase } => {
                 StepReply::Finished(self.finish(id, deadline_ms, decision, phase)?)
             }

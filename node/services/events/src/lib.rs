@@ -1,0 +1,65 @@
+//! Event stores: topics with one partition whose records are the events of many streams.
+//!
+//! * [`event`]: events and their records; [`request`]: requests and results
+//! * `store`: finds and creates stores; `validate`: the limits of requests
+//! * `append`: conditional appends, decided on the store's leader
+//! * `streams`: limits and deletion of streams, which are events themselves
+//! * `read`: pages and subscriptions; [`filter`]: selects events by stream and type
+//! * `cleanup`: removes hidden events
+//! * `metrics`
+
+mod append;
+mod cleanup;
+pub mod event;
+pub mod filter;
+mod metrics;
+mod read;
+pub mod request;
+mod store;
+mod streams;
+mod validate;
+
+use std::sync::Arc;
+
+use kontiki_shards::Node;
+use kontiki_topics::Topics;
+use prometheus_client::registry::Registry;
+
+use self::append::Appenders;
+pub use self::append::{UnitCommit, conflict_error, tombstoned_error};
+use self::metrics::Metrics;
+pub use self::store::{DEFAULT_STORE, store_name};
+pub use self::streams::SOFT_DELETED;
+
+/// One node's access to the event stores of the cluster.
+pub struct Events {
+    node: Arc<Node>,
+    topics: Arc<Topics>,
+    appenders: Appenders,
+    filters: filter::FilterCache,
+    metrics: Metrics,
+}
+
+impl Events {
+    /// Creates the event service of a node.
+    #[must_use]
+    pub fn new(node: &Arc<Node>, topics: &Arc<Topics>) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(node),
+            topics: Arc::clone(topics),
+            appenders: Appenders::default(),
+            filters: filter::FilterCache::default(),
+            metrics: Metrics::default(),
+        })
+    }
+
+    /// Removes hidden events from the stores that this node leads. Returns when the node stops.
+    pub async fn run(self: &Arc<Self>) {
+        cleanup::run(self).await;
+    }
+
+    /// Registers the event metrics.
+    pub fn register(&self, broker: &mut Registry) {
+        self.metrics.register(broker);
+    }
+}

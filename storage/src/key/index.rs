@@ -1,0 +1,158 @@
+//! Keys of the indexes of a partition: those of an event store, and that of lookups by key.
+//!
+//! ```text
+//! 29 [partition u64]
+//!    1 stream     [stream]                                     last revision and limits
+//!    2 event      [stream length u16][stream][revision u64]    the event's offset
+//!    3 event id   [digest of stream and id, 16 bytes]          the event's revision and offset
+//!    4 tag        [tag length u16][tag][offset u64]            the event's stream and type
+//!    5 cleanup    [time u64][stream]                           the stream may have hidden events
+//!    6 id expiry  [time u64][digest, 16 bytes]                 the id of a removed event expires
+//!    7 lookup     [key]                                        the offset of the newest record
+//!    8 progress   []                                           the offset up to which 7 is complete
+//! ```
+
+use bytes::{BufMut as _, Bytes};
+
+use super::{SPACE_BYTES, Space, state_key};
+use crate::engine::KeyRange;
+use crate::id::{Offset, PartitionId};
+
+const INDEX: u8 = 29;
+const STREAM: u8 = 1;
+const EVENT: u8 = 2;
+const EVENT_ID: u8 = 3;
+const TAG: u8 = 4;
+const CLEANUP: u8 = 5;
+const ID_EXPIRY: u8 = 6;
+const LOOKUP: u8 = 7;
+const LOOKUP_PROGRESS: u8 = 8;
+
+/// Length of the part of a key that precedes its index's own fields.
+const PREFIX_BYTES: usize = SPACE_BYTES + 1 + 8 + 1;
+
+/// The indexes of one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct IndexKeys {
+    /// The state of the partition's shard.
+    pub space: Space,
+    /// The indexed partition.
+    pub partition: PartitionId,
+}
+
+impl IndexKeys {
+    /// Key range of all indexes.
+    #[must_use]
+    pub fn all(self) -> KeyRange {
+        KeyRange::new(self.build(0, &[]), self.build(u8::MAX, &[]))
+    }
+
+    /// Key of a stream's row.
+    #[must_use]
+    pub fn stream(self, stream: &str) -> Bytes {
+        self.build(STREAM, &[stream.as_bytes()])
+    }
+
+    /// Key of an event in its stream. [`last_number`] returns the revision.
+    #[must_use]
+    pub fn event(self, stream: &str, revision: u64) -> Bytes {
+        self.build(EVENT, &[&length(stream), stream.as_bytes(), &revision.to_be_bytes()])
+    }
+
+    /// Key of an event's id.
+    #[must_use]
+    pub fn event_id(self, digest: &[u8; 16]) -> Bytes {
+        self.build(EVENT_ID, &[digest])
+    }
+
+    /// Key of one tag of an event. [`last_number`] returns the offset.
+    #[must_use]
+    pub fn tag(self, tag: &str, offset: Offset) -> Bytes {
+        self.build(TAG, &[&length(tag), tag.as_bytes(), &offset.0.to_be_bytes()])
+    }
+
+    /// Key that schedules the removal of a stream's hidden events.
+    #[must_use]
+    pub fn cleanup(self, time_ms: u64, stream: &str) -> Bytes {
+        self.build(CLEANUP, &[&time_ms.to_be_bytes(), stream.as_bytes()])
+    }
+
+    /// Key that schedules the removal of an event's id.
+    #[must_use]
+    pub fn id_expiry(self, time_ms: u64, digest: &[u8; 16]) -> Bytes {
+        self.build(ID_EXPIRY, &[&time_ms.to_be_bytes(), digest])
+    }
+
+    /// Key of the newest record with a record key.
+    #[must_use]
+    pub fn lookup(self, record_key: &[u8]) -> Bytes {
+        self.build(LOOKUP, &[record_key])
+    }
+
+    /// Key range of all [`lookup`](Self::lookup) rows.
+    #[must_use]
+    pub fn lookups(self) -> KeyRange {
+        KeyRange::prefix(&self.build(LOOKUP, &[]))
+    }
+
+    /// Key of the row that stores how far the lookup index is complete.
+    #[must_use]
+    pub fn lookup_progress(self) -> Bytes {
+        self.build(LOOKUP_PROGRESS, &[])
+    }
+
+    fn build(self, index: u8, fields: &[&[u8]]) -> Bytes {
+        let bytes: usize = fields.iter().map(|field| field.len()).sum();
+        let mut key = state_key(self.space, INDEX, 8 + 1 + bytes);
+        key.put_u64(self.partition.0);
+        key.put_u8(index);
+        for field in fields {
+            key.put_slice(field);
+        }
+        key.freeze()
+    }
+}
+
+/// Returns the fields of an index key, without the shard, partition and index.
+#[must_use]
+pub fn fields(key: &[u8]) -> &[u8] {
+    key.get(PREFIX_BYTES..).unwrap_or_default()
+}
+
+/// Returns the number at the end of the key of an event or a tag.
+#[must_use]
+pub fn last_number(key: &[u8]) -> Option<u64> {
+    fields(key).last_chunk().copied().map(u64::from_be_bytes)
+}
+
+fn length(name: &str) -> [u8; 2] {
+    u16::try_from(name.len()).unwrap_or(u16::MAX).to_be_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::ShardId;
+
+    #[test]
+    fn the_layout_is_fixed() {
+        let keys = IndexKeys { space: Space::first(ShardId(2)), partition: PartitionId(7) };
+        let prefix = b"\0\0\0\x02\0\0\0\x01\x1d\0\0\0\0\0\0\0\x07";
+        let layouts: [(Bytes, &[u8]); 8] = [
+            (keys.stream("a"), b"\x01a"),
+            (keys.event("a", 5), b"\x02\0\x01a\0\0\0\0\0\0\0\x05"),
+            (keys.event_id(b"0123456789abcdef"), b"\x030123456789abcdef"),
+            (keys.tag("t", Offset(5)), b"\x04\0\x01t\0\0\0\0\0\0\0\x05"),
+            (keys.cleanup(5, "a"), b"\x05\0\0\0\0\0\0\0\x05a"),
+            (keys.id_expiry(5, b"0123456789abcdef"), b"\x06\0\0\0\0\0\0\0\x050123456789abcdef"),
+            (keys.lookup(b"k"), b"\x07k"),
+            (keys.lookup_progress(), b"\x08"),
+        ];
+        for (key, rest) in layouts {
+            assert_eq!(key, [prefix, rest].concat());
+            assert_eq!(fields(&key), &rest[1..]);
+            assert!(keys.all().contains(&key));
+        }
+        assert_eq!(last_number(&keys.event("a", 5)), Some(5));
+    }
+}
