@@ -277,7 +277,9 @@ impl Node {
         }
     }
 
-    fn call(
+    /// Proposes an encoded command. Its order in the shard is fixed when this function returns,
+    /// before the future is polled.
+    pub fn call(
         &self,
         shard: ShardId,
         command: Bytes,
@@ -326,6 +328,7 @@ fn retry_safety(command: &partition::Command) -> Retries {
         }
         Command::Append(_)
         | Command::AppendAt { .. }
+        | Command::AppendEvents(_)
         | Command::DeleteRecords { before: None, .. } => Retries::Unsafe,
     }
 }

@@ -20,6 +20,7 @@ mod credentials;
 mod draining;
 mod durability;
 mod eras;
+mod events_append;
 mod exchanges;
 mod failover;
 mod failures;

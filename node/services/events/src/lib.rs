@@ -3,7 +3,7 @@
 //! * [`event`]: events and their records; [`request`]: requests and results
 //! * `store`: finds and creates stores; `validate`: the limits of requests
 //! * `append`: conditional appends, decided on the store's leader
-//! * `streams`: limits and deletion of streams, which are events themselves
+//! * `streams`: limits and deletion of streams, which are events; `metadata`: their format
 //! * `read`: pages and subscriptions; [`filter`]: selects events by stream and type
 //! * `cleanup`: removes hidden events
 //! * `metrics`
@@ -12,6 +12,7 @@ mod append;
 mod cleanup;
 pub mod event;
 pub mod filter;
+mod metadata;
 mod metrics;
 mod read;
 pub mod request;
@@ -26,10 +27,10 @@ use kontiki_topics::Topics;
 use prometheus_client::registry::Registry;
 
 use self::append::Appenders;
-pub use self::append::{UnitCommit, conflict_error, tombstoned_error};
+pub use self::append::{UnitAppend, conflict_error, tombstoned_error};
+pub use self::metadata::SOFT_DELETED;
 use self::metrics::Metrics;
 pub use self::store::{DEFAULT_STORE, store_name};
-pub use self::streams::SOFT_DELETED;
 
 /// One node's access to the event stores of the cluster.
 pub struct Events {

@@ -8,12 +8,14 @@
 //! * `keys`: idempotency keys and duplicates
 //! * `plan`: turns its writes into shard writes; `parts`: groups them by shard and by command
 //! * `protocol`: stages and decides a unit; `finish`: performs the decision of any transaction
+//! * `events`: decides a unit together with its append of events
 //! * `kafka`: the requests of Kafka's transactional producers
 //! * [`admin`]: list, describe and decide; `query`: reads on shard leaders
 //! * `recovery`: timeouts, abandoned transactions and expiry
 //! * `propose`: proposals to shards; `tasks`: work that outlives its request; `metrics`
 
 pub mod admin;
+mod events;
 mod finish;
 mod kafka;
 mod keys;
@@ -31,6 +33,7 @@ pub mod unit;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
+use kontiki_events::Events;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
 use kontiki_queues::Queues;
@@ -51,6 +54,7 @@ pub struct Transactions {
     pub(crate) log: Arc<Log>,
     pub(crate) queues: Arc<Queues>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) events: Arc<Events>,
     /// The shards that are known to have adopted the feature level of transactions.
     raised: Mutex<BTreeSet<ShardId>>,
     tasks: Tasks,
@@ -65,12 +69,14 @@ impl Transactions {
         log: &Arc<Log>,
         queues: &Arc<Queues>,
         groups: &Arc<Groups>,
+        events: &Arc<Events>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: Arc::clone(node),
             log: Arc::clone(log),
             queues: Arc::clone(queues),
             groups: Arc::clone(groups),
+            events: Arc::clone(events),
             raised: Mutex::default(),
             tasks: Tasks::new(),
             metrics: Metrics::new(),

@@ -101,6 +101,18 @@ impl Part {
     }
 }
 
+/// Moves the part of `shard` to the front, so that the shard coordinates. A shard without writes
+/// gets an empty part, which is finished last.
+pub(crate) fn set_coordinator(parts: &mut Vec<Part>, shard: ShardId) {
+    let found = parts.iter().position(|part| part.participant.shard == shard);
+    let mut own = found.map_or_else(|| Part::new(shard), |index| parts.remove(index));
+    if own.pieces.is_empty() {
+        own.pieces.push(Piece::default());
+        own.participant.has_inputs = true;
+    }
+    parts.insert(0, own);
+}
+
 /// Returns the parts of a unit, the coordinator's first. The first output's shard coordinates,
 /// because it can then decide and finish its outputs in one command.
 pub(crate) fn split(writes: Vec<PlannedWrite>, key: Option<(ShardId, KeyClaim)>) -> Vec<Part> {

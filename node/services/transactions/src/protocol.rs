@@ -168,13 +168,24 @@ impl Attempt {
         if self.goal != Goal::Commit {
             return Ok(Vec::new());
         }
+        self.finish_commit(service, commit, Some(own)).await
+    }
+
+    /// Finishes a committed unit. `own` has the results of the coordinator's outputs, if it has
+    /// finished them with the decision.
+    pub(crate) async fn finish_commit(
+        self,
+        service: &Transactions,
+        mut commit: Finish,
+        own: Option<Vec<WriteResult>>,
+    ) -> Result<Outputs, Failure> {
         service.metrics.count(Form::Unit, Outcome::Committed);
         for part in &self.parts {
             commit.brings.extend(part.brings.map(|brings| (part.participant.shard, brings)));
         }
         let finished = service.finish(&commit, with_grace(self.deadline)).await;
         let mut results = finished.map_err(|unfinished| commit.error(&unfinished))?;
-        results.insert(coordinator, own);
+        results.extend(own.map(|own| (self.id.coordinator(), own)));
         Ok(self.outputs(results))
     }
 
@@ -193,7 +204,7 @@ impl Attempt {
     }
 
     /// Stages all parts, or aborts the unit.
-    async fn stage_all(&mut self, service: &Transactions) -> Result<(), Failure> {
+    pub(crate) async fn stage_all(&mut self, service: &Transactions) -> Result<(), Failure> {
         let begin = Step::Begin {
             id: self.id,
             deadline_ms: self.deadline_ms,
@@ -264,7 +275,7 @@ impl Attempt {
 
     /// Aborts a unit that can no longer be committed or prepared. The parts need not wait for the
     /// decision then, so their leases and keys are freed even if the coordinator is unavailable.
-    async fn abort(&self, service: &Transactions, parts: &[Part]) {
+    pub(crate) async fn abort(&self, service: &Transactions, parts: &[Part]) {
         let (id, deadline) = (self.id, Instant::now() + GRACE);
         let finish = self.finish(Decision::Abort, parts);
         let decided = service.decide(id, Decision::Abort, Decider::Proposer, deadline);
@@ -274,7 +285,7 @@ impl Attempt {
         }
     }
 
-    fn finish(&self, decision: Decision, parts: &[Part]) -> Finish {
+    pub(crate) fn finish(&self, decision: Decision, parts: &[Part]) -> Finish {
         Finish::new(self.id, self.deadline_ms, decision, participants(parts))
     }
 
@@ -286,7 +297,7 @@ impl Attempt {
         self.parts.into_iter().flat_map(of_part).collect()
     }
 
-    fn unknown(&self) -> Error {
+    pub(crate) fn unknown(&self) -> Error {
         outcome_unknown(self.id, self.remedy())
     }
 

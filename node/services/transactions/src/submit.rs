@@ -5,13 +5,16 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use kontiki_events::UnitAppend;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::transaction::KeyClaim;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
+use crate::events::EventCommit;
 use crate::metrics::{Form, Outcome};
-use crate::parts::{Part, split};
+use crate::parts::{Part, set_coordinator, split};
 use crate::plan::{Plan, plan};
 use crate::propose::definite;
 use crate::protocol::{Attempt, Failure, Goal, Outputs};
@@ -127,7 +130,15 @@ impl Transactions {
         let timed_out = |_| Error::leader_timeout("the consumer group of a unit of work");
         let mut plan = planned.map_err(timed_out)?.map_err(definite)?;
         let count = plan.writes.len();
-        let parts = split(take(&mut plan.writes), submission.key.clone());
+        let mut parts = split(take(&mut plan.writes), submission.key.clone());
+        let append = plan.append.take();
+        if let Some((_, append)) = &append {
+            if goal != Goal::Commit {
+                let expected = "none in a prepared unit: commit the unit instead";
+                return Err(Error::invalid("the number of appends of events", 1, expected));
+            }
+            set_coordinator(&mut parts, append.location.shard);
+        }
         let Some(coordinator) = parts.first().map(|part| part.participant.shard) else {
             // Nothing is proposed, so the id may name any shard.
             let (id, writes) = (self.random_id(ShardId(1)), plan.outcomes(self, Vec::new()));
@@ -142,6 +153,14 @@ impl Transactions {
         let key = submission.key.as_ref().map(|(_, claim)| claim.name.clone());
         let attempt = Attempt { id, goal, key, deadline, deadline_ms, parts };
         submission.proposed = Some(id);
+        if let Some(append) = append {
+            let (service, guard) = (Arc::clone(self), self.node.shutdown_guard());
+            let protocol = async move {
+                let _guard = guard;
+                Box::pin(service.run_with_events(attempt, (&plan, count), append)).await
+            };
+            return self.tasks.detach(protocol).await;
+        }
         let writes = if attempt.is_single_step() {
             // One command is atomic, so dropping this future leaves nothing to clean up.
             let result = attempt.execute(self).await;
@@ -155,6 +174,28 @@ impl Transactions {
             };
             self.tasks.detach(protocol).await?
         };
+        Ok(UnitOutcome { id, duplicate: None, writes })
+    }
+
+    /// Commits a unit whose write number `source` appends events.
+    async fn run_with_events(
+        &self,
+        attempt: Attempt,
+        (plan, count): (&Plan, usize),
+        (source, append): (usize, UnitAppend),
+    ) -> Result<UnitOutcome, Error> {
+        let id = attempt.id;
+        let (result, appended) = match attempt.commit_with_events(self, append).await {
+            Ok(EventCommit::Committed(outputs, appended)) => (Ok(outputs), appended),
+            Ok(EventCommit::Duplicate) => {
+                plan.rates.refund(self);
+                self.metrics.count(Form::Unit, Outcome::Duplicate);
+                return Ok(UnitOutcome { id, duplicate: Some(Bytes::new()), writes: Vec::new() });
+            }
+            Err(failure) => (Err(failure), None),
+        };
+        let mut writes = self.conclude(plan, count, Goal::Commit, result)?;
+        writes[source] = appended.map_or(WriteOutcome::Done, WriteOutcome::Appended);
         Ok(UnitOutcome { id, duplicate: None, writes })
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_events::request::{Append, Appended};
 use kontiki_groups::coordinator::Committer;
 use kontiki_groups::offsets::Offset;
 use kontiki_log::produce::Data;
@@ -74,6 +75,13 @@ pub enum UnitWrite {
         /// The offsets, each with a condition on the currently committed offset.
         offsets: Vec<(Offset, kontiki_state::group::Expected)>,
     },
+    /// Appends events. A unit can have one append, and cannot be prepared then.
+    Append {
+        /// Store name; empty for the default store.
+        store: String,
+        /// The events and their conditions.
+        append: Append,
+    },
 }
 
 /// Makes a unit of work safe to repeat.
@@ -95,7 +103,7 @@ pub struct UnitOutcome {
     /// The unit's id; for a duplicate, the id of the unit that committed the key.
     pub id: TransactionId,
     /// Set if an earlier unit committed the same key, to the result that it stored. Nothing was
-    /// written then.
+    /// written then. Set and empty if the unit's events were already stored.
     pub duplicate: Option<Bytes>,
     /// One entry for each write, in order. Empty for a duplicate and for a prepared unit.
     pub writes: Vec<WriteOutcome>,
@@ -110,6 +118,8 @@ pub enum WriteOutcome {
     Sent(Vec<SendOutcome>),
     /// One entry for each message; it has no copies if the message was unroutable.
     Published(Vec<PublishOutcome>),
+    /// The place of the events.
+    Appended(Appended),
     /// The write has no result: it is a settlement or an offset, or its target was deleted.
     Done,
 }

@@ -169,6 +169,8 @@ impl Code {
     pub const TRANSACTION_TIMEOUT: Self = Self(1120);
     /// The unit of work is too large.
     pub const UNIT_TOO_LARGE: Self = Self(1121);
+    /// A command was proposed for another term or state of its partition.
+    pub const LEADER_EPOCH_CHANGED: Self = Self(108);
     /// A condition of an append of events does not hold.
     pub const APPEND_CONFLICT: Self = Self(1130);
     /// A projector has not reached the position that a read waits for.

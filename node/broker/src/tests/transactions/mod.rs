@@ -1,5 +1,6 @@
 //! Units of work and Kafka transactions, from a session down to the rows of the shards.
 
+mod events;
 mod failures;
 mod kafka;
 mod keys;

@@ -18,6 +18,7 @@ mod size;
 mod subject;
 
 use bytes::Bytes;
+use kontiki_events::UnitAppend;
 use kontiki_queues::staging::unknown_queue;
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, Share};
 use kontiki_state::partition::BatchHeader;
@@ -51,6 +52,8 @@ pub(crate) struct Plan {
     /// The writes, of which those to one partition or queue must stay in this order. Empty if all
     /// messages are unroutable.
     pub writes: Vec<PlannedWrite>,
+    /// The append of events, with its index in the unit. It is not staged.
+    pub append: Option<(usize, UnitAppend)>,
     /// The memory that is reserved for the writes.
     pub share: Share,
     /// The send rates, which the caller takes before it proposes the writes.
@@ -101,7 +104,9 @@ impl Plan {
                 Error { retry_after_ms: REROUTE_AFTER_MS, ..error }
             }
             Target::Queue(name) => unknown_queue(name),
-            Target::Partition(..) | Target::Exchange(_) | Target::Group(_) => error,
+            Target::Partition(..) | Target::Exchange(_) | Target::Group(_) | Target::Store(_) => {
+                error
+            }
         };
         error.about(subject)
     }

@@ -3,6 +3,8 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_events::UnitAppend;
+use kontiki_events::request::Append;
 use kontiki_groups::coordinator::Committer;
 use kontiki_groups::offsets::Offset;
 use kontiki_log::produce::Data;
@@ -41,6 +43,7 @@ pub(super) struct Planner<'a> {
     /// The queue, offset and lease of each settlement.
     leases: BTreeSet<(PartitionId, u64, u64)>,
     planned: Vec<(PlannedWrite, (Subject, Summary))>,
+    append: Option<(usize, UnitAppend)>,
     empty_outcomes: Vec<WriteOutcome>,
 }
 
@@ -54,6 +57,7 @@ impl<'a> Planner<'a> {
             pending: BTreeMap::new(),
             leases: BTreeSet::new(),
             planned: Vec::new(),
+            append: None,
             empty_outcomes: Vec::new(),
         }
     }
@@ -72,6 +76,10 @@ impl<'a> Planner<'a> {
                 let outcomes = vec![PublishOutcome::default(); messages.len()];
                 self.empty_outcomes.push(WriteOutcome::Published(outcomes));
                 return Box::pin(self.publish(source, &exchange, messages)).await.map_err(about);
+            }
+            UnitWrite::Append { store, append } => {
+                self.empty_outcomes.push(WriteOutcome::Done);
+                return Box::pin(self.append(source, &store, append)).await.map_err(about);
             }
             UnitWrite::Produce { topic, partition, data } => {
                 let (id, planned, summary) =
@@ -109,6 +117,7 @@ impl<'a> Planner<'a> {
         Ok(Plan {
             writes,
             summaries,
+            append: self.append,
             empty_outcomes: self.empty_outcomes,
             share: self.share,
             rates,
@@ -134,6 +143,17 @@ impl<'a> Planner<'a> {
     ) -> Result<(), Error> {
         self.size.add_shard_write().map_err(|error| error.about(&subject))?;
         self.planned.push((planned, (subject, summary)));
+        Ok(())
+    }
+
+    async fn append(&mut self, source: usize, store: &str, append: Append) -> Result<(), Error> {
+        if self.append.is_some() {
+            let expected = "1: put all events into one append, for one store";
+            return Err(Error::invalid("the number of appends in the unit", 2, expected));
+        }
+        let planned = self.service.events.plan_append(store, append).await?;
+        self.count(0, planned.bytes)?;
+        self.append = Some((source, planned));
         Ok(())
     }
 

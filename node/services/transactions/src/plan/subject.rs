@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use kontiki_events::store_name;
+
 use crate::unit::UnitWrite;
 
 /// The object that a write changes.
@@ -11,6 +13,7 @@ pub(super) enum Target {
     Queue(String),
     Exchange(String),
     Group(String),
+    Store(String),
 }
 
 /// A write and its target. A merged batch has messages of several writes.
@@ -35,6 +38,7 @@ impl Subject {
             }
             UnitWrite::Publish { exchange, .. } => Target::Exchange(exchange.clone()),
             UnitWrite::Offsets { group, .. } => Target::Group(group.clone()),
+            UnitWrite::Append { store, .. } => Target::Store(store_name(store).to_owned()),
         };
         Self { first: source, last: source, target }
     }
@@ -53,6 +57,7 @@ impl fmt::Display for Subject {
             Target::Queue(name) => write!(f, "(queue {name:?})"),
             Target::Exchange(name) => write!(f, "(exchange {name:?})"),
             Target::Group(name) => write!(f, "(group {name:?})"),
+            Target::Store(name) => write!(f, "(event store {name:?})"),
         }
     }
 }

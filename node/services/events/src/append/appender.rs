@@ -1,0 +1,379 @@
+//! The task that decides the appends of one store on its leader.
+//!
+//! It decides against the stored rows and its own commands in flight, so many commands can be in
+//! flight at once. Each command names its predecessor, and is refused unless that was the store's
+//! last one. After a failure, all later commands therefore fail too, and the task starts again from
+//! the stored rows. No answer, not even a conflict, is given before its basis is committed.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::take;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, OptionFuture};
+use kontiki_raft::Shard;
+use kontiki_shards::leader_read::ReadContext;
+use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions, Routing};
+use kontiki_state::partition::events::AppendEvents;
+use kontiki_state::partition::events::read::EventIndex;
+use kontiki_state::partition::{self, read};
+use kontiki_state::shard;
+use kontiki_state::transaction::{self, Step, TransactionId};
+use kontiki_storage::id::PartitionId;
+use kontiki_storage::key::index::IndexKeys;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::decide::{Decider, Decision, Failure};
+use super::pending::Pending;
+use crate::Events;
+use crate::event::NewEvent;
+use crate::metrics::Metrics;
+use crate::request::{Append, AppendOutcome};
+
+/// The size at which a batch is closed. A stream's read loads one batch for each event.
+const BATCH_BYTES: usize = 16 << 10;
+/// Maximum number of requests that wait for an appender.
+const QUEUED_MAX: usize = 1_024;
+/// No further request is decided while this many commands and answers are outstanding.
+const IN_FLIGHT_MAX: usize = 512;
+/// Maximum number of requests that are decided before the task handles replies again.
+const ROUND_REQUESTS_MAX: usize = 256;
+/// The time without requests after which the task ends.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// One result for each append of a request.
+pub(crate) type Results = Vec<Decision>;
+
+/// Independent appends to one store.
+#[derive(Clone)]
+pub(super) struct Appends {
+    pub(super) partition: PartitionId,
+    pub(super) list: Arc<[Append]>,
+    /// The unit of work to commit together with the only append.
+    pub(super) unit: Option<TransactionId>,
+}
+
+struct Job {
+    appends: Appends,
+    answer: oneshot::Sender<Results>,
+}
+
+/// The appenders of the stores that this node leads.
+#[derive(Default)]
+pub(crate) struct Appenders(Mutex<BTreeMap<PartitionId, mpsc::Sender<Job>>>);
+
+impl Appenders {
+    /// Passes appends to the store's appender, and waits for their results.
+    pub(super) async fn submit(
+        &self,
+        service: &Events,
+        replica: &Shard,
+        appends: Appends,
+        deadline: Instant,
+    ) -> Results {
+        let (count, sender) =
+            (appends.list.len(), self.sender(service, replica, appends.partition));
+        let (answer, answered) = oneshot::channel();
+        let subject = || format!("shard {}", replica.id());
+        let error = match timeout_at(deadline, sender.send(Job { appends, answer })).await {
+            Err(_) => Error::leader_timeout(&subject()),
+            Ok(Err(_)) => interrupted(),
+            Ok(Ok(())) => match timeout_at(deadline, answered).await {
+                Ok(Ok(results)) => return results,
+                Ok(Err(_)) | Err(_) => Error::outcome_unknown(&subject()),
+            },
+        };
+        vec![Err(error); count]
+    }
+
+    fn sender(
+        &self,
+        service: &Events,
+        replica: &Shard,
+        partition: PartitionId,
+    ) -> mpsc::Sender<Job> {
+        let mut senders = self.0.lock().expect("the lock is not poisoned");
+        if let Some(sender) = senders.get(&partition).filter(|sender| !sender.is_closed()) {
+            return sender.clone();
+        }
+        senders.retain(|_, sender| !sender.is_closed());
+        let (sender, jobs) = mpsc::channel(QUEUED_MAX);
+        let (node, metrics) = (Arc::clone(&service.node), service.metrics.clone());
+        tokio::spawn(run(Target { node, replica: replica.clone(), partition, metrics }, jobs));
+        senders.insert(partition, sender.clone());
+        sender
+    }
+}
+
+/// The store that an appender writes to.
+struct Target {
+    node: Arc<Node>,
+    replica: Shard,
+    partition: PartitionId,
+    metrics: Metrics,
+}
+
+impl Target {
+    fn reading(&self) -> ReadContext<'_> {
+        let (deadline, started) = (self.node.default_deadline(), Instant::now());
+        ReadContext { node: &self.node, replica: &self.replica, deadline, started }
+    }
+}
+
+/// Runs an appender until it is idle or fails. The next request then starts a new one.
+async fn run(target: Target, mut jobs: mpsc::Receiver<Job>) {
+    let error = match Box::pin(Appender::start(&target)).await {
+        Ok(appender) => Box::pin(appender.run(&mut jobs)).await,
+        Err(error) => error,
+    };
+    jobs.close();
+    while let Some(Job { appends, answer }) = jobs.recv().await {
+        // The caller may have timed out.
+        drop(answer.send(vec![Err(error.clone()); appends.list.len()]));
+    }
+}
+
+/// A proposed command.
+struct Proposal {
+    command: AppendEvents,
+    /// The offset after its events.
+    end: u64,
+    is_unit: bool,
+    reply: BoxFuture<'static, Result<shard::Reply, Error>>,
+}
+
+/// The decided appends of a request.
+struct Answer {
+    /// Each decision, with the number of commands that were proposed before it.
+    decisions: Vec<(u64, Decision)>,
+    is_unit: bool,
+    sender: oneshot::Sender<Results>,
+}
+
+struct Appender<'a> {
+    target: &'a Target,
+    term: u64,
+    pending: Pending,
+    proposals: VecDeque<Proposal>,
+    answers: VecDeque<Answer>,
+    /// The number of commands that were proposed, and of those that are applied.
+    proposed: u64,
+    applied: u64,
+    /// The token of the store's last applied command.
+    token: Option<u64>,
+}
+
+impl<'a> Appender<'a> {
+    async fn start(target: &'a Target) -> Result<Self, Error> {
+        let term = target.replica.role().term;
+        let state = target.reading().states(&[target.partition.0]).await?.pop();
+        let state = state.unwrap_or_else(|| Err(interrupted()))?;
+        let [first_token @ .., _, _, _, _, _, _, _, _] = target.node.random();
+        Ok(Self {
+            target,
+            term,
+            pending: Pending::new(target.partition, &state, u64::from_be_bytes(first_token)),
+            proposals: VecDeque::new(),
+            answers: VecDeque::new(),
+            proposed: 0,
+            applied: 0,
+            token: state.event_token,
+        })
+    }
+
+    /// Returns the error for the requests that are still queued when the appender ends.
+    async fn run(mut self, jobs: &mut mpsc::Receiver<Job>) -> Error {
+        let target = self.target;
+        loop {
+            let has_room = self.proposals.len() + self.answers.len() < IN_FLIGHT_MAX;
+            let is_idle = self.proposals.is_empty();
+            let oldest = self.proposals.front_mut().map(|proposal| &mut proposal.reply);
+            let step = tokio::select! {
+                biased;
+                Some(reply) = OptionFuture::from(oldest) => self.complete(reply),
+                Some(job) = jobs.recv(), if has_room => self.decide_round(job, jobs).await,
+                _ = timeout(IDLE_TIMEOUT, target.node.stopped()), if is_idle => return interrupted(),
+            };
+            let step = match step {
+                Ok(()) => self.answer().await,
+                failed => failed,
+            };
+            if let Err(error) = step {
+                self.fail(&error);
+                return interrupted();
+            }
+        }
+    }
+
+    /// Decides the queued requests, and proposes their events.
+    async fn decide_round(
+        &mut self,
+        first: Job,
+        jobs: &mut mpsc::Receiver<Job>,
+    ) -> Result<(), Error> {
+        let more = std::iter::from_fn(|| jobs.try_recv().ok()).take(ROUND_REQUESTS_MAX);
+        let (mut round, mut decided) = (std::iter::once(first).chain(more), Ok(()));
+        while decided.is_ok() && self.proposals.len() < IN_FLIGHT_MAX {
+            let Some(job) = round.next() else { break };
+            decided = self.decide(job);
+        }
+        match decided.and_then(|()| Ok(self.propose(None)?)) {
+            Ok(()) => Ok(()),
+            Err(failure) => {
+                let error = match failure {
+                    Failure::Other(error) => Err(error),
+                    Failure::Storage(error) => {
+                        self.target.reading().check_corruption(Err(error)).await
+                    }
+                };
+                // The commands in flight may still be applied.
+                error.map_err(|error| self.unknown_if_in_flight(error))
+            }
+        }
+    }
+
+    fn decide(&mut self, Job { appends, answer }: Job) -> Result<(), Failure> {
+        if answer.is_closed() {
+            return Ok(());
+        }
+        let (view, space) = self.target.replica.view();
+        let keys = IndexKeys { space, partition: self.target.partition };
+        let (index, now_ms) = (EventIndex { view: &*view, keys }, self.target.node.time_ms());
+        let mut decisions = Vec::with_capacity(appends.list.len());
+        for append in &*appends.list {
+            let bytes: usize = append.events.iter().map(NewEvent::record_bytes).sum();
+            if appends.unit.is_some() || self.pending.open_bytes() + bytes > BATCH_BYTES {
+                self.propose(None)?;
+            }
+            let decision = Decider { pending: &mut self.pending, index, now_ms }.decide(append)?;
+            decisions.push((self.proposed, decision));
+            if appends.unit.is_some() {
+                self.propose(appends.unit)?;
+            }
+        }
+        self.answers.push_back(Answer {
+            decisions,
+            is_unit: appends.unit.is_some(),
+            sender: answer,
+        });
+        Ok(())
+    }
+
+    /// Proposes the open batch, if there is one.
+    fn propose(&mut self, unit: Option<TransactionId>) -> Result<(), Error> {
+        if self.pending.open_bytes() == 0 {
+            return Ok(());
+        }
+        let (command, payload) = self.pending.finish(self.term)?;
+        let (encoded, command) = encode(command, unit);
+        let Target { node, replica, .. } = self.target;
+        let options = ProposeOptions::applied_by(node.default_deadline()).fail_fast();
+        let options = ProposeOptions { routing: Routing::LeaderOnly, ..options };
+        let reply = Box::pin(node.call(replica.id(), encoded, vec![payload], options));
+        let (end, is_unit) = (self.pending.end, unit.is_some());
+        self.proposals.push_back(Proposal { command, end, is_unit, reply });
+        self.proposed += 1;
+        Ok(())
+    }
+
+    /// Handles the reply to the oldest command.
+    fn complete(&mut self, reply: Result<shard::Reply, Error>) -> Result<(), Error> {
+        if let shard::Reply::Transaction(transaction::Reply { refusal: Some(refusal), .. }) = reply?
+        {
+            return Err(refusal.rejection.into());
+        }
+        let Some(Proposal { command, end, .. }) = self.proposals.pop_front() else { return Ok(()) };
+        self.pending.release(&command, end);
+        self.target.metrics.appended.inc_by(command.events.len() as u64);
+        (self.applied, self.token) = (self.applied + 1, Some(command.token));
+        Ok(())
+    }
+
+    /// Sends the answers that are certain. An applied command confirms all decisions that preceded
+    /// it. If none follows a decision, the leader must confirm that the store has not changed.
+    async fn answer(&mut self) -> Result<(), Error> {
+        let mut confirmed = self.applied;
+        let is_certain = |answer: &Answer, confirmed| {
+            answer.decisions.last().is_none_or(|(before, _)| *before < confirmed)
+        };
+        if self.proposals.is_empty()
+            && self.answers.back().is_some_and(|it| !is_certain(it, confirmed))
+        {
+            let (reading, partition) = (self.target.reading(), self.target.partition);
+            let state =
+                reading.read_confirmed(|view, space| read::partition(view, space, partition));
+            if !state.await?.is_some_and(|it| it.is_live() && it.event_token == self.token) {
+                return Err(interrupted());
+            }
+            confirmed += 1;
+        }
+        while self.answers.front().is_some_and(|answer| is_certain(answer, confirmed)) {
+            let Some(Answer { decisions, sender, .. }) = self.answers.pop_front() else { break };
+            self.send(sender, decisions.into_iter().map(|(_, decision)| decision).collect());
+        }
+        Ok(())
+    }
+
+    /// Answers all requests after the oldest command, or a confirmation, has failed.
+    fn fail(&mut self, error: &Error) {
+        let is_unknown = matches!(error.kind, Kind::Unknown | Kind::Internal);
+        let is_stale = error.code == Code::LEADER_EPOCH_CHANGED;
+        // The refusal of a unit of work concerns only that unit.
+        let is_own = self.proposals.front().is_some_and(|it| it.is_unit) && !is_unknown;
+        let shared = if is_stale || is_own { interrupted() } else { error.clone() };
+        let mut own = (is_own && !is_stale).then(|| error.clone());
+        for Answer { decisions, is_unit, sender } in take(&mut self.answers) {
+            let result = |(before, decision): (u64, Decision)| {
+                if before < self.applied {
+                    return decision;
+                }
+                let is_proposer = is_unit
+                    && matches!(&decision, Ok(AppendOutcome::Appended(it)) if !it.is_duplicate);
+                Err(own.take_if(|_| is_proposer).unwrap_or_else(|| shared.clone()))
+            };
+            let results = decisions.into_iter().map(result).collect();
+            self.send(sender, results);
+        }
+    }
+
+    fn unknown_if_in_flight(&self, error: Error) -> Error {
+        if self.proposals.is_empty() {
+            return error;
+        }
+        Error::outcome_unknown(&format!("shard {}", self.target.replica.id()))
+    }
+
+    fn send(&self, sender: oneshot::Sender<Results>, results: Results) {
+        let Metrics { conflicts, duplicates, .. } = &self.target.metrics;
+        for outcome in results.iter().flatten() {
+            match outcome {
+                AppendOutcome::Appended(appended) if appended.is_duplicate => duplicates.inc(),
+                AppendOutcome::Appended(_) => 0,
+                AppendOutcome::Conflict(_) => conflicts.inc(),
+            };
+        }
+        // The caller may have timed out.
+        drop(sender.send(results));
+    }
+}
+
+/// Encodes a command without copying it.
+fn encode(events: AppendEvents, unit: Option<TransactionId>) -> (bytes::Bytes, AppendEvents) {
+    if let Some(id) = unit {
+        let steps = vec![Step::CommitWithEvents { id, events: events.clone() }];
+        return (shard::Command::from(transaction::Command { steps }).encode(), events);
+    }
+    let command = shard::Command::from(partition::Command::AppendEvents(events));
+    let encoded = command.encode();
+    let shard::Command::Partition(partition::Command::AppendEvents(events)) = command else {
+        unreachable!("the command was built above");
+    };
+    (encoded, events)
+}
+
+/// Returns the error for an append that was not stored, and that the next appender can decide.
+fn interrupted() -> Error {
+    let detail = "the append was not stored, because the store's leader is changing: retry";
+    Error::new(Kind::Unavailable, Code::NOT_READY, detail)
+}

@@ -1,0 +1,209 @@
+//! Conditional appends. The node that receives them validates them and passes them to the store's
+//! leader, where one task decides them in order.
+//!
+//! * `appender`: that task; it proposes batches and answers once they are committed
+//! * `decide`: checks ids and conditions; `tags`: tag conditions
+//! * `pending`: the appends that are decided but not applied yet
+//! * `forward`: requests between nodes; `errors`: the messages for conflicts
+
+mod appender;
+mod decide;
+mod errors;
+mod forward;
+mod pending;
+mod tags;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_state::transaction::TransactionId;
+use tokio::time::Instant;
+
+pub(crate) use self::appender::Appenders;
+use self::appender::{Appends, Results};
+use self::errors::explain_unknown;
+pub use self::errors::{conflict_error, tombstoned_error};
+use crate::event::NewEvent;
+use crate::request::{Append, AppendOutcome, Expected, IdCheck};
+use crate::{Events, validate};
+
+/// The valid append of a unit of work.
+#[derive(Debug, Clone)]
+pub struct UnitAppend {
+    /// The store. Its shard must coordinate the unit.
+    pub location: PartitionLocation,
+    /// The size of the events' records.
+    pub bytes: usize,
+    append: Append,
+}
+
+impl Events {
+    /// Performs independent appends in order, and returns one result for each. Dropping the future
+    /// leaves each append either stored or not.
+    ///
+    /// # Errors
+    /// The store does not exist, or the node has no memory left for writes.
+    pub async fn append(&self, store: &str, mut appends: Vec<Append>) -> Result<Results, Error> {
+        let store = self.store(store).await?;
+        let (mut bytes, mut refusals) = (0, Vec::with_capacity(appends.len()));
+        appends.retain_mut(|append| {
+            let checked = self.prepare(append, store.bytes_max).map(|own| bytes += own);
+            let is_valid = checked.is_ok();
+            refusals.push(checked.err());
+            is_valid
+        });
+        let _share = self.node.reserve_write(bytes)?;
+        let mut results = self.submit(store.location, appends, None).await.into_iter();
+        let missing = || Err(Error::internal("an append has no result"));
+        let merge = |refusal: Option<Error>| {
+            refusal.map_or_else(|| results.next().unwrap_or_else(missing), Err)
+        };
+        Ok(refusals.into_iter().map(merge).collect())
+    }
+
+    /// Validates the append of a unit of work.
+    ///
+    /// # Errors
+    /// The store does not exist, or the append is invalid.
+    pub async fn plan_append(&self, store: &str, mut append: Append) -> Result<UnitAppend, Error> {
+        let store = self.store(store).await?;
+        if append.events.is_empty() || append.ids == IdCheck::None {
+            return Err(Error::invalid("the number of events", 0, "at least 1"));
+        }
+        let bytes = self.prepare(&mut append, store.bytes_max)?;
+        Ok(UnitAppend { location: store.location, bytes, append })
+    }
+
+    /// Performs the append of a unit of work. If the events are new and the conditions hold, the
+    /// same command commits the open transaction `unit`.
+    ///
+    /// # Errors
+    /// The append or the commit is refused. After any result but new events, an earlier attempt of
+    /// this call may have committed the unit: only its coordinator can tell.
+    pub async fn commit_append(
+        &self,
+        planned: UnitAppend,
+        unit: TransactionId,
+    ) -> Result<AppendOutcome, Error> {
+        self.append_one(planned.location, planned.append, Some(unit)).await
+    }
+
+    /// Whether an earlier append has stored all of these events. It writes nothing.
+    ///
+    /// # Errors
+    /// An id is reused, or the store is unavailable.
+    pub async fn is_stored(&self, planned: &UnitAppend) -> Result<bool, Error> {
+        // Ids are checked before conditions, and no stream can meet this one.
+        let Append { events, ids, .. } = planned.append.clone();
+        let never = |event: &NewEvent| (event.stream.clone(), Expected::Revision(u64::MAX));
+        let conditions = vec![events.first().map(never).unwrap_or_default()];
+        let probe = Append { events, conditions, ids, ..Append::default() };
+        let outcome = self.append_one(planned.location, probe, None).await?;
+        Ok(matches!(outcome, AppendOutcome::Appended(_)))
+    }
+
+    pub(crate) async fn append_one(
+        &self,
+        location: PartitionLocation,
+        append: Append,
+        unit: Option<TransactionId>,
+    ) -> Result<AppendOutcome, Error> {
+        let result = self.submit(location, vec![append], unit).await.pop();
+        result.unwrap_or_else(|| Err(Error::internal("an append has no result")))
+    }
+
+    pub(crate) fn new_event_id(&self) -> String {
+        uuid::Builder::from_random_bytes(self.node.random()).into_uuid().to_string()
+    }
+
+    /// Generates missing ids, validates the append, and returns its size.
+    fn prepare(&self, append: &mut Append, bytes_max: usize) -> Result<usize, Error> {
+        for event in append.events.iter_mut().filter(|event| event.id.is_empty()) {
+            event.id = self.new_event_id();
+        }
+        validate::append(append, bytes_max)
+    }
+
+    /// Passes appends to the store's leader, and repeats those that a leader change interrupts.
+    /// Their ids make that safe.
+    async fn submit(
+        &self,
+        location: PartitionLocation,
+        appends: Vec<Append>,
+        unit: Option<TransactionId>,
+    ) -> Results {
+        if appends.is_empty() {
+            return Vec::new();
+        }
+        let (deadline, list) = (self.node.default_deadline(), Arc::from(appends));
+        let all = Appends { partition: location.partition, list, unit };
+        let mut results = self.send(location.shard, all.clone(), deadline).await;
+        let pause = Duration::from_millis(self.node.options.route.retry_ms);
+        loop {
+            let is_repeated = |index: &usize| should_retry(&all.list[*index], &results[*index]);
+            let repeated: Vec<usize> = (0..results.len()).filter(is_repeated).collect();
+            if repeated.is_empty() || Instant::now() + pause >= deadline || self.node.is_stopping()
+            {
+                results.iter_mut().filter_map(|it| it.as_mut().err()).for_each(explain_unknown);
+                return results;
+            }
+            tokio::time::sleep(pause).await;
+            let list = repeated.iter().map(|index| all.list[*index].clone()).collect();
+            let again = self.send(location.shard, Appends { list, ..all }, deadline).await;
+            for (index, result) in repeated.into_iter().zip(again) {
+                results[index] = after_retry(&results[index], result);
+            }
+        }
+    }
+}
+
+type AppendResult = Result<AppendOutcome, Error>;
+
+/// Whether a change of the store's leader caused an error.
+fn is_interruption(error: &Error) -> bool {
+    let codes = [Code::NOT_READY, Code::SHARD_FAILED, Code::OUTCOME_UNKNOWN];
+    error.kind == Kind::NotLeader || codes.contains(&error.code)
+}
+
+fn should_retry(append: &Append, result: &AppendResult) -> bool {
+    let is_safe = |error: &Error| error.kind != Kind::Unknown || append.ids != IdCheck::None;
+    result.as_ref().is_err_and(|error| is_interruption(error) && is_safe(error))
+}
+
+/// Returns the result of two attempts. A failed retry says nothing about an attempt whose outcome
+/// is unknown, unless the leader has checked the ids.
+fn after_retry(first: &AppendResult, second: AppendResult) -> AppendResult {
+    match (first, second) {
+        (Err(unknown), Err(error))
+            if unknown.kind == Kind::Unknown && error.code != Code::EVENT_ID_REUSED =>
+        {
+            if is_interruption(&error) {
+                return first.clone();
+            }
+            let detail = format!("{unknown}; a retry failed: {error}");
+            Err(Error::new(Kind::Unknown, error.code, detail))
+        }
+        (_, second) => second,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_outcome_stays_unknown_until_the_leader_has_checked_the_ids() {
+        let (append, unknown) = (Append::default(), Err(Error::outcome_unknown("shard 1")));
+        let after = |error| after_retry(&unknown, Err(error));
+        assert_eq!(after(Error::not_ready()), unknown);
+        assert!(should_retry(&append, &unknown));
+        assert!(!should_retry(&Append { ids: IdCheck::None, ..Append::default() }, &unknown));
+
+        let stopped = after(Error::stopping());
+        assert!(!should_retry(&append, &stopped));
+        assert_eq!(stopped.unwrap_err().kind, Kind::Unknown);
+        let conflict = Ok(AppendOutcome::Conflict(Vec::new()));
+        assert_eq!(after_retry(&unknown, conflict.clone()), conflict);
+    }
+}
