@@ -38,6 +38,7 @@ impl Verb {
             | Self::Bind
             | Self::Unbind => Some("exchange"),
             Self::DecideTransaction => Some("transaction"),
+            Self::CreateEventStore | Self::AlterStream | Self::DeleteStream => Some("topic"),
             Self::SetParameter | Self::ClearParameter => Some("parameter"),
             // A backup changes nothing, but is audited like a change because it exposes all data.
             Self::BeginBackup
@@ -69,6 +70,8 @@ impl Verb {
             | Self::CommitUnit | Self::PrepareUnit | Self::DescribeTransaction
             | Self::ListTransactions | Self::InitTransactions | Self::AddToTransaction
             | Self::CommitTransactionalOffsets | Self::EndTransaction
+            | Self::AppendEvents | Self::ReadEvents | Self::SubscribeEvents | Self::PollEvents
+            | Self::DescribeStream
             | Self::DescribeCluster | Self::KeepBackup | Self::ReadBackup
             | Self::EndBackup | Self::WhoAmI | Self::ListUsers | Self::ListRoles
             | Self::ListRules | Self::Overview | Self::Activity => None,

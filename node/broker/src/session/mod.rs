@@ -9,6 +9,7 @@
 //! | `groups` | consumer groups and their offsets |
 //! | `exchanges` | exchanges, bindings and publishing |
 //! | `transactions` | units of work and Kafka transactions |
+//! | `events` | event stores and their streams |
 //! | `hosts` | virtual hosts, their permissions and policies |
 //! | `cluster` | nodes and shards |
 //! | `access` | users, roles and rules |
@@ -25,6 +26,7 @@ mod audit;
 mod backup;
 mod caller;
 mod cluster;
+mod events;
 mod exchanges;
 mod groups;
 mod hosts;
@@ -250,4 +252,6 @@ fn session_futures_are_send(
     assert_send(session.request(request));
     assert_send(session.commit_unit(Default::default()));
     assert_send(session.list_transactions(Default::default()));
+    assert_send(session.append_events("", Vec::new()));
+    assert_send(session.poll_events("", Default::default()));
 }

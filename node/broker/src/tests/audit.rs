@@ -15,6 +15,7 @@ use super::routes::{create, rule};
 use super::transactions::pipeline::keyed;
 use crate::backup::{BackupContents, BackupId};
 use crate::counters::Verb;
+use crate::events::request::{Expected, LimitChanges, Poll, Read};
 use crate::exchanges::{AlterExchange, CreateExchange, ExchangeKind, Publish};
 use crate::groups::coordinator::{Committer, CoordinatorRequest, Heartbeat};
 use crate::produce::{Acks, Data, PartitionRecords, RecordSet};
@@ -192,6 +193,19 @@ async fn use_transactions(session: &Session, prepared: TransactionId) {
     }
 }
 
+async fn use_events(session: &Session) {
+    let _ = session.open_event_subscription("store");
+    call! {
+        session.create_event_store("store");
+        session.append_events("store", Vec::new());
+        session.read_events("store", Read::default());
+        session.poll_events("store", Poll::default());
+        session.describe_stream("store", "x");
+        session.alter_stream("store", "x", LimitChanges::default());
+        session.delete_stream("store", "x", Expected::Any, false);
+    }
+}
+
 /// Returns the operation names in these audit log entries, and asserts that none occurs twice.
 fn verbs(entries: &[String]) -> BTreeSet<&str> {
     let verbs: BTreeSet<_> = entries.iter().filter_map(|entry| entry.split(' ').nth(2)).collect();
@@ -219,6 +233,7 @@ async fn every_denial_is_logged_once_in_every_protocol() {
         Box::pin(change_cluster(&session)).await;
         Box::pin(read_and_write(&session)).await;
         Box::pin(use_transactions(&session, prepared)).await;
+        Box::pin(use_events(&session)).await;
         assert!(session.add_node(NodeId(9), "").await.is_err());
         let entries = file.take(&broker);
         let is_checked = |verb: Verb| {
@@ -242,6 +257,7 @@ async fn every_change_and_nothing_else_is_logged_once_in_every_protocol() {
         Box::pin(change_data(&session)).await;
         Box::pin(read_and_write(&session)).await;
         Box::pin(use_transactions(&session, prepared(&broker).await)).await;
+        Box::pin(use_events(&session)).await;
         Box::pin(change_cluster(&session)).await;
         // `AddNode` is not exercised, because this test has only one node.
         let expected = names(|verb| verb.changed_kind().is_some() && verb != Verb::AddNode);

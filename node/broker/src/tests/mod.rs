@@ -21,6 +21,7 @@ mod draining;
 mod durability;
 mod eras;
 mod events_append;
+mod events_rights;
 mod exchanges;
 mod failover;
 mod failures;

@@ -99,6 +99,16 @@ impl Log {
         self.traffic.all()
     }
 
+    /// Adds records that another service has stored to a topic's traffic counters.
+    pub fn count_produced(&self, topic: &str, records: u64, bytes: u64) {
+        self.traffic.produced(topic, records, bytes);
+    }
+
+    /// Adds records that another service has read to a topic's traffic counters.
+    pub fn count_fetched(&self, topic: &str, records: u64, bytes: u64) {
+        self.traffic.fetched(topic, records, bytes);
+    }
+
     /// Returns the lag of durable subscriptions in the partitions that this node leads. The values
     /// are computed periodically and may be several seconds old.
     #[must_use]

@@ -70,6 +70,9 @@ impl Session {
                 caller.authorize_verb(Verb::CommitOffsets, group)?;
                 offsets.iter().try_for_each(|it| caller.authorize_verb(Verb::Fetch, &it.0.topic))
             }
+            UnitWrite::Append { store, .. } => {
+                caller.authorize_verb(Verb::AppendEvents, kontiki_events::store_name(store))
+            }
         }
     }
 }

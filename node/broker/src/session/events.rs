@@ -1,0 +1,186 @@
+//! Event stores. A store's permissions are those of its topic; an empty name means the default
+//! store.
+
+use std::pin::pin;
+
+use kontiki_access::{Client, Kind, Right};
+use kontiki_events::event::{Event, NewEvent};
+use kontiki_events::request::{
+    Append, AppendOutcome, Expected, LimitChanges, Page, Poll, Polled, Read, StreamRow,
+};
+use kontiki_events::{conflict_error, store_name};
+use kontiki_shards::Error;
+use kontiki_storage::id::NodeId;
+
+use crate::counters::Verb;
+use crate::session::Session;
+
+impl Session {
+    /// Creates an event store. Succeeds if it exists.
+    ///
+    /// # Errors
+    /// The name is invalid or belongs to another topic, or the catalog is unavailable.
+    pub async fn create_event_store(&self, store: &str) -> Result<(), Error> {
+        let call = self.caller.start(Verb::CreateEventStore, store_name(store))?;
+        let result = Box::pin(self.services.events.create_store(store)).await;
+        call.finish(result)
+    }
+
+    /// Returns the node that leads a store; `None` if no leader is known.
+    ///
+    /// # Errors
+    /// The store does not exist, or the catalog is unavailable.
+    pub async fn event_store_leader(&self, store: &str) -> Result<Option<NodeId>, Error> {
+        let call = self.caller.start(Verb::DescribeTopic, store_name(store))?;
+        let located = Box::pin(self.services.events.locate(store)).await;
+        call.finish(located.map(|location| self.services.node.router.leader(location.shard)))
+    }
+
+    /// Performs independent appends in order, as one request. Returns a result for each.
+    ///
+    /// # Errors
+    /// The store does not exist or is unavailable.
+    pub async fn append_events(
+        &self,
+        store: &str,
+        appends: Vec<Append>,
+    ) -> Result<Vec<Result<AppendOutcome, Error>>, Error> {
+        let store = store_name(store);
+        let call = self.caller.start(Verb::AppendEvents, store)?;
+        let size = |it: &Append| (it.events.len(), it.events.iter().map(traffic_bytes).sum());
+        let sizes: Vec<(usize, u64)> = appends.iter().map(size).collect();
+        let results = Box::pin(self.services.events.append(store, appends)).await;
+        let (mut count, mut bytes) = (0, 0);
+        for (result, size) in results.iter().flatten().zip(sizes) {
+            if matches!(result, Ok(AppendOutcome::Appended(it)) if !it.is_duplicate) {
+                (count, bytes) = (count + size.0, bytes + size.1);
+            }
+        }
+        if count > 0 {
+            self.services.log.count_produced(store, count as u64, bytes);
+        }
+        let _ = call.finish(match &results {
+            Ok(each) => each.iter().try_for_each(outcome),
+            Err(error) => Err(error.clone()),
+        });
+        results
+    }
+
+    /// Changes the limits of a stream, which need not exist.
+    ///
+    /// # Errors
+    /// The name is invalid, the stream is tombstoned, or the store does not exist or is
+    /// unavailable.
+    pub async fn alter_stream(
+        &self,
+        store: &str,
+        stream: &str,
+        changes: LimitChanges,
+    ) -> Result<(), Error> {
+        let detail = || alter_detail(stream, changes);
+        let call = self.caller.start_with(Verb::AlterStream, store_name(store), detail)?;
+        let result = Box::pin(self.services.events.alter_stream(store, stream, changes)).await;
+        call.finish(result)
+    }
+
+    /// Deletes a stream's events, if the stream has the expected state.
+    ///
+    /// # Errors
+    /// The name is invalid, or the store does not exist or is unavailable.
+    pub async fn delete_stream(
+        &self,
+        store: &str,
+        stream: &str,
+        expected: Expected,
+        is_permanent: bool,
+    ) -> Result<AppendOutcome, Error> {
+        let detail = || format!("stream={stream:?} tombstone={is_permanent}");
+        let call = self.caller.start_with(Verb::DeleteStream, store_name(store), detail)?;
+        let deleted = self.services.events.delete_stream(store, stream, expected, is_permanent);
+        let result = Box::pin(deleted).await;
+        let _ = call.finish(outcome(&result));
+        result
+    }
+
+    /// Returns one page of events.
+    ///
+    /// # Errors
+    /// A field is invalid, or the store does not exist or is unavailable.
+    pub async fn read_events(&self, store: &str, read: Read) -> Result<Page, Error> {
+        let store = store_name(store);
+        let call = self.caller.start(Verb::ReadEvents, store)?;
+        let result = Box::pin(self.services.events.read(store, read)).await;
+        call.finish(result.inspect(|page| self.count_read(store, &page.events)))
+    }
+
+    /// Authorizes and counts the start of a subscription, which then calls
+    /// [`poll_events`](Self::poll_events).
+    ///
+    /// # Errors
+    /// The client may not read the store, or exceeds its request quota.
+    pub fn open_event_subscription(&self, store: &str) -> Result<(), Error> {
+        self.caller.start(Verb::SubscribeEvents, store_name(store))?.finish(Ok(()))
+    }
+
+    /// Returns the next events of a subscription, waiting if there are none. Polls do not count
+    /// toward the request quota, which would end the subscription; the byte quota slows it down.
+    ///
+    /// # Errors
+    /// As [`read_events`](Self::read_events); also if the client loses access before the poll ends.
+    pub async fn poll_events(&self, store: &str, poll: Poll) -> Result<Polled, Error> {
+        let result = Box::pin(self.poll_while_permitted(store_name(store), poll)).await;
+        self.caller.finish(Verb::PollEvents, result)
+    }
+
+    /// Returns the state and the limits of a stream, which need not exist.
+    ///
+    /// # Errors
+    /// The name is invalid, or the store does not exist or is unavailable.
+    pub async fn describe_stream(&self, store: &str, stream: &str) -> Result<StreamRow, Error> {
+        let call = self.caller.start(Verb::DescribeStream, store_name(store))?;
+        let result = Box::pin(self.services.events.describe_stream(store, stream)).await;
+        call.finish(result)
+    }
+
+    async fn poll_while_permitted(&self, store: &str, poll: Poll) -> Result<Polled, Error> {
+        self.caller.authorize_verb(Verb::PollEvents, store)?;
+        let permits = |client: &Client| client.allowed(Right::Read, Kind::Topic, store);
+        let polling = pin!(self.services.events.poll(store, poll));
+        let polled = self.while_permitted(permits, polling).await?;
+        self.caller.client.require_current_rights()?;
+        self.count_read(store, &polled.events);
+        Ok(polled)
+    }
+
+    fn count_read(&self, store: &str, events: &[Event]) {
+        if !events.is_empty() {
+            let bytes = events.iter().map(|event| traffic_bytes(&event.content)).sum();
+            self.services.log.count_fetched(store, events.len() as u64, bytes);
+        }
+    }
+}
+
+/// Returns the size of an event in its topic's traffic counters.
+fn traffic_bytes(event: &NewEvent) -> u64 {
+    let names = event.stream.len() + event.id.len() + event.event_type.len();
+    (names + event.data.len() + event.metadata.len()) as u64
+}
+
+/// Returns the outcome to count and audit for an append, in which a conflict is a failure.
+fn outcome(result: &Result<AppendOutcome, Error>) -> Result<(), Error> {
+    match result {
+        Ok(AppendOutcome::Appended(_)) => Ok(()),
+        Ok(AppendOutcome::Conflict(conflicts)) => Err(conflict_error(conflicts)),
+        Err(error) => Err(error.clone()),
+    }
+}
+
+fn alter_detail(stream: &str, changes: LimitChanges) -> String {
+    let limits = [
+        ("count_max", changes.count_max),
+        ("age_ms_max", changes.age_ms_max),
+        ("truncate_before", changes.truncate_before),
+    ];
+    let set = limits.into_iter().filter_map(|(name, value)| Some(format!(" {name}={}", value?)));
+    format!("stream={stream:?}{}", set.collect::<String>())
+}

@@ -1,0 +1,135 @@
+//! Permissions, quotas, audit entries and counters of the calls on event stores.
+
+use std::time::Duration;
+
+use kontiki_access::{Credentials, NewUser, Quota};
+
+use super::node::node;
+use super::routes::{ann, rule};
+use super::transactions::pipeline::keyless;
+use crate::events::event::NewEvent;
+use crate::events::request::{Append, AppendOutcome, Expected, LimitChanges, Poll, Read};
+use crate::testing::{self, AuditFile, Disk, TestNode};
+use crate::transactions::unit::UnitWrite;
+use crate::{BrokerConfig, Code, Error, Kind, Listener, Protocol, Session};
+
+fn append(expected: Expected) -> Append {
+    let (stream, event_type) = ("s".to_owned(), "T".to_owned());
+    let conditions = vec![(stream.clone(), expected)];
+    let events = vec![NewEvent { stream, event_type, ..NewEvent::default() }];
+    Append { events, conditions, ..Append::default() }
+}
+
+fn poll(start: u64) -> Poll {
+    Poll { start: Some(start), wait: Duration::from_secs(5), ..Poll::default() }
+}
+
+#[track_caller]
+fn is_permitted<T>(result: Result<T, Error>) -> bool {
+    let Err(error) = result else { return true };
+    assert!(error.code == Code::NOT_PERMITTED && error.detail.contains("\"_events\""), "{error}");
+    false
+}
+
+/// Returns whether each call that writes to the default store is permitted.
+async fn writes(session: &Session) -> [bool; 4] {
+    let write = UnitWrite::Append { store: String::new(), append: append(Expected::Any) };
+    let changes = LimitChanges { count_max: Some(5), ..LimitChanges::default() };
+    [
+        is_permitted(session.append_events("", vec![append(Expected::Any)]).await),
+        is_permitted(session.commit_unit(keyless(vec![write])).await),
+        is_permitted(session.alter_stream("", "s", changes).await),
+        is_permitted(session.delete_stream("", "s", Expected::Any, false).await),
+    ]
+}
+
+/// Returns whether each call that reads the default store is permitted.
+async fn reads(session: &Session) -> [bool; 4] {
+    [
+        is_permitted(session.read_events("", Read::default()).await),
+        is_permitted(session.open_event_subscription("")),
+        is_permitted(session.poll_events("", Poll::default()).await),
+        is_permitted(session.describe_stream("", "s").await),
+    ]
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_call_needs_only_its_own_right_on_the_default_store() {
+    for (right, may_write) in [("write", true), ("read", false)] {
+        let node = node().await;
+        let ann = ann(&node, &[&format!("allow {right} topic _events")]).await;
+        assert_eq!(Box::pin(writes(&ann)).await, [may_write; 4]);
+        assert_eq!(Box::pin(reads(&ann)).await, [!may_write; 4]);
+        assert!(!is_permitted(ann.create_event_store("").await));
+        assert_eq!(ann.event_store_leader("").await, Ok(Some(ann.node())));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revoked_right_ends_a_waiting_poll_and_later_ones() {
+    let node = node().await;
+    node.session.create_event_store("store").await.unwrap();
+    let ann = ann(&node, &["allow read topic store"]).await;
+    let revoke = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        node.session.add_rule(rule("deny read topic store")).await.unwrap();
+        node.session.append_events("store", vec![append(Expected::Any)]).await.unwrap();
+    };
+    let (waiting, ()) = tokio::join!(ann.poll_events("store", poll(0)), Box::pin(revoke));
+    assert_eq!(waiting.unwrap_err().code, Code::PERMISSIONS_CHANGED);
+    let later = ann.poll_events("store", poll(0)).await;
+    assert_eq!(later.unwrap_err().code, Code::PERMISSIONS_CHANGED);
+    assert_eq!(node.session.poll_events("store", poll(0)).await.unwrap().events.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_request_quota_refuses_calls_but_not_the_polls_of_a_subscription() {
+    let file = AuditFile::default();
+    let node = start_audited(&file).await;
+    node.session().append_events("", vec![append(Expected::Any)]).await.unwrap();
+    let quota = Some(Quota { requests_per_s: 2, ..Quota::default() });
+    let (name, roles) = ("ann".to_owned(), vec!["writer".to_owned()]);
+    node.session().create_user(NewUser { name, roles, quota, ..NewUser::default() }).await.unwrap();
+    let login = node.broker.authenticator().authenticate(Credentials::Certificate("ann"), None);
+    let ann = node.broker.session(Listener::unnamed(Protocol::Grpc), login.await.unwrap().client);
+    let refusal = (0..10).find_map(|_| ann.open_event_subscription("").err());
+    assert_eq!(refusal.map(|error| error.kind), Some(Kind::Throttled));
+    let appended = ann.append_events("", vec![append(Expected::Any)]).await;
+    assert_eq!(appended.unwrap_err().kind, Kind::Throttled);
+    assert_eq!(ann.read_events("", Read::default()).await.unwrap_err().kind, Kind::Throttled);
+    assert_eq!(ann.poll_events("", poll(0)).await.unwrap().events.len(), 1);
+}
+
+async fn start_audited(file: &AuditFile) -> TestNode {
+    let config = testing::start(&Disk::new(), 1_700_000_000_000);
+    TestNode::start(BrokerConfig { access: file.options(), ..config }).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_a_stream_is_audited_with_its_name_and_outcome() {
+    let mut file = AuditFile::default();
+    let node = start_audited(&file).await;
+    let session = node.session();
+    let changes = LimitChanges { count_max: Some(1), ..LimitChanges::default() };
+    session.alter_stream("", "s", changes).await.unwrap();
+    let refused = session.delete_stream("", "s", Expected::Revision(7), true).await;
+    assert!(matches!(refused, Ok(AppendOutcome::Conflict(_))), "{refused:?}");
+    let expected = [
+        r#"anonymous grpc alter_stream topic _events ok: stream="s" count_max=1"#,
+        r#"anonymous grpc delete_stream topic _events conflict: stream="s" tombstone=true"#,
+    ];
+    assert_eq!(file.take(&node.broker), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_stored_events_count_as_traffic_and_a_conflict_is_a_failed_request() {
+    let node = node().await;
+    let appends = vec![append(Expected::NoStream), append(Expected::NoStream)];
+    node.session.append_events("", appends).await.unwrap();
+    node.session.read_events("", Read::default()).await.unwrap();
+    node.session.poll_events("", poll(0)).await.unwrap();
+    let traffic = |name| node.try_metric(&format!("topic_{name}_total{{topic=\"_events\"}}"));
+    assert_eq!((traffic("produced_records"), traffic("fetched_records")), (Some(1), Some(2)));
+    let name = r#"broker_requests_total{protocol="grpc",verb="append_events",outcome="conflict"}"#;
+    assert_eq!(node.try_metric(name), Some(1));
+}
