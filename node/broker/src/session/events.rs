@@ -47,10 +47,11 @@ impl Session {
     ) -> Result<Vec<Result<AppendOutcome, Error>>, Error> {
         let store = store_name(store);
         let call = self.caller.start(Verb::AppendEvents, store)?;
-        let size = |it: &Append| (it.events.len(), it.events.iter().map(traffic_bytes).sum());
-        let sizes: Vec<(usize, u64)> = appends.iter().map(size).collect();
+        let size =
+            |it: &Append| (it.events.len(), it.events.iter().map(traffic_bytes).sum::<u64>());
+        let sizes: Vec<_> = appends.iter().map(size).collect();
         let results = Box::pin(self.services.events.append(store, appends)).await;
-        let (mut count, mut bytes) = (0, 0);
+        let (mut count, mut bytes) = (0_usize, 0_u64);
         for (result, size) in results.iter().flatten().zip(sizes) {
             if matches!(result, Ok(AppendOutcome::Appended(it)) if !it.is_duplicate) {
                 (count, bytes) = (count + size.0, bytes + size.1);

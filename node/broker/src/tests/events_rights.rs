@@ -6,11 +6,10 @@ use kontiki_access::{Credentials, NewUser, Quota};
 
 use super::node::node;
 use super::routes::{ann, rule};
-use super::transactions::pipeline::keyless;
 use crate::events::event::NewEvent;
 use crate::events::request::{Append, AppendOutcome, Expected, LimitChanges, Poll, Read};
 use crate::testing::{self, AuditFile, Disk, TestNode};
-use crate::transactions::unit::UnitWrite;
+use crate::transactions::unit::{Unit, UnitWrite};
 use crate::{BrokerConfig, Code, Error, Kind, Listener, Protocol, Session};
 
 fn append(expected: Expected) -> Append {
@@ -34,10 +33,11 @@ fn is_permitted<T>(result: Result<T, Error>) -> bool {
 /// Returns whether each call that writes to the default store is permitted.
 async fn writes(session: &Session) -> [bool; 4] {
     let write = UnitWrite::Append { store: String::new(), append: append(Expected::Any) };
+    let unit = Unit { writes: vec![write], ..Unit::default() };
     let changes = LimitChanges { count_max: Some(5), ..LimitChanges::default() };
     [
         is_permitted(session.append_events("", vec![append(Expected::Any)]).await),
-        is_permitted(session.commit_unit(keyless(vec![write])).await),
+        is_permitted(session.commit_unit(unit).await),
         is_permitted(session.alter_stream("", "s", changes).await),
         is_permitted(session.delete_stream("", "s", Expected::Any, false).await),
     ]
