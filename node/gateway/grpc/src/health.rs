@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use kontiki_proto::v1::access_server::AccessServer;
 use kontiki_proto::v1::backup_server::BackupServer;
 use kontiki_proto::v1::cluster_server::ClusterServer;
+use kontiki_proto::v1::events_server::EventsServer;
 use kontiki_proto::v1::exchanges_server::ExchangesServer;
 use kontiki_proto::v1::log_server::LogServer;
 use kontiki_proto::v1::pub_sub_server::PubSubServer;
@@ -26,7 +27,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use super::Service;
 
 /// The service names that can be checked. The empty name stands for the whole node.
-const NAMES: [&str; 11] = [
+const NAMES: &[&str] = &[
     "",
     <LogServer<Service> as NamedService>::NAME,
     <QueueServer<Service> as NamedService>::NAME,
@@ -34,6 +35,7 @@ const NAMES: [&str; 11] = [
     <PubSubServer<Service> as NamedService>::NAME,
     <RequestsServer<Service> as NamedService>::NAME,
     <TransactionsServer<Service> as NamedService>::NAME,
+    <EventsServer<Service> as NamedService>::NAME,
     <TopicsServer<Service> as NamedService>::NAME,
     <ClusterServer<Service> as NamedService>::NAME,
     <AccessServer<Service> as NamedService>::NAME,

@@ -9,6 +9,7 @@
 //! | `groups` | consumer groups |
 //! | `requests` | request/reply messaging |
 //! | `transactions` | units of work, and the administration of transactions |
+//! | `events` | event stores |
 //! | `topics`, `cluster`, `access`, `backup` | administration |
 //! | `authentication` | credentials and sessions |
 //! | `fields`, `deadline` | field validation and call deadlines |
@@ -31,6 +32,7 @@ mod backup;
 mod cluster;
 mod deadline;
 mod error;
+mod events;
 mod exchange;
 mod fields;
 mod filters;

@@ -7,6 +7,7 @@ use kontiki_broker::{Broker, Listener, Protocol};
 use kontiki_proto::v1::access_server::AccessServer;
 use kontiki_proto::v1::backup_server::BackupServer;
 use kontiki_proto::v1::cluster_server::ClusterServer;
+use kontiki_proto::v1::events_server::EventsServer;
 use kontiki_proto::v1::exchanges_server::ExchangesServer;
 use kontiki_proto::v1::groups_server::GroupsServer;
 use kontiki_proto::v1::log_server::LogServer;
@@ -66,6 +67,7 @@ fn data_routes(layers: &Layers, options: &Options) -> Routes {
         .add_service(service!(layers, ExchangesServer, bytes_max))
         .add_service(service!(layers, RequestsServer, bytes_max))
         .add_service(service!(layers, TransactionsServer, bytes_max))
+        .add_service(service!(layers, EventsServer, bytes_max))
         .add_service(service!(layers, PubSubServer, options.admin_message_bytes_max))
 }
 

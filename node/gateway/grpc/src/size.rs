@@ -28,10 +28,15 @@ pub(super) fn with_envelope(item: &impl Message) -> usize {
 
 /// Truncates a page to the items that fit into one response. Also returns whether any were removed.
 pub(super) fn page<M: Message>(mut items: Vec<M>, bytes_max: usize) -> (Vec<M>, bool) {
-    let count = count_fitting(items.iter().map(of), bytes_max.saturating_sub(ENVELOPE_BYTES));
+    let count = page_length(&items, bytes_max);
     let truncated = count < items.len();
     items.truncate(count);
     (items, truncated)
+}
+
+/// Returns how many items from the start of a list fit into one response.
+pub(super) fn page_length<M: Message>(items: &[M], bytes_max: usize) -> usize {
+    count_fitting(items.iter().map(of), bytes_max.saturating_sub(ENVELOPE_BYTES))
 }
 
 /// Returns how many items from the start of a list fit into `capacity` bytes. The first item is

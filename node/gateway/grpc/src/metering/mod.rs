@@ -33,7 +33,7 @@ const CALL_BYTES: usize = 8 << 10;
 const STREAM_BYTES: usize = 64 << 10;
 
 /// Methods that write records or messages. These are rejected first when memory is low.
-const WRITE_METHODS: [&str; 10] = [
+const WRITE_METHODS: [&str; 12] = [
     "/kontiki.v1.Log/Produce",
     "/kontiki.v1.Log/ProduceStream",
     "/kontiki.v1.Queue/Send",
@@ -44,6 +44,8 @@ const WRITE_METHODS: [&str; 10] = [
     "/kontiki.v1.Requests/Reply",
     "/kontiki.v1.Transactions/Commit",
     "/kontiki.v1.Transactions/Prepare",
+    "/kontiki.v1.Events/Append",
+    "/kontiki.v1.Events/AppendBatch",
 ];
 
 /// The gRPC method for request/reply. Its memory is released once the request is stored, because

@@ -15,6 +15,7 @@ use v1::unit_write::Write;
 use v1::unit_write::offset::Expected as WireExpected;
 use v1::unit_write_result::Result as WireResult;
 
+use crate::events::{append_from_wire, appended_to_wire};
 use crate::exchange::publications_from_wire;
 use crate::groups::offset_from_wire;
 use crate::log::records_from_wire;
@@ -60,6 +61,7 @@ impl Service {
                 let results = self.publish_results(published.into_iter().map(Ok).collect());
                 Some(WireResult::Published(v1::PublishResponse { results }))
             }
+            WriteOutcome::Appended(it) => Some(WireResult::Appended(appended_to_wire(it))),
             WriteOutcome::Done => None,
         };
         wire
@@ -113,7 +115,14 @@ fn write_from_wire(write: v1::UnitWrite) -> Result<UnitWrite, Error> {
             let offsets = commit.offsets.into_iter().map(offset).collect::<Result<_, _>>()?;
             Ok(UnitWrite::Offsets { group: commit.group, by, offsets })
         }
-        _ => Err(Error::invalid("write", "absent", "produce, send, publish, settle or offsets")),
+        Some(Write::Append(append)) => {
+            let (store, append) = append_from_wire(append)?;
+            Ok(UnitWrite::Append { store, append })
+        }
+        _ => {
+            let expected = "produce, send, publish, settle, offsets or append";
+            Err(Error::invalid("write", "absent", expected))
+        }
     }
 }
 

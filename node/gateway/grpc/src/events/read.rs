@@ -1,0 +1,137 @@
+//! `Read` and `Subscribe`. A subscription is served by one task, which reads only while its
+//! response channel has room, so a client that stops reading uses bounded memory.
+
+use std::time::Duration;
+
+use kontiki_broker::events::event::Event;
+use kontiki_broker::events::request::{Poll, Polled, Read, Source, StreamRow, StreamStatus};
+use kontiki_broker::events::tombstoned_error;
+use kontiki_broker::{Error, Kind};
+use kontiki_proto::v1;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use super::wire::{description_to_wire, event_to_wire, selection_from_wire};
+use crate::{Service, size};
+
+/// Maximum number of responses buffered for a subscriber.
+const RESPONSES_MAX: usize = 1;
+/// The interval of an idle subscription's responses. It leaves a margin to the 10 seconds that the
+/// API promises.
+const HEARTBEAT: Duration = Duration::from_secs(8);
+/// Minimum pause of a subscription after the node has refused a read because of its load.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+/// Bytes reserved in a response for the description of a stream.
+const DESCRIPTION_BYTES: usize = 64;
+
+type SubscribeResult = Result<v1::SubscribeEventsResponse, Status>;
+
+impl Service {
+    pub(super) async fn handle_read_events(
+        &self,
+        request: v1::ReadEventsRequest,
+    ) -> Result<v1::ReadEventsResponse, Error> {
+        let v1::ReadEventsRequest {
+            selection,
+            backward,
+            start,
+            end,
+            since_ms,
+            as_of_ms,
+            limit,
+            ..
+        } = request;
+        let (store, source, filter) = selection_from_wire(selection);
+        let stream = stream_of(&source).map(str::to_owned);
+        let read =
+            Read { source, filter, is_backward: backward, start, end, since_ms, as_of_ms, limit };
+        let page = self.session.read_events(&store, read).await?;
+        check_not_tombstoned(stream.as_deref(), page.stream)?;
+        let (events, rest) = self.fit_events(page.events, stream.is_some());
+        let mut response = v1::ReadEventsResponse::default();
+        (response.events, response.next, response.head) = (events, rest.or(page.next), page.head);
+        response.stream = page.stream.map(description_to_wire);
+        Ok(response)
+    }
+
+    pub(super) fn handle_subscribe_events(
+        &self,
+        request: v1::SubscribeEventsRequest,
+    ) -> Result<ReceiverStream<SubscribeResult>, Error> {
+        let (store, source, filter) = selection_from_wire(request.selection);
+        self.session.open_event_subscription(&store)?;
+        let poll = Poll { source, filter, start: request.start, ..Poll::default() };
+        let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
+        let service = self.clone();
+        tokio::spawn(async move {
+            let result = tokio::select! {
+                biased;
+                () = responses.closed() => Ok(()),
+                error = service.session.ended() => Err(error),
+                result = service.send_events(&store, poll, &responses) => result,
+            };
+            if let Err(error) = result {
+                // The client may have disconnected.
+                let _ = responses.send(Err(service.status(error))).await;
+            }
+        });
+        Ok(ReceiverStream::new(receiver))
+    }
+
+    /// Sends one response for each poll, until the client disconnects or a poll fails.
+    async fn send_events(
+        &self,
+        store: &str,
+        mut poll: Poll,
+        responses: &mpsc::Sender<SubscribeResult>,
+    ) -> Result<(), Error> {
+        while let Ok(permit) = responses.reserve().await {
+            let polled = self.poll_or_pause(store, &poll).await?;
+            let stream = stream_of(&poll.source);
+            check_not_tombstoned(stream, polled.stream)?;
+            let (events, rest) = self.fit_events(polled.events, stream.is_some());
+            let mut response = v1::SubscribeEventsResponse::default();
+            (response.events, response.next) = (events, rest.unwrap_or(polled.next));
+            response.caught_up = polled.is_caught_up && rest.is_none();
+            (poll.start, poll.wait) = (Some(response.next), HEARTBEAT);
+            permit.send(Ok(response));
+        }
+        Ok(())
+    }
+
+    /// Polls once. If a node is at a limit for reads, it pauses and returns no events, so that the
+    /// subscription is slowed down instead of ended.
+    async fn poll_or_pause(&self, store: &str, poll: &Poll) -> Result<Polled, Error> {
+        match (self.session.poll_events(store, poll.clone()).await, poll.start) {
+            (Err(error), Some(next)) if error.kind == Kind::Throttled => {
+                let pause = error.retry_after().unwrap_or_default();
+                tokio::time::sleep(pause.clamp(PAUSE_MIN, HEARTBEAT)).await;
+                Ok(Polled { next, ..Polled::default() })
+            }
+            (result, _) => result,
+        }
+    }
+
+    /// Returns the events that fit into one response, and the cursor of the first other one.
+    fn fit_events(&self, events: Vec<Event>, is_stream: bool) -> (Vec<v1::Event>, Option<u64>) {
+        let mut events: Vec<v1::Event> = events.into_iter().map(event_to_wire).collect();
+        let bytes_max = self.options.answer_bytes_max.saturating_sub(DESCRIPTION_BYTES);
+        let count = size::page_length(&events, bytes_max);
+        let rest = events.get(count).map(|it| if is_stream { it.revision } else { it.position });
+        events.truncate(count);
+        (events, rest)
+    }
+}
+
+fn stream_of(source: &Source) -> Option<&str> {
+    match source {
+        Source::Stream(stream) => Some(stream.as_str()),
+        Source::All | Source::Tags(_) => None,
+    }
+}
+
+fn check_not_tombstoned(stream: Option<&str>, row: Option<StreamRow>) -> Result<(), Error> {
+    let is_tombstoned = row.is_some_and(|row| row.status == StreamStatus::Tombstoned);
+    stream.filter(|_| is_tombstoned).map_or(Ok(()), |stream| Err(tombstoned_error(stream)))
+}
