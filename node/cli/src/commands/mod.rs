@@ -11,6 +11,7 @@ mod cluster;
 mod consume;
 pub mod discovery;
 mod error;
+mod event;
 mod exchange;
 mod globals;
 mod group;
@@ -74,6 +75,8 @@ pub enum ClientCommand {
     /// Inspect, commit and abort units of work and Kafka transactions
     #[command(subcommand)]
     Transaction(transaction::TransactionCommand),
+    /// Append to, read and manage the streams of an event store
+    Event(event::EventArgs),
     /// Inspect and manage the cluster's nodes and shards
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -120,6 +123,7 @@ pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), Comman
         ClientCommand::Subscription(command) => Box::pin(subscription::run(command, globals)).await,
         ClientCommand::Group(command) => Box::pin(group::run(command, globals)).await,
         ClientCommand::Transaction(command) => Box::pin(transaction::run(command, globals)).await,
+        ClientCommand::Event(args) => Box::pin(event::run(args, globals)).await,
         ClientCommand::Cluster(command) => Box::pin(cluster::run(command, globals)).await,
         ClientCommand::User(command) => Box::pin(access::user(command, globals)).await,
         ClientCommand::Role(command) => Box::pin(access::role(command, globals)).await,

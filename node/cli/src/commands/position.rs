@@ -35,9 +35,7 @@ impl FromStr for Start {
             ("earliest", _) => Some(Position::Earliest),
             ("latest", _) => Some(Position::Latest),
             (_, Ok(offset)) => Some(Position::Offset(offset)),
-            (_, Err(_)) => absolute_ms(text)
-                .or_else(|| ago_ms(text, SystemTime::now()))
-                .map(Position::Timestamp),
+            (_, Err(_)) => time_ms(text).ok().map(Position::Timestamp),
         };
         position
             .map(Self::At)
@@ -50,6 +48,12 @@ pub(super) fn timestamp_ms(text: &str) -> Result<i64, String> {
     text.parse().ok().or_else(|| absolute_ms(text)).ok_or_else(|| {
         "expected milliseconds since 1970, or a date or time such as 2026-01-31T12:00:00Z".into()
     })
+}
+
+/// Parses one of the [`TIME_FORMS`] to milliseconds since 1970.
+pub(super) fn time_ms(text: &str) -> Result<i64, String> {
+    let time = absolute_ms(text).or_else(|| ago_ms(text, SystemTime::now()));
+    time.ok_or_else(|| format!("expected {TIME_FORMS}"))
 }
 
 /// Parses `@MILLISECONDS`, or an RFC 3339 time whose zone (UTC), seconds or time may be omitted.
