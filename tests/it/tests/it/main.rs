@@ -9,6 +9,7 @@
 //! | `subscriptions` | killing nodes while subscribers read |
 //! | `groups` | killing consumers and their coordinator |
 //! | `transactions` | units of work under node failures, restart and restore |
+//! | `events` | event stores: killing the leader, fetching, backup and restore |
 //! | `redrives` | killing the leader during a redrive |
 //! | `requests` | request/reply with the caller and the worker on different nodes |
 //! | `node_failures` | killing, pausing and restarting nodes during writes |
@@ -26,6 +27,7 @@
 //! | `backups` | backing up to S3 and restoring into a new cluster |
 //! | `command_line` | producing and consuming with the command line |
 //! | `transaction_commands` | listing and deciding prepared units with the command line |
+//! | `event_commands` | appending, reading and deleting events with the command line |
 //! | `released` | data, flags and settings of earlier releases |
 //! | `slow_consumers` | streams that are opened and never read |
 //!
@@ -39,6 +41,8 @@ mod backups;
 mod command_line;
 mod compaction;
 mod disk;
+mod event_commands;
+mod events;
 mod exchanges;
 mod groups;
 mod guarantees;
