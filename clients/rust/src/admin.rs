@@ -5,6 +5,7 @@ use v1::access_client::AccessClient;
 use v1::backup_client::BackupClient;
 use v1::cluster_client::ClusterClient;
 use v1::exchanges_client::ExchangesClient;
+use v1::feeds_client::FeedsClient;
 use v1::groups_client::GroupsClient;
 use v1::pub_sub_client::PubSubClient;
 use v1::queue_client::QueueClient;
@@ -93,6 +94,11 @@ calls! {
     TopicsClient IfNoEffect delete_topic(DeleteTopicRequest) -> DeleteTopicResponse;
     /// Increases the number of partitions of a topic.
     TopicsClient IfNoEffect add_partitions(AddPartitionsRequest) -> AddPartitionsResponse;
+
+    /// Creates a feed: a durable subscription that copies its records to a queue.
+    FeedsClient IfNoEffect create_feed(CreateFeedRequest) -> CreateFeedResponse;
+    /// Returns the definition and progress of a feed.
+    FeedsClient Always describe_feed(DescribeFeedRequest) -> DescribeFeedResponse;
 
     /// Creates a queue.
     QueueClient IfNoEffect create_queue(CreateQueueRequest) -> CreateQueueResponse;

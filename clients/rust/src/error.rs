@@ -26,6 +26,7 @@ pub(crate) mod code {
     pub(crate) const GROUP_EPOCH_STALE: u32 = 1109;
     pub(crate) const GROUP_NOT_ASSIGNED: u32 = 1115;
     pub(crate) const UNIT_TOO_LARGE: u32 = 1121;
+    pub(crate) const PROJECTOR_BEHIND: u32 = 1131;
 }
 
 /// An error returned by a node, or raised by the client itself.

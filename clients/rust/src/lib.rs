@@ -1,6 +1,6 @@
 //! The Rust client for Kontiki: an idempotent producer, a prefetching consumer, consumer groups,
-//! subscriptions, queue workers, exchange publishers, request/reply messaging, [`transactions`] and
-//! administration.
+//! subscriptions, queue workers, exchange publishers, request/reply messaging, [`transactions`],
+//! [`events`], lookups by key and administration.
 //!
 //! Start with [`Client`]. See `docs/clients/rust.md` for examples.
 //!
@@ -24,8 +24,10 @@ mod client;
 mod connection;
 mod consumer;
 mod error;
+pub mod events;
 mod group;
 mod isolation;
+mod lookups;
 mod metadata;
 mod options;
 mod pool;
@@ -48,6 +50,7 @@ pub use group::{Begin, GroupConsumer, GroupEvent, GroupOptions};
 pub use isolation::Isolation;
 pub use kontiki_proto::v1;
 pub use kontiki_records::Compression;
+pub use lookups::Lookups;
 pub use options::Options;
 pub use pool::{Connect, Connecting};
 pub use producer::{Acks, Delivered, Delivery, Producer, ProducerOptions};

@@ -1,7 +1,7 @@
 //! Units of work and exactly-once processing.
 //!
 //! A [`Unit`] is a list of writes that take effect together or not at all: records, messages,
-//! settlements and group offsets.
+//! events, settlements and group offsets.
 //!
 //! ```no_run
 //! # use kontiki_client::{Client, Error, NewRecord, v1};

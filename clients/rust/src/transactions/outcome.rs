@@ -14,14 +14,14 @@ pub struct Outcome {
     pub id: String,
     /// Set if an earlier unit committed the same idempotency key, to the result that it stored.
     /// This unit has then written nothing, and has not settled its messages or committed its
-    /// offsets.
+    /// offsets. Set and empty if the unit's events were stored already.
     pub duplicate: Option<Bytes>,
-    /// One entry for each record, message, settlement and offset, in the order in which they were
-    /// added. Empty for a duplicate, and if the results exceed the size limit of a response.
+    /// One entry for each record, message, append, settlement and offset, in the order in which
+    /// they were added. Empty for a duplicate, and if the results exceed a response's size limit.
     pub results: Vec<WriteResult>,
 }
 
-/// The result of one record, message, settlement or offset of a committed unit.
+/// The result of one record, message, append, settlement or offset of a committed unit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WriteResult {
@@ -43,6 +43,13 @@ pub enum WriteResult {
     Published {
         /// The number of queues that stored it; 0 if it was unroutable.
         queues: u32,
+    },
+    /// Events were appended.
+    Appended {
+        /// The position of the last event.
+        position: u64,
+        /// Each stream that was written, with the revision of its last event.
+        revisions: Vec<(String, u64)>,
     },
     /// There is no result: the write is a settlement or an offset, or its target was deleted.
     Done,
@@ -85,6 +92,12 @@ fn item_result(write: &WireResult, slot: Slot) -> Option<WriteResult> {
         WireResult::Published(published) => {
             published.results.get(index).map(|one| WriteResult::Published { queues: one.queues })
         }
+        WireResult::Appended(appended) => Some(WriteResult::Appended {
+            position: appended.position,
+            revisions: (appended.streams.iter())
+                .map(|last| (last.stream.clone(), last.revision))
+                .collect(),
+        }),
         _ => None,
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_proto::v1;
+use kontiki_proto::{codec, v1};
 use v1::partition_records::Data;
 use v1::unit_write::{self, Write};
 
@@ -31,6 +31,7 @@ pub(super) enum Item {
     Settle(String, v1::Settlement),
     /// An offset, with the id and epoch of the member that commits it.
     Offset(String, Option<(String, i32)>, unit_write::Offset),
+    Append(v1::AppendRequest),
 }
 
 /// The position of an item in the request, by which its result is found in the response.
@@ -52,6 +53,8 @@ enum Target {
     Exchange(String),
     Leases(String),
     Group(String, Option<(String, i32)>),
+    /// Appends never share a write; the number is that of the item.
+    Store(usize),
 }
 
 /// The items of one write. Only the list that matches the target is used.
@@ -62,6 +65,7 @@ struct Items {
     publications: Vec<v1::Publication>,
     settlements: Vec<v1::Settlement>,
     offsets: Vec<unit_write::Offset>,
+    append: v1::AppendRequest,
     count: usize,
     bytes: usize,
 }
@@ -106,6 +110,11 @@ impl RequestBuilder {
             }
             Item::Offset(group, member, offset) => {
                 self.reserve(Target::Group(group, member), 0).offsets.push(offset);
+            }
+            Item::Append(append) => {
+                let (target, bytes) =
+                    (Target::Store(self.slots.len()), codec::encoded_len(&append));
+                self.reserve(target, bytes).append = append;
             }
         }
         Ok(())
@@ -191,6 +200,7 @@ fn write(target: Target, items: Items) -> v1::UnitWrite {
             });
             Write::Offsets(offsets)
         }
+        Target::Store(_) => Write::Append(items.append),
     });
     wire
 }

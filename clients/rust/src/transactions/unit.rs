@@ -14,6 +14,7 @@ use super::outcome::{Outcome, Prepared};
 use super::request::{Item, RequestBuilder, Slot};
 use crate::client::RetryPolicy;
 use crate::error::code;
+use crate::events::{Append, store_name};
 use crate::producer::partitioner::{self, StickyPartitioner};
 use crate::{Client, Error, Failure, NewRecord};
 
@@ -119,6 +120,13 @@ impl Unit {
         self.push(Item::Publish(exchange.to_owned(), publication))
     }
 
+    /// Appends events to a store; an empty name selects the default store. A unit can have one
+    /// append, and cannot be prepared then. It fails with CONFLICT (code 1130) if a condition does
+    /// not hold, and is a [duplicate](Outcome::duplicate) if the events are stored already.
+    pub fn append(&mut self, store: &str, append: Append) -> &mut Self {
+        self.push(Item::Append(append.into_request(store_name(store))))
+    }
+
     /// Acknowledges a received message. The unit fails with CONFLICT if the lease has ended.
     pub fn acknowledge(&mut self, queue: &str, receipt: &str) -> &mut Self {
         self.settle(queue, receipt, Action::Acknowledge(Acknowledged { even_if_ended: false }))
@@ -167,8 +175,8 @@ impl Unit {
     /// Commits the unit, and returns when all its writes are visible.
     ///
     /// Retryable errors are retried for up to `retry_timeout_ms`. An attempt with an unknown
-    /// outcome is retried only if the unit has a [key](Self::key). If that attempt did commit, the
-    /// result is a [duplicate](Outcome::duplicate).
+    /// outcome is retried only if the unit has a [key](Self::key) or an [append](Self::append).
+    /// If that attempt did commit, the result is a [duplicate](Outcome::duplicate).
     ///
     /// # Errors
     /// Returns the node's error, which names the write that was refused. If
@@ -179,7 +187,8 @@ impl Unit {
         let (unit, slots) = self.to_request().await?;
         let mut request = v1::CommitUnitRequest::default();
         request.unit = Some(unit);
-        let policy = if self.key.is_some() { RetryPolicy::Always } else { RetryPolicy::IfNoEffect };
+        let is_idempotent = self.key.is_some() || self.store().is_some();
+        let policy = if is_idempotent { RetryPolicy::Always } else { RetryPolicy::IfNoEffect };
         let client = &self.client;
         self.check_size(codec::encoded_len(&request))?;
         let send = |channel, request| async move {
@@ -303,12 +312,21 @@ impl Unit {
         Err(Error { code: code::UNIT_TOO_LARGE, ..Error::invalid(message) })
     }
 
-    /// Returns the queue whose leader to try first, which saves a hop between nodes.
+    /// Returns the store that the unit appends to.
+    fn store(&self) -> Option<&str> {
+        self.items.iter().find_map(|item| {
+            let Item::Append(append) = item else { return None };
+            Some(append.store.as_str())
+        })
+    }
+
+    /// Returns the store or queue whose leader to try first, which saves a hop between nodes.
     fn route(&self) -> Option<&str> {
         let queue = self.items.iter().find_map(|item| match item {
             Item::Send(queue, _) | Item::Settle(queue, _) => Some(queue.as_str()),
-            Item::Produce(_) | Item::Publish(..) | Item::Offset(..) => None,
-        })?;
+            Item::Produce(_) | Item::Publish(..) | Item::Offset(..) | Item::Append(_) => None,
+        });
+        let queue = self.store().or(queue)?;
         if self.client.cache().is_stale(queue) {
             self.client.refresh_soon(&queue.into());
         }
