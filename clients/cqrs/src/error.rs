@@ -1,0 +1,64 @@
+//! The error type of this crate.
+
+/// Error codes that this crate handles. `docs/errors.md` lists all codes.
+pub(crate) mod code {
+    /// The unit was aborted, or its offset was not the expected one.
+    pub(crate) const UNIT_DROPPED: [u32; 4] = [300, 301, 302, 305];
+    pub(crate) const APPEND_CONFLICT: u32 = 1130;
+    pub(crate) const STREAM_TOMBSTONED: u32 = 1132;
+}
+
+/// The error of a repository, projector, bus or saga.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A call to the cluster failed.
+    #[error(transparent)]
+    Client(#[from] kontiki_client::Error),
+    /// Another writer changed an aggregate after it was loaded.
+    #[error("stream {stream:?} is at version {actual}, expected {expected}: load it again")]
+    Conflict {
+        /// The aggregate's stream.
+        stream: String,
+        /// The version that was loaded.
+        expected: u64,
+        /// The stored version.
+        actual: u64,
+    },
+    /// The application refused a command, query or event, for this reason.
+    #[error("{0}")]
+    Rejected(String),
+    /// A value cannot be converted to or from JSON, or is otherwise unusable.
+    #[error("{0}")]
+    Invalid(String),
+    /// A projection failed. All earlier events are committed.
+    #[error(
+        "projection failed at position {position}, in stream {stream:?}: {reason}; fix it and \
+         restart the projector, or set a dead-letter queue"
+    )]
+    EventFailed {
+        /// The event's position in the store.
+        position: u64,
+        /// The event's stream.
+        stream: String,
+        /// The projection's error.
+        reason: String,
+    },
+    /// A read model does not match its checkpoint, so projecting would corrupt it.
+    #[error("read model {name:?} {problem}: delete its topic and group, or use a new name")]
+    Inconsistent {
+        /// The name of the read model.
+        name: String,
+        /// The mismatch that was found.
+        problem: &'static str,
+    },
+}
+
+impl Error {
+    /// Whether an append failed because its stream has changed. Loading it again can help.
+    #[must_use]
+    pub fn is_conflict(&self) -> bool {
+        matches!(self, Self::Conflict { .. })
+            || matches!(self, Self::Client(error) if error.code == code::APPEND_CONFLICT)
+    }
+}

@@ -1,0 +1,93 @@
+//! Converts values to and from JSON. An enum becomes a type name and the JSON of its fields.
+
+use bytes::Bytes;
+use kontiki_client::v1;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::Error;
+
+/// Decodes an event as the variant of `E` that has the name of its type.
+///
+/// # Errors
+/// Returns [`Error::Invalid`] if there is no such variant, or the data does not match its fields.
+pub fn decode_event<E: DeserializeOwned>(event: &v1::Event) -> Result<E, Error> {
+    decode_variant(&event.r#type, &event.data).map_err(|error| {
+        Error::Invalid(format!("event {} of stream {:?}: {error}", event.revision, event.stream))
+    })
+}
+
+pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Bytes, Error> {
+    serde_json::to_vec(value).map(Bytes::from).map_err(|error| unencodable::<T>(&error))
+}
+
+/// Decodes a value; `subject` names it in the error.
+pub(crate) fn decode<T: DeserializeOwned>(subject: &str, data: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(data)
+        .map_err(|error| Error::Invalid(format!("cannot decode {subject:?}: {error}")))
+}
+
+/// Returns the name of an enum's variant, and its fields; `{}` if it has none.
+pub(crate) fn encode_variant<T: Serialize>(value: &T) -> Result<(String, Bytes), Error> {
+    let value = serde_json::to_value(value).map_err(|error| unencodable::<T>(&error))?;
+    if let Value::String(name) = value {
+        return Ok((name, Bytes::from_static(b"{}")));
+    }
+    let object = value.as_object().filter(|object| object.len() == 1);
+    let Some((name, fields)) = object.and_then(|object| object.iter().next()) else {
+        return Err(unencodable::<T>(&"expected an enum with serde's default representation"));
+    };
+    Ok((name.clone(), encode(fields)?))
+}
+
+pub(crate) fn decode_variant<T: DeserializeOwned>(name: &str, data: &[u8]) -> Result<T, Error> {
+    let quoted = encode(&name)?;
+    if matches!(data.trim_ascii(), b"{}" | b"")
+        && let Ok(unit_variant) = serde_json::from_slice(&quoted)
+    {
+        return Ok(unit_variant);
+    }
+    let parts: [&[u8]; 5] = [b"{", &quoted, b":", data, b"}"];
+    decode(name, &parts.concat())
+}
+
+fn unencodable<T>(reason: &dyn std::fmt::Display) -> Error {
+    Error::Invalid(format!("cannot encode {} as JSON: {reason}", std::any::type_name::<T>()))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::Deserialize;
+
+    use super::*;
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Event {
+        Added { amount: u64 },
+        Reset {},
+        Closed,
+    }
+
+    #[test]
+    fn a_variant_becomes_a_type_and_its_fields() {
+        for (event, name, data) in [
+            (Event::Added { amount: u64::MAX }, "Added", r#"{"amount":18446744073709551615}"#),
+            (Event::Reset {}, "Reset", "{}"),
+            (Event::Closed, "Closed", "{}"),
+        ] {
+            assert_eq!(encode_variant(&event).unwrap(), (name.to_owned(), Bytes::from(data)));
+            assert_eq!(decode_variant::<Event>(name, data.as_bytes()).unwrap(), event);
+        }
+    }
+
+    #[test]
+    fn errors_name_the_type_and_the_field() {
+        let error = |name, data: &str| {
+            decode_variant::<Event>(name, data.as_bytes()).unwrap_err().to_string()
+        };
+        assert!(error("Gone", "{}").contains("unknown variant `Gone`"));
+        assert!(error("Added", "{}").contains("missing field `amount`"));
+        assert!(encode_variant(&[1, 2]).unwrap_err().to_string().contains("expected an enum"));
+    }
+}

@@ -1,0 +1,64 @@
+//! The headers of commands, queries and replies, which the Python client shares.
+
+use bytes::Bytes;
+use kontiki_client::{Failure, Response, Verdict, v1};
+use serde::de::DeserializeOwned;
+
+use crate::{Error, json};
+
+/// Names the command or query.
+pub(crate) const TYPE: &str = "type";
+/// Identifies a command across repeats.
+pub(crate) const COMMAND_ID: &str = "command-id";
+pub(crate) const REPLY_TO: &str = "reply-to";
+/// The API's limit on the error of a reply.
+const REASON_BYTES_MAX: usize = 1_024;
+/// The API's limit on a message group.
+const GROUP_BYTES_MAX: usize = 128;
+
+pub(crate) fn header(name: &str, value: impl Into<String>) -> v1::Header {
+    v1::Header { name: name.to_owned(), value: Some(Bytes::from(value.into())) }
+}
+
+/// Returns the text of a message's first header with this name.
+pub(crate) fn text(message: &v1::IncomingMessage, name: &str) -> Option<String> {
+    let value = message.headers.iter().find(|header| header.name == name)?.value.as_ref()?;
+    Some(String::from_utf8_lossy(value).into_owned())
+}
+
+/// Decodes a command, a query, or an event that a feed has copied.
+pub(crate) fn decode<T: DeserializeOwned>(message: &v1::IncomingMessage) -> Result<T, Error> {
+    let name = text(message, TYPE).or_else(|| text(message, "kontiki.event.type"));
+    let name = name.ok_or_else(|| Error::Invalid(format!("message has no header {TYPE:?}")))?;
+    json::decode_variant(&name, &message.body)
+}
+
+/// Returns the message group for an aggregate's id. Only FIFO and fair queues use it.
+pub(crate) fn group(id: &str) -> String {
+    id[..id.floor_char_boundary(GROUP_BYTES_MAX)].to_owned()
+}
+
+/// Shortens a reason to fit a reply. Without control characters, its JSON also fits the result of
+/// an idempotency key.
+pub(crate) fn reason(text: &str) -> String {
+    text[..text.floor_char_boundary(REASON_BYTES_MAX)].replace(char::is_control, " ")
+}
+
+pub(crate) fn expects_reply(message: &v1::IncomingMessage) -> bool {
+    message.headers.iter().any(|one| one.name == REPLY_TO || one.name == "kontiki.reply-to")
+}
+
+/// Reports an error to the sender, or dead-letters the message if no reply is expected.
+pub(crate) fn refuse(message: &v1::IncomingMessage, error: &Error) -> Verdict {
+    if expects_reply(message) {
+        Verdict::Reply(Response::failed(reason(&error.to_string())))
+    } else {
+        Verdict::RejectBecause(Failure::new("invalid", error))
+    }
+}
+
+/// Returns a message to its queue, where the backoff and the limit on attempts apply.
+pub(crate) fn retry(message: &v1::IncomingMessage, error: &Error) -> Verdict {
+    tracing::warn!(id = message.message_id, %error, "processing failed; releasing the message");
+    Verdict::RetryBecause(Failure::new("unit", error))
+}

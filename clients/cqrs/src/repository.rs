@@ -1,0 +1,241 @@
+//! Loads and saves aggregates with optimistic concurrency, and keeps their snapshots.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_client::events::{Append, EventStore, Read, Selection, StreamLimits, new_event};
+use kontiki_client::transactions::{Outcome, Unit};
+use kontiki_client::v1;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::{Aggregate, Entity, Error, json};
+
+/// Maximum number of retries after conflicts. Each conflict means that another writer succeeded.
+const RETRIES_MAX: u64 = 100;
+
+/// Loads and saves the aggregates of one type. Clones are cheap.
+#[derive(Debug)]
+pub struct Repository<A> {
+    store: EventStore,
+    snapshots: Option<Arc<Snapshots<A>>>,
+}
+
+/// The functions are stored so that only aggregates with snapshots need to be serializable.
+#[derive(Debug)]
+struct Snapshots<A> {
+    interval: u64,
+    encode: fn(u64, &A) -> Result<Bytes, Error>,
+    decode: fn(&[u8]) -> Result<Snapshot<A>, Error>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Snapshot<S> {
+    version: u64,
+    state: S,
+}
+
+impl<A> Clone for Repository<A> {
+    fn clone(&self) -> Self {
+        Self { store: self.store.clone(), snapshots: self.snapshots.clone() }
+    }
+}
+
+impl<A: Aggregate> Repository<A> {
+    /// Creates a repository without snapshots.
+    #[must_use]
+    pub fn new(store: &EventStore) -> Self {
+        Self { store: store.clone(), snapshots: None }
+    }
+
+    /// Stores the state after every `interval` events, in the stream `snapshot-<stream>`, and loads
+    /// from there. A snapshot that cannot be decoded is ignored. When deleting an aggregate's
+    /// stream, delete that stream too.
+    #[must_use]
+    pub fn with_snapshots(mut self, interval: u64) -> Self
+    where
+        A: Serialize + DeserializeOwned,
+    {
+        self.snapshots = Some(Arc::new(Snapshots {
+            interval: interval.max(1),
+            encode: |version, state| json::encode(&Snapshot { version, state }),
+            decode: |data| json::decode("snapshot", data),
+        }));
+        self
+    }
+
+    /// Returns the event store.
+    #[must_use]
+    pub fn store(&self) -> &EventStore {
+        &self.store
+    }
+
+    /// Loads the current state. An aggregate that does not exist has the default state and
+    /// version 0.
+    ///
+    /// # Errors
+    /// Returns the client's error, or [`Error::Invalid`] if an event cannot be decoded.
+    pub async fn load(&self, id: &str) -> Result<Entity<A>, Error> {
+        let mut entity = Entity::new(id);
+        if let Some(Snapshot { version, state }) = self.read_snapshot(&entity.stream).await? {
+            (entity.state, entity.version, entity.snapshot_version) = (state, version, version);
+        }
+        let mut stream = self.replay(&mut entity, i64::MAX).await?;
+        let continues_snapshot = stream.status() == v1::StreamStatus::Exists
+            && (stream.truncate_before..=stream.count).contains(&entity.snapshot_version);
+        if entity.snapshot_version > 0 && !continues_snapshot {
+            entity = Entity::new(id);
+            stream = self.replay(&mut entity, i64::MAX).await?;
+        }
+        if entity.version == entity.snapshot_version {
+            // No event is visible, but deleted and expired events count towards the version.
+            entity.version = stream.count;
+        }
+        Ok(entity)
+    }
+
+    /// Loads the state at a time, in milliseconds since the Unix epoch. It uses no snapshot.
+    ///
+    /// # Errors
+    /// Same as [`Repository::load`].
+    pub async fn load_as_of(&self, id: &str, time_ms: i64) -> Result<Entity<A>, Error> {
+        let mut entity = Entity::new(id);
+        self.replay(&mut entity, time_ms).await?;
+        Ok(entity)
+    }
+
+    /// Appends the recorded events and advances the version, so that the entity can be changed and
+    /// saved again. Returns the position of the last event, or 0 if none was recorded.
+    ///
+    /// # Errors
+    /// Returns [`Error::Conflict`] if the stream is no longer at the entity's version. After any
+    /// error the entity is unchanged, and saving it again stores no event twice.
+    pub async fn save(&self, entity: &mut Entity<A>) -> Result<u64, Error> {
+        let Some(append) = entity.to_append() else { return Ok(0) };
+        let appended = self.store.append(append).await.map_err(|failure| {
+            let actual = failure.conflicts.first().and_then(|conflict| conflict.actual);
+            match actual.filter(|actual| actual.status() != v1::StreamStatus::Tombstoned) {
+                Some(actual) => Error::Conflict {
+                    stream: entity.stream.clone(),
+                    expected: entity.version,
+                    actual: actual.count,
+                },
+                None => Error::Client(failure.error),
+            }
+        })?;
+        self.advance(entity).await;
+        Ok(appended.position)
+    }
+
+    /// Loads an aggregate, passes it to `change` and saves it. After a conflict it starts over, up
+    /// to 100 times. Returns the result of [`Repository::save`].
+    ///
+    /// # Errors
+    /// Returns the error of `change`, of the load or of the last save.
+    pub async fn update<F>(&self, id: &str, mut change: F) -> Result<u64, Error>
+    where
+        F: FnMut(&mut Entity<A>) -> Result<(), Error>,
+    {
+        let mut retries = Retries::default();
+        loop {
+            let mut entity = self.load(id).await?;
+            change(&mut entity)?;
+            match self.save(&mut entity).await {
+                Ok(position) => return Ok(position),
+                Err(error) => retries.wait(error).await?,
+            }
+        }
+    }
+
+    /// Commits the recorded events together with the other writes of `unit`.
+    pub(crate) async fn commit(
+        &self,
+        mut entity: Entity<A>,
+        mut unit: Unit,
+    ) -> Result<Outcome, Error> {
+        if let Some(append) = entity.to_append() {
+            unit.append(self.store.name(), append);
+        }
+        let outcome = Box::pin(unit.commit()).await?;
+        if outcome.duplicate.is_none() && !entity.unsaved.is_empty() {
+            self.advance(&mut entity).await;
+        }
+        Ok(outcome)
+    }
+
+    /// Applies the events after the entity's version, and returns the stream's description.
+    async fn replay(
+        &self,
+        entity: &mut Entity<A>,
+        as_of_ms: i64,
+    ) -> Result<v1::StreamDescription, Error> {
+        let read = Read::new(Selection::stream(entity.stream.clone())).start(entity.version);
+        let read = if as_of_ms == i64::MAX { read } else { read.as_of_ms(as_of_ms) };
+        let (mut pages, mut stream) = (self.store.pages(read), None);
+        while let Some(page) = pages.next().await? {
+            for event in &page.events {
+                entity.state.apply(&json::decode_event(event)?);
+                entity.version = event.revision + 1;
+            }
+            stream = page.stream;
+        }
+        Ok(stream.unwrap_or_default())
+    }
+
+    /// Marks the recorded events as saved, and stores a snapshot if one is due.
+    async fn advance(&self, entity: &mut Entity<A>) {
+        entity.version = entity.next_version();
+        entity.unsaved.clear();
+        // The events are stored, so the save has succeeded. A later one repeats the snapshot.
+        if let Err(error) = Box::pin(self.write_snapshot(entity)).await {
+            tracing::warn!(stream = entity.stream, %error, "failed to store a snapshot");
+        }
+    }
+
+    async fn read_snapshot(&self, stream: &str) -> Result<Option<Snapshot<A>>, Error> {
+        let Some(snapshots) = &self.snapshots else { return Ok(None) };
+        let newest = Read::new(Selection::stream(snapshot_stream(stream))).backward().limit(1);
+        let Some(event) = self.store.read(newest).await?.events.pop() else { return Ok(None) };
+        let snapshot = (snapshots.decode)(&event.data);
+        Ok(snapshot.inspect_err(|error| tracing::warn!(stream, %error, "ignoring a snapshot")).ok())
+    }
+
+    async fn write_snapshot(&self, entity: &mut Entity<A>) -> Result<(), Error> {
+        let Some(snapshots) = &self.snapshots else { return Ok(()) };
+        if entity.version - entity.snapshot_version < snapshots.interval {
+            return Ok(());
+        }
+        let stream = snapshot_stream(&entity.stream);
+        let data = (snapshots.encode)(entity.version, &entity.state)?;
+        if entity.snapshot_version == 0 {
+            let mut limits = StreamLimits::default();
+            limits.count_max = Some(1);
+            self.store.alter_stream(&stream, limits).await?;
+        }
+        let append = Append::new().event(new_event(stream, "Snapshot", data));
+        self.store.append(append).await.map_err(|failure| failure.error)?;
+        entity.snapshot_version = entity.version;
+        Ok(())
+    }
+}
+
+fn snapshot_stream(stream: &str) -> String {
+    format!("snapshot-{stream}")
+}
+
+/// Counts the conflicts of one operation.
+#[derive(Debug, Default)]
+pub(crate) struct Retries(u64);
+
+impl Retries {
+    /// Waits before the next attempt. Returns `error` if it is no conflict, or one too many.
+    pub(crate) async fn wait(&mut self, error: Error) -> Result<(), Error> {
+        if !error.is_conflict() || self.0 == RETRIES_MAX {
+            return Err(error);
+        }
+        tokio::time::sleep(Duration::from_millis(self.0)).await;
+        self.0 += 1;
+        Ok(())
+    }
+}

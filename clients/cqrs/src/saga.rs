@@ -1,0 +1,254 @@
+//! Sagas. Each step is one unit of work: it acknowledges an input, appends to the saga's stream at
+//! the expected version, and sends commands and timeouts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use kontiki_client::events::new_id;
+use kontiki_client::{Failure, Verdict, WorkerOptions, v1};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+
+use crate::message::{self, header};
+use crate::repository::Retries;
+use crate::{Aggregate, Error, Repository, json};
+
+/// The headers of a timeout: the id of its saga, and its name.
+const SAGA_ID: &str = "saga-id";
+const TIMEOUT: &str = "saga-timeout";
+/// The API's limit on the correlation id of a reply.
+const CORRELATION_ID_BYTES_MAX: usize = 256;
+
+/// A process that spans several aggregates or services. Its state is an aggregate.
+///
+/// The steps of one saga are serialized by its version. If a reply and a timeout arrive together,
+/// one step commits, and the other is decided again in the new state, where it should do nothing.
+/// Compensation is a step like any other.
+pub trait Saga: Aggregate {
+    /// An enum of the messages that start or advance the saga, such as events from a feed.
+    type Message: DeserializeOwned + Send + Sync;
+
+    /// Returns the id of the saga that a message is for. For an event from a feed, `key` is its
+    /// stream.
+    fn id(message: &Self::Message, key: &str) -> String;
+
+    /// Decides a step. It is called again after a conflict, so it must have no other effects.
+    ///
+    /// # Errors
+    /// An error discards the step, and releases the input as failed.
+    fn react(
+        &self,
+        input: &Input<Self::Message>,
+        step: &mut Step<Self::Event>,
+    ) -> Result<(), Error>;
+}
+
+/// The cause of a saga's step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Input<M> {
+    /// A message from an input queue.
+    Message(M),
+    /// The reply to a command from [`Step::send`]. It can be lost if the handler fails just after
+    /// its commit, so set a timeout as well.
+    Reply {
+        /// The type of the command.
+        command: String,
+        /// The body of the reply, or the reason for the rejection.
+        result: Result<Bytes, String>,
+    },
+    /// The timeout with this name, from [`Step::timeout`], has elapsed.
+    Timeout(String),
+}
+
+/// The effects of one step. A step that sends anything must also record an event, because only the
+/// append detects a concurrent step.
+#[derive(Debug)]
+pub struct Step<E> {
+    id: String,
+    queues: Queues,
+    events: Vec<E>,
+    messages: Vec<(String, v1::OutgoingMessage)>,
+}
+
+#[derive(Debug, Clone)]
+struct Queues {
+    inbox: String,
+    timeouts: String,
+}
+
+impl<E> Step<E> {
+    /// Returns the id of the saga.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Records an event in the saga's stream.
+    pub fn record(&mut self, event: E) {
+        self.events.push(event);
+    }
+
+    /// Sends a command, which is a variant of an enum. Its reply arrives as [`Input::Reply`].
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if the command cannot be encoded, or its type and the saga's id
+    /// together exceed 255 bytes.
+    pub fn send(&mut self, queue: &str, command: &impl Serialize) -> Result<(), Error> {
+        let (name, body) = json::encode_variant(command)?;
+        let correlation_id = format!("{name}:{}", self.id);
+        if correlation_id.len() > CORRELATION_ID_BYTES_MAX {
+            return Err(Error::Invalid(format!(
+                "correlation id {correlation_id:?} exceeds {CORRELATION_ID_BYTES_MAX} bytes: use a \
+                 shorter saga id"
+            )));
+        }
+        let headers = vec![
+            header(message::TYPE, name),
+            header(message::COMMAND_ID, new_id()),
+            header(message::REPLY_TO, format!("queue:{}", self.queues.inbox)),
+            header("correlation-id", correlation_id),
+        ];
+        let group = message::group(&self.id);
+        let message = v1::OutgoingMessage { body, headers, group, ..Default::default() };
+        self.messages.push((queue.to_owned(), message));
+        Ok(())
+    }
+
+    /// Schedules an [`Input::Timeout`]. It cannot be cancelled: ignore it once it is obsolete.
+    pub fn timeout(&mut self, name: &str, delay: Duration) {
+        let message = v1::OutgoingMessage {
+            headers: vec![header(SAGA_ID, self.id.clone()), header(TIMEOUT, name)],
+            delay_ms: Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)),
+            ..Default::default()
+        };
+        self.messages.push((self.queues.timeouts.clone(), message));
+    }
+}
+
+/// Runs the sagas of one type. Any number of instances may run.
+#[derive(Debug)]
+pub struct SagaRunner<S> {
+    repository: Repository<S>,
+    queues: Queues,
+    inputs: Vec<String>,
+}
+
+impl<S: Saga> SagaRunner<S> {
+    /// Creates a runner. `inbox` receives replies and may receive messages; `timeouts` holds the
+    /// delayed messages. Both must be standard queues that only this type of saga uses.
+    #[must_use]
+    pub fn new(repository: &Repository<S>, inbox: &str, timeouts: &str) -> Self {
+        let queues = Queues { inbox: inbox.to_owned(), timeouts: timeouts.to_owned() };
+        let inputs = vec![inbox.to_owned(), timeouts.to_owned()];
+        Self { repository: repository.clone(), queues, inputs }
+    }
+
+    /// Also takes messages from this queue, which may be FIFO.
+    #[must_use]
+    pub fn input(mut self, queue: &str) -> Self {
+        self.inputs.push(queue.to_owned());
+        self
+    }
+
+    /// Processes inputs until `stop` becomes true or its sender is dropped. A message that cannot
+    /// be decoded is dead-lettered.
+    ///
+    /// # Errors
+    /// Same as [`Client::work`](kontiki_client::Client::work), for any of the queues.
+    pub async fn run(
+        self,
+        options: WorkerOptions,
+        stop: watch::Receiver<bool>,
+    ) -> Result<(), Error> {
+        let runner = Arc::new(self);
+        let mut workers = Vec::new();
+        for queue in runner.inputs.clone() {
+            workers.push(Arc::clone(&runner).work(queue, options.clone(), stop.clone()));
+        }
+        try_join_all(workers).await.map(|_| ())
+    }
+
+    async fn work(
+        self: Arc<Self>,
+        queue: String,
+        options: WorkerOptions,
+        stop: watch::Receiver<bool>,
+    ) -> Result<(), Error> {
+        let (client, name) = (self.repository.store().client().clone(), queue.clone());
+        let work =
+            move |message: v1::IncomingMessage| Arc::clone(&self).handle(name.clone(), message);
+        Box::pin(client.work(&queue, options, stop, work)).await?;
+        Ok(())
+    }
+
+    async fn handle(self: Arc<Self>, queue: String, message: v1::IncomingMessage) -> Verdict {
+        let (id, input) = match decode::<S>(&message) {
+            Ok(decoded) => decoded,
+            Err(error) => {
+                tracing::warn!(queue, %error, "saga input is invalid; rejecting it");
+                return Verdict::RejectBecause(Failure::new("invalid", error));
+            }
+        };
+        let mut retries = Retries::default();
+        loop {
+            // The worker's own acknowledgement has no effect after that of a unit.
+            let Err(error) = Box::pin(self.step(&id, &input, &queue, &message.receipt)).await
+            else {
+                return Verdict::Acknowledge;
+            };
+            if let Err(error) = retries.wait(error).await {
+                return message::retry(&message, &error);
+            }
+        }
+    }
+
+    async fn step(
+        &self,
+        id: &str,
+        input: &Input<S::Message>,
+        queue: &str,
+        receipt: &str,
+    ) -> Result<(), Error> {
+        let mut entity = self.repository.load(id).await?;
+        let (id, queues) = (id.to_owned(), self.queues.clone());
+        let mut step = Step { id, queues, events: Vec::new(), messages: Vec::new() };
+        entity.state().react(input, &mut step)?;
+        if step.events.is_empty() && step.messages.is_empty() {
+            return Ok(());
+        }
+        if step.events.is_empty() {
+            let stream = entity.stream();
+            let problem = format!("a step of {stream:?} sends messages without recording an event");
+            return Err(Error::Invalid(problem));
+        }
+        for event in &step.events {
+            entity.record(event)?;
+        }
+        let mut unit = self.repository.store().client().unit();
+        unit.acknowledge(queue, receipt);
+        for (target, message) in step.messages {
+            unit.send(&target, message);
+        }
+        self.repository.commit(entity, unit).await.map(|_| ())
+    }
+}
+
+/// Returns the id of a message's saga, and the input that the message stands for.
+fn decode<S: Saga>(received: &v1::IncomingMessage) -> Result<(String, Input<S::Message>), Error> {
+    let text = |name: &str| message::text(received, name);
+    if let (Some(id), Some(name)) = (text(SAGA_ID), text(TIMEOUT)) {
+        return Ok((id, Input::Timeout(name)));
+    }
+    if let Some(correlation_id) = text("kontiki.correlation-id")
+        && let Some((command, id)) = correlation_id.split_once(':')
+    {
+        let result = text("kontiki.reply-error").map_or_else(|| Ok(received.body.clone()), Err);
+        return Ok((id.to_owned(), Input::Reply { command: command.to_owned(), result }));
+    }
+    let decoded: S::Message = message::decode(received)?;
+    let key = String::from_utf8_lossy(received.key.as_deref().unwrap_or_default());
+    Ok((S::id(&decoded, &key), Input::Message(decoded)))
+}
