@@ -109,7 +109,7 @@ impl Bus {
             else {
                 break;
             };
-            tracing::debug!(queue = self.queue, error = %unknown, "no reply; repeating the request");
+            tracing::debug!(queue = self.queue, error = %unknown, "no reply; retrying");
             // A later error would hide that the first attempt may have taken effect.
             if let Ok(reply) = self.client.request(request.clone()).await {
                 result = Ok(reply);

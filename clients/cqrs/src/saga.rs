@@ -48,6 +48,7 @@ pub trait Saga: Aggregate {
 
 /// The cause of a saga's step.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Input<M> {
     /// A message from an input queue.
     Message(M),
@@ -244,6 +245,7 @@ fn decode<S: Saga>(received: &v1::IncomingMessage) -> Result<(String, Input<S::M
     }
     if let Some(correlation_id) = text("kontiki.correlation-id")
         && let Some((command, id)) = correlation_id.split_once(':')
+        && !message::expects_reply(received)
     {
         let result = text("kontiki.reply-error").map_or_else(|| Ok(received.body.clone()), Err);
         return Ok((id.to_owned(), Input::Reply { command: command.to_owned(), result }));
