@@ -10,6 +10,7 @@
 //! | `groups` | killing consumers and their coordinator |
 //! | `transactions` | units of work under node failures, restart and restore |
 //! | `events` | event stores: killing the leader, fetching, backup and restore |
+//! | `cqrs` | repositories, projectors, commands and sagas of the Rust client |
 //! | `redrives` | killing the leader during a redrive |
 //! | `requests` | request/reply with the caller and the worker on different nodes |
 //! | `node_failures` | killing, pausing and restarting nodes during writes |
@@ -40,6 +41,7 @@ mod access;
 mod backups;
 mod command_line;
 mod compaction;
+mod cqrs;
 mod disk;
 mod event_commands;
 mod events;

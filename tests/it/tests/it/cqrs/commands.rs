@@ -1,0 +1,79 @@
+//! Tests the command and query buses with their handlers.
+
+use futures_util::future::join_all;
+use kontiki_client::events::EventStore;
+use kontiki_client::{WorkerOptions, v1};
+use kontiki_cqrs::{CommandBus, Error, QueryBus, Repository, serve_commands, serve_queries};
+use kontiki_it::Cluster;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use super::account::{Account, AccountCommand, create_store, header, wait_for_acknowledged};
+
+/// Handles the queue `commands` until the result is dropped.
+pub fn spawn_handler(store: &EventStore) -> watch::Sender<bool> {
+    let (accounts, (stop, stopped)) = (Repository::<Account>::new(store), watch::channel(false));
+    tokio::spawn(async move {
+        serve_commands::<AccountCommand>(&accounts, "commands", WorkerOptions::default(), stopped)
+            .await
+    });
+    stop
+}
+
+fn change(amount: i64) -> AccountCommand {
+    AccountCommand::Change { id: "1".to_owned(), amount }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_command_gets_the_first_reply_and_has_no_effect() {
+    let cluster = Cluster::start_stable("cqrs-repeated-command").await;
+    let store = create_store(&cluster, &["commands"]).await;
+    let _handler = spawn_handler(&store);
+    let bus = CommandBus::new(store.client(), "commands").timeout(kontiki_it::wait::TIMEOUT);
+    let (deposit, withdrawal) = (change(10), change(-5));
+    let rejected = Err(Error::Rejected("insufficient funds".to_owned()));
+    assert_eq!(bus.send_with_id("early", &withdrawal).await, rejected);
+
+    for receipt in join_all((0..4).map(|_| bus.send_with_id("first", &deposit))).await {
+        let receipt = receipt.unwrap();
+        assert_eq!((receipt.version, receipt.position), (1, 1));
+    }
+    // Distinct commands conflict with each other, and each takes effect.
+    for receipt in join_all((0..8).map(|_| bus.send(&deposit))).await {
+        receipt.unwrap();
+    }
+    let repeat = bus.send_with_id("first", &deposit).await.unwrap();
+    assert_eq!((repeat.version, repeat.position), (1, 1));
+    assert_eq!(bus.send_with_id("early", &withdrawal).await, rejected);
+    let account = Repository::<Account>::new(&store).load("1").await.unwrap();
+    assert_eq!((account.version(), account.state().balance), (9, 90));
+
+    let (queue, headers) = ("commands".to_owned(), vec![header("type", "Close")]);
+    let unknown = v1::RequestRequest { queue, headers, body: "{}".into(), ..Default::default() };
+    let reply = store.client().request(unknown).await.unwrap();
+    assert!(reply.error.unwrap().contains("unknown variant `Close`"));
+    wait_for_acknowledged(store.client(), "commands", 16).await;
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Query {
+    Half { of: u64 },
+}
+
+async fn half(query: Query) -> Result<u64, Error> {
+    let Query::Half { of } = query;
+    if of.is_multiple_of(2) { Ok(of / 2) } else { Err(Error::Rejected("odd".to_owned())) }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_returns_the_result_or_error_of_its_handler() {
+    let cluster = Cluster::start_stable("cqrs-queries").await;
+    let client = create_store(&cluster, &["queries"]).await.client().clone();
+    let (bus, (_stop, stopped)) = (QueryBus::new(&client, "queries"), watch::channel(false));
+    tokio::spawn(async move {
+        serve_queries(&client, "queries", WorkerOptions::default(), stopped, half).await
+    });
+    assert_eq!(bus.ask::<u64>(&Query::Half { of: 8 }).await, Ok(4));
+    let rejected = Err(Error::Rejected("odd".to_owned()));
+    assert_eq!(bus.ask::<u64>(&Query::Half { of: 7 }).await, rejected);
+}
