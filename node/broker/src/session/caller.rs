@@ -87,11 +87,11 @@ impl Caller {
     pub(super) fn admit(&self) -> Result<(), Error> {
         // A gRPC call is authenticated when it starts, but its requests may arrive much later.
         // Check that the login is still valid.
-        if self.protocol == Protocol::Grpc && !self.client.is_current() {
+        if matches!(self.protocol, Protocol::Grpc | Protocol::Kurrent) && !self.client.is_current() {
             return Err(Error::permissions_changed());
         }
         match self.protocol {
-            Protocol::Grpc | Protocol::Http | Protocol::Sqs => {
+            Protocol::Grpc | Protocol::Http | Protocol::Sqs | Protocol::Kurrent => {
                 self.client.usage().map_or(Ok(()), |usage| usage.request())
             }
             // Kafka and AMQP clients that exceed their rate limit are delayed instead of rejected:

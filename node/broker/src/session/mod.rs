@@ -70,10 +70,13 @@ pub enum Protocol {
     Sqs,
     /// AMQP 0-9-1 and the RabbitMQ management API.
     Amqp,
+    /// KurrentDB's gRPC API.
+    Kurrent,
 }
 
 impl Protocol {
-    pub(crate) const ALL: [Self; 5] = [Self::Grpc, Self::Kafka, Self::Http, Self::Sqs, Self::Amqp];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Grpc, Self::Kafka, Self::Http, Self::Sqs, Self::Amqp, Self::Kurrent];
 
     /// Returns the protocol's name in metrics and logs.
     #[must_use]
@@ -84,6 +87,7 @@ impl Protocol {
             Self::Http => "http",
             Self::Sqs => "sqs",
             Self::Amqp => "amqp",
+            Self::Kurrent => "kurrentdb",
         }
     }
 }
@@ -112,8 +116,8 @@ impl Listener {
         match self.protocol {
             Protocol::Grpc | Protocol::Http => Some(node.client_address_at(name).to_owned()),
             Protocol::Kafka => node.kafka_address_at(name).map(str::to_owned),
-            // SQS and AMQP clients keep using their configured address.
-            Protocol::Sqs | Protocol::Amqp => None,
+            // These clients are never redirected to another node.
+            Protocol::Sqs | Protocol::Amqp | Protocol::Kurrent => None,
         }
     }
 }

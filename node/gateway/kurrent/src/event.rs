@@ -1,0 +1,87 @@
+//! Converts stored events, stream names, positions and times to and from their wire form.
+
+use kontiki_broker::events::event::{Event, NewEvent};
+use tonic::Status;
+
+use crate::error::{missing, unsupported};
+use crate::id::{self, UuidForm};
+use crate::wire;
+
+/// The streams that KurrentDB's system projections write, by prefix.
+const PROJECTED: [&str; 7] =
+    ["$ce-", "$et-", "$bc-", "$category-", "$streams", "$projections-", "$idx-"];
+
+/// Converts a stored event.
+pub(crate) fn recorded(event: Event, form: UuidForm) -> wire::RecordedEvent {
+    let NewEvent { stream, id, event_type, data, metadata, content_type, tags: _ } = event.content;
+    let property = |key: &str, value| wire::Property { key: key.to_owned(), value };
+    wire::RecordedEvent {
+        id: Some(form.encode(id::of_event(&stream, &id))),
+        stream: Some(wire::StreamName { name: stream.into() }),
+        revision: event.revision,
+        prepare_position: event.position,
+        commit_position: event.position,
+        system_metadata: vec![
+            property("type", event_type),
+            property("content-type", content_type),
+            property("created", ticks(event.time_ms).to_string()),
+        ],
+        metadata,
+        data,
+    }
+}
+
+/// Decodes the name of a stream, and refuses those that only KurrentDB's projections would fill.
+pub(crate) fn stream_name(name: Option<&wire::StreamName>) -> Result<String, Status> {
+    let name = name.filter(|it| !it.name.is_empty()).ok_or_else(|| missing("stream name"))?;
+    let name = str::from_utf8(&name.name)
+        .map_err(|_| Status::invalid_argument("the stream name is not UTF-8"))?;
+    if let Some(prefix) = PROJECTED.iter().find(|prefix| name.starts_with(**prefix)) {
+        let alternative = "read or subscribe to $all with a filter on the stream name or type";
+        return Err(unsupported(&format!("{prefix} streams"), alternative));
+    }
+    Ok(name.to_owned())
+}
+
+pub(crate) fn wire_name(stream: &str) -> wire::StreamName {
+    wire::StreamName { name: stream.to_owned().into() }
+}
+
+pub(crate) fn position(position: u64) -> wire::Position {
+    wire::Position { commit: position, prepare: position }
+}
+
+/// Converts milliseconds to the API's unit of 100 ns.
+pub(crate) fn ticks(time_ms: i64) -> i64 {
+    time_ms.saturating_mul(10_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_has_its_type_and_time_as_system_metadata() {
+        let content = NewEvent {
+            event_type: "Paid".to_owned(),
+            content_type: "application/json".to_owned(),
+            ..NewEvent::default()
+        };
+        let event = Event { content, revision: 2, position: 7, time_ms: 1_500 };
+        let got = recorded(event, UuidForm::Text);
+        assert_eq!((got.revision, got.commit_position, got.prepare_position), (2, 7, 7));
+        let pairs: Vec<_> = got.system_metadata.iter().map(|it| (&*it.key, &*it.value)).collect();
+        let expected =
+            [("type", "Paid"), ("content-type", "application/json"), ("created", "15000000")];
+        assert_eq!(pairs, expected);
+    }
+
+    #[test]
+    fn projected_streams_are_refused_by_name() {
+        let error = stream_name(Some(&wire_name("$ce-order"))).expect_err("not supported");
+        assert!(error.message().contains("$ce- streams"), "{error}");
+        assert_eq!(stream_name(Some(&wire_name("$$order"))).expect("supported"), "$$order");
+        assert!(stream_name(Some(&wire::StreamName { name: vec![0xff].into() })).is_err());
+        assert!(stream_name(Some(&wire_name(""))).is_err());
+    }
+}

@@ -1,0 +1,31 @@
+//! The KurrentDB gateway: serves one event store to the gRPC clients of KurrentDB (formerly
+//! EventStoreDB).
+//!
+//! | module | contents |
+//! |---|---|
+//! | `streams` | reads, subscriptions, appends and deletions |
+//! | `records` | appends to several streams |
+//! | `persistent` | persistent subscriptions |
+//! | `discovery` | the nodes and the methods that clients can use |
+//! | `routes`, `authentication` | the services of a listener, and the session of a call |
+//! | `event`, `id`, `link`, `filter`, `error` | conversions |
+//! | `wire` | generated code |
+
+// The broker's futures are deeply nested.
+#![recursion_limit = "256"]
+
+mod authentication;
+mod discovery;
+mod error;
+mod event;
+mod filter;
+mod gateway;
+mod id;
+mod link;
+mod persistent;
+mod records;
+mod routes;
+mod streams;
+mod wire;
+
+pub use self::routes::routes;

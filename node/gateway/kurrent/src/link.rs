@@ -1,0 +1,58 @@
+//! Resolves links: events of type `$>` whose data is `revision@stream`.
+
+use kontiki_broker::events::event::Event;
+use kontiki_broker::events::request::{Read, Source};
+use kontiki_broker::{Error, Kind, Session};
+
+/// The type of a link.
+pub(crate) const LINK_TYPE: &str = "$>";
+
+/// An event as a client receives it.
+#[derive(Debug)]
+pub(crate) struct Resolved {
+    /// The event itself, or the target of `link`. `None` if that target does not exist.
+    pub(crate) event: Option<Event>,
+    pub(crate) link: Option<Event>,
+}
+
+/// Reads the target of `event`, if it is a link and the client asked to resolve links.
+pub(crate) async fn resolve(
+    session: &Session,
+    store: &str,
+    event: Event,
+    resolves_links: bool,
+) -> Result<Resolved, Error> {
+    if !resolves_links || event.content.event_type != LINK_TYPE {
+        return Ok(Resolved { event: Some(event), link: None });
+    }
+    let Some((revision, stream)) = target(&event.content.data) else {
+        return Ok(Resolved { event: None, link: Some(event) });
+    };
+    let (source, at) = (Source::Stream(stream.to_owned()), Some(revision));
+    let read = Read { source, start: at, end: at, limit: 1, ..Read::default() };
+    let target = match Box::pin(session.read_events(store, read)).await {
+        Ok(mut page) => page.events.pop(),
+        // A link to an invalid name must not stop every reader that reaches it.
+        Err(error) if error.kind == Kind::Invalid => None,
+        Err(error) => return Err(error),
+    };
+    Ok(Resolved { event: target, link: Some(event) })
+}
+
+fn target(data: &[u8]) -> Option<(u64, &str)> {
+    let (revision, stream) = str::from_utf8(data).ok()?.split_once('@')?;
+    Some((revision.parse().ok()?, stream))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_is_a_revision_and_a_stream() {
+        assert_eq!(target(b"12@user-a@b"), Some((12, "user-a@b")));
+        for invalid in [&b""[..], b"order", b"-1@order", b"1@\xff"] {
+            assert_eq!(target(invalid), None);
+        }
+    }
+}

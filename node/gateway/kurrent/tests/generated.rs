@@ -1,0 +1,55 @@
+//! Checks that the generated code matches the `.proto` files. The code is committed so that
+//! building Kontiki does not require building the generator.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use prost::Message as _;
+
+/// If this environment variable is set, the test rewrites the code instead of comparing it.
+const WRITE: &str = "KONTIKI_WRITE_PROTO";
+
+fn file_names(directory: &Path) -> Vec<OsString> {
+    let entries = std::fs::read_dir(directory).expect("the directory exists");
+    let mut names: Vec<_> = entries.map(|entry| entry.expect("readable").file_name()).collect();
+    names.sort();
+    names
+}
+
+fn generate(sources: &Path, into: &Path) {
+    let mut compiler = protox::Compiler::new([sources]).expect("the directory exists");
+    compiler.include_imports(true);
+    compiler.open_files(file_names(sources)).expect("the .proto files are valid");
+    let descriptors = compiler.file_descriptor_set();
+    std::fs::write(into.join("kurrent.descriptors"), descriptors.encode_to_vec())
+        .expect("the output directory is writable");
+    tonic_prost_build::configure()
+        .bytes(".")
+        .build_transport(false)
+        .build_client(false)
+        .codec_path("kontiki_proto::codec::Codec")
+        .out_dir(into)
+        .compile_fds(descriptors)
+        .expect("code generation succeeds");
+}
+
+#[test]
+fn generated_code_matches_the_proto_files() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let (sources, committed) = (root.join("proto"), root.join("generated"));
+    if std::env::var_os(WRITE).is_some() {
+        generate(&sources, &committed);
+        return;
+    }
+    let fresh = tempfile::tempdir().expect("a temporary directory can be created");
+    generate(&sources, fresh.path());
+    assert_eq!(file_names(&committed), file_names(fresh.path()));
+    for file in file_names(&committed) {
+        let read = |directory: &Path| std::fs::read(directory.join(&file)).expect("it is listed");
+        assert!(
+            read(&committed) == read(fresh.path()),
+            "generated/{} is out of date: run this test with {WRITE}=1 and commit the result",
+            file.display()
+        );
+    }
+}
