@@ -121,6 +121,9 @@ pub struct SettingArgs {
     /// Listen address for the RabbitMQ management API, or off [node.management_listen]
     #[arg(long, env = "KONTIKI_MANAGEMENT_LISTEN", value_name = "HOST:PORT")]
     pub management_listen: Option<String>,
+    /// Listen address for KurrentDB clients, or off [node.kurrentdb_listen]
+    #[arg(long, env = "KONTIKI_KURRENTDB_LISTEN", value_name = "HOST:PORT")]
+    pub kurrentdb_listen: Option<String>,
     /// Listen address for other nodes [node.peer_listen]
     #[arg(long, env = "KONTIKI_PEER_LISTEN", value_name = "HOST:PORT")]
     pub peer_listen: Option<String>,
@@ -133,6 +136,9 @@ pub struct SettingArgs {
     /// Address advertised to Kafka clients [node.kafka_advertise]
     #[arg(long, env = "KONTIKI_KAFKA_ADVERTISE", value_name = "HOST:PORT")]
     pub kafka_advertise: Option<String>,
+    /// Address advertised to KurrentDB clients [node.kurrentdb_advertise]
+    #[arg(long, env = "KONTIKI_KURRENTDB_ADVERTISE", value_name = "HOST:PORT")]
+    pub kurrentdb_advertise: Option<String>,
     /// Address advertised to other nodes [node.peer_advertise]
     #[arg(long, env = "KONTIKI_PEER_ADVERTISE", value_name = "HOST:PORT")]
     pub peer_advertise: Option<String>,
@@ -180,10 +186,12 @@ impl SettingArgs {
             ("--sqs-listen", "node.sqs_listen", &self.sqs_listen),
             ("--amqp-listen", "node.amqp_listen", &self.amqp_listen),
             ("--management-listen", "node.management_listen", &self.management_listen),
+            ("--kurrentdb-listen", "node.kurrentdb_listen", &self.kurrentdb_listen),
             ("--peer-listen", "node.peer_listen", &self.peer_listen),
             ("--http-listen", "node.http_listen", &self.http_listen),
             ("--client-advertise", "node.client_advertise", &self.client_advertise),
             ("--kafka-advertise", "node.kafka_advertise", &self.kafka_advertise),
+            ("--kurrentdb-advertise", "node.kurrentdb_advertise", &self.kurrentdb_advertise),
             ("--peer-advertise", "node.peer_advertise", &self.peer_advertise),
             ("--initial-members", "node.initial_members", &self.initial_members),
             ("--join", "node.join", &self.join),

@@ -46,7 +46,7 @@ use kontiki_access::Client;
 use kontiki_cluster::Cluster;
 use kontiki_shards::memory::Memory;
 use kontiki_shards::{Error, ShutdownGuard};
-use kontiki_state::catalog::NodeSpec;
+use kontiki_state::catalog::{KURRENT_LISTENER, NodeSpec};
 use kontiki_storage::id::NodeId;
 
 use crate::broker::Broker;
@@ -116,8 +116,9 @@ impl Listener {
         match self.protocol {
             Protocol::Grpc | Protocol::Http => Some(node.client_address_at(name).to_owned()),
             Protocol::Kafka => node.kafka_address_at(name).map(str::to_owned),
-            // These clients are never redirected to another node.
-            Protocol::Sqs | Protocol::Amqp | Protocol::Kurrent => None,
+            Protocol::Kurrent => node.listeners.get(name.unwrap_or(KURRENT_LISTENER)).cloned(),
+            // SQS and AMQP clients keep using their configured address.
+            Protocol::Sqs | Protocol::Amqp => None,
         }
     }
 }

@@ -37,6 +37,10 @@ pub struct PortArgs {
     /// that is in use or --base-port is changed, each node's client port + 6]
     #[arg(long, value_name = "PORT")]
     pub management_port: Option<u16>,
+    /// KurrentDB port of the first node; each further node adds 1 [default: 2113; if that is in use
+    /// or --base-port is changed, each node's client port + 7]
+    #[arg(long, value_name = "PORT")]
+    pub kurrentdb_port: Option<u16>,
 }
 
 /// The allocated ports. Each list is in node order.
@@ -78,6 +82,8 @@ impl PortArgs {
                 self.requested_port(gateway).map(|first| allocator.require(first.into(), 1, &flag));
             gateways.push((gateway, requested.transpose()?.unwrap_or_default()));
         }
+        let port_of = |address: &str| address.rsplit_once(':')?.1.parse::<u16>().ok();
+        allocator.claimed.extend(config.listen.values().filter_map(|it| port_of(&it.address)));
         let mut notes = Vec::new();
         for ((gateway, ports), slot) in gateways.iter_mut().zip(REQUIRED_PORTS..) {
             if !ports.is_empty() || gateway.is_off(&config.node) {
@@ -110,6 +116,7 @@ impl PortArgs {
             ListenProtocol::Sqs => self.sqs_port,
             ListenProtocol::Amqp => self.amqp_port,
             ListenProtocol::Management => self.management_port,
+            ListenProtocol::Kurrentdb => self.kurrentdb_port,
         }
     }
 }

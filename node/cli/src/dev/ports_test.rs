@@ -19,10 +19,13 @@ fn gateways(flags: &[&str], taken: &[u16]) -> Vec<Vec<u16>> {
 
 #[test]
 fn only_the_default_base_port_uses_standard_gateway_ports() {
-    assert_eq!(gateways(&[], &[]), [[9092, 9093], [9324, 9325], [5672, 5673], [15672, 15673]]);
+    assert_eq!(
+        gateways(&[], &[]),
+        [[9092, 9093], [9324, 9325], [5672, 5673], [15672, 15673], [2113, 2114]]
+    );
     assert_eq!(gateways(&["--tls"], &[])[2], [5671, 5672]);
     let further = gateways(&["--base-port=2000", "--sqs-port=3000"], &[]);
-    assert_eq!(further, [[2003, 2013], [3000, 3001], [2005, 2015], [2006, 2016]]);
+    assert_eq!(further, [[2003, 2013], [3000, 3001], [2005, 2015], [2006, 2016], [2007, 2017]]);
     assert!(gateways(&["--set=node.amqp_listen=off"], &[])[2].is_empty());
 }
 
@@ -36,6 +39,7 @@ fn default_port_in_use_does_not_prevent_startup() {
     assert!(gateways(&[], &[5672, 9655])[2].is_empty());
     assert!(gateways(&["--base-port=65522"], &[])[1].is_empty());
     assert_eq!(gateways(&["--sqs-port=9092"], &[])[..2], [[9643, 9653], [9092, 9093]]);
+    assert_eq!(gateways(&["--set=listen.a.address=127.0.0.1:2113"], &[])[4], [9647, 9657]);
 }
 
 #[test]

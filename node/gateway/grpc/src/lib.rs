@@ -63,6 +63,7 @@ use tonic::Status;
 use tonic::service::Routes;
 use tonic::transport::Server;
 
+pub use self::metering::{DecodeCosts, Metered, Reservations};
 pub use self::options::Options;
 pub use self::routes::{peer_routes, routes};
 

@@ -40,13 +40,13 @@ pub mod read_options {
 pub struct StreamStart {
     #[prost(message, optional, tag = "1")]
     pub stream: ::core::option::Option<super::StreamName>,
-    #[prost(oneof = "stream_start::From", tags = "2, 3, 4")]
-    pub from: ::core::option::Option<stream_start::From>,
+    #[prost(oneof = "stream_start::Origin", tags = "2, 3, 4")]
+    pub origin: ::core::option::Option<stream_start::Origin>,
 }
 /// Nested message and enum types in `StreamStart`.
 pub mod stream_start {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum From {
+    pub enum Origin {
         #[prost(uint64, tag = "2")]
         Revision(u64),
         #[prost(message, tag = "3")]
@@ -57,13 +57,13 @@ pub mod stream_start {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreStart {
-    #[prost(oneof = "store_start::From", tags = "1, 2, 3")]
-    pub from: ::core::option::Option<store_start::From>,
+    #[prost(oneof = "store_start::Origin", tags = "1, 2, 3")]
+    pub origin: ::core::option::Option<store_start::Origin>,
 }
 /// Nested message and enum types in `StoreStart`.
 pub mod store_start {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum From {
+    pub enum Origin {
         #[prost(message, tag = "1")]
         Position(super::super::Position),
         #[prost(message, tag = "2")]

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use http::header::AUTHORIZATION;
 use kontiki_broker::{Broker, Client, Error, Listener, Session};
 use kontiki_gateway::authorization::Authorization;
 use kontiki_gateway::peer_info::PeerInfo;
@@ -52,11 +53,14 @@ impl Authenticator {
     }
 }
 
-/// A gRPC service whose calls carry a [`session`].
+/// A gRPC service whose calls carry a [`session`]. Those of a public service also carry the address
+/// that the client dialed.
 #[derive(Clone)]
 pub(crate) struct Authenticated<S> {
     pub(crate) authenticator: Arc<Authenticator>,
     pub(crate) service: S,
+    /// Whether a call without credentials is served too. It then has no session.
+    pub(crate) is_public: bool,
 }
 
 impl<S: NamedService> NamedService for Authenticated<S> {
@@ -78,15 +82,23 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let Self { authenticator, mut service } = self.clone();
+        let Self { authenticator, mut service, is_public } = self.clone();
         Box::pin(async move {
             let (mut parts, body) = request.into_parts();
             let peer = parts.extensions.get::<PeerInfo>().cloned().unwrap_or_default();
-            let authenticated = authenticator.authenticate(&parts.headers, &peer).await;
-            match authenticated {
-                Ok(session) => parts.extensions.insert(session),
-                Err(error) => return Ok(status(error).into_http()),
-            };
+            let is_anonymous = !parts.headers.contains_key(AUTHORIZATION)
+                && peer.certificate().is_none()
+                && authenticator.broker.authenticator().is_enabled();
+            if !(is_public && is_anonymous) {
+                let authenticated = authenticator.authenticate(&parts.headers, &peer).await;
+                match authenticated {
+                    Ok(session) => parts.extensions.insert(session),
+                    Err(error) => return Ok(status(error).into_http()),
+                };
+            }
+            if let Some(dialed) = parts.uri.authority().filter(|_| is_public) {
+                parts.extensions.insert(dialed.clone());
+            }
             service.call(http::Request::from_parts(parts, body)).await
         })
     }

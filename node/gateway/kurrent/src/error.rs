@@ -3,7 +3,11 @@
 
 use kontiki_broker::{Code as ErrorCode, Error, Kind};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
+use prost::Message;
+use prost_types::Any;
 use tonic::{Code, Status};
+
+use crate::wire::streams::BatchError;
 
 /// Maximum length of an error message, in bytes. Many clients limit all trailers to 8 KiB.
 const MESSAGE_BYTES_MAX: usize = 1_024;
@@ -43,6 +47,18 @@ pub(crate) fn exception(
         }
     }
     status
+}
+
+/// Encodes an error detail under the name by which clients know its type.
+pub(crate) fn detail(type_name: &str, content: &impl Message) -> Any {
+    Any { type_url: format!("type.googleapis.com/{type_name}"), value: content.encode_to_vec() }
+}
+
+/// Returns a status with a `google.rpc.Status` in its trailers.
+pub(crate) fn with_detail(code: Code, message: String, detail: Any) -> Status {
+    let message = shorten(message);
+    let details = BatchError { code: code.into(), message: message.clone(), detail: Some(detail) };
+    Status::with_details(code, message, details.encode_to_vec().into())
 }
 
 /// Returns the error for any use of a tombstoned stream.

@@ -1,6 +1,6 @@
 //! Converts stored events, stream names, positions and times to and from their wire form.
 
-use kontiki_broker::events::event::{Event, NewEvent};
+use kontiki_broker::events::event::{Event, METADATA_PREFIX, NewEvent, STREAM_BYTES_MAX};
 use tonic::Status;
 
 use crate::error::{missing, unsupported};
@@ -31,16 +31,27 @@ pub(crate) fn recorded(event: Event, form: UuidForm) -> wire::RecordedEvent {
     }
 }
 
-/// Decodes the name of a stream, and refuses those that only KurrentDB's projections would fill.
+/// Decodes and checks the name of a stream.
 pub(crate) fn stream_name(name: Option<&wire::StreamName>) -> Result<String, Status> {
     let name = name.filter(|it| !it.name.is_empty()).ok_or_else(|| missing("stream name"))?;
     let name = str::from_utf8(&name.name)
         .map_err(|_| Status::invalid_argument("the stream name is not UTF-8"))?;
+    check_stream_name(name)?;
+    Ok(name.to_owned())
+}
+
+/// Refuses the streams that only KurrentDB's projections would fill. A long name is refused here
+/// already, because it would be copied into each event of an append.
+pub(crate) fn check_stream_name(name: &str) -> Result<(), Status> {
+    if name.strip_prefix(METADATA_PREFIX).unwrap_or(name).len() > STREAM_BYTES_MAX {
+        let message = format!("the stream name is longer than {STREAM_BYTES_MAX} bytes");
+        return Err(Status::invalid_argument(message));
+    }
     if let Some(prefix) = PROJECTED.iter().find(|prefix| name.starts_with(**prefix)) {
         let alternative = "read or subscribe to $all with a filter on the stream name or type";
         return Err(unsupported(&format!("{prefix} streams"), alternative));
     }
-    Ok(name.to_owned())
+    Ok(())
 }
 
 pub(crate) fn wire_name(stream: &str) -> wire::StreamName {
@@ -83,5 +94,6 @@ mod tests {
         assert_eq!(stream_name(Some(&wire_name("$$order"))).expect("supported"), "$$order");
         assert!(stream_name(Some(&wire::StreamName { name: vec![0xff].into() })).is_err());
         assert!(stream_name(Some(&wire_name(""))).is_err());
+        assert!(check_stream_name(&"a".repeat(STREAM_BYTES_MAX + 1)).is_err());
     }
 }

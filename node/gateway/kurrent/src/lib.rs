@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `streams` | reads, subscriptions, appends and deletions |
 //! | `records` | appends to several streams |
+//! | `append` | the rules for repeated event ids, for all appends |
 //! | `persistent` | persistent subscriptions |
 //! | `discovery` | the nodes and the methods that clients can use |
 //! | `routes`, `authentication` | the services of a listener, and the session of a call |
@@ -14,6 +15,7 @@
 // The broker's futures are deeply nested.
 #![recursion_limit = "256"]
 
+mod append;
 mod authentication;
 mod discovery;
 mod error;
@@ -22,10 +24,12 @@ mod filter;
 mod gateway;
 mod id;
 mod link;
+mod options;
 mod persistent;
 mod records;
 mod routes;
 mod streams;
 mod wire;
 
+pub use self::options::Options;
 pub use self::routes::routes;

@@ -57,6 +57,7 @@ pub const SECTIONS: &[Section] = &[
     section!("sqs", "../../../gateway/sqs/src/options.rs", "Options"),
     section!("amqp", "../../../gateway/amqp/src/options.rs", "Options"),
     section!("management", "../../../gateway/management/src/options.rs", "Options"),
+    section!("kurrentdb", "../../../gateway/kurrent/src/options.rs", "Options"),
     section!("telemetry", "telemetry.rs", "TelemetryOptions"),
 ];
 

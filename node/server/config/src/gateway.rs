@@ -22,7 +22,7 @@ pub struct Gateway {
 }
 
 /// All gateways. `kontiki dev` assigns ports in this order, so add new gateways at the end.
-pub static GATEWAYS: [Gateway; 4] = [
+pub static GATEWAYS: [Gateway; 5] = [
     Gateway {
         name: "kafka",
         key: "kafka_listen",
@@ -54,6 +54,14 @@ pub static GATEWAYS: [Gateway; 4] = [
         port: 15672,
         tls_port: 15672,
         setting: |node| node.management_listen.as_deref(),
+    },
+    Gateway {
+        name: "kurrentdb",
+        key: "kurrentdb_listen",
+        protocol: ListenProtocol::Kurrentdb,
+        port: 2113,
+        tls_port: 2113,
+        setting: |node| node.kurrentdb_listen.as_deref(),
     },
 ];
 
@@ -111,8 +119,8 @@ mod tests {
             ("tls.key_file", "k"),
             ("tls.plain_text", "accepted"),
         ];
-        assert_eq!(addresses(&settings[..1]), ["a:9092", "a:9324", "a:5672", "a:15672"]);
-        assert_eq!(addresses(&settings[..3]), ["a:9092", "a:9324", "a:5671", "a:15672"]);
+        assert_eq!(addresses(&settings[..1]), ["a:9092", "a:9324", "a:5672", "a:15672", "a:2113"]);
+        assert_eq!(addresses(&settings[..3]), ["a:9092", "a:9324", "a:5671", "a:15672", "a:2113"]);
         assert_eq!(addresses(&settings)[2], "a:5672");
     }
 

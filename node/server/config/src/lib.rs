@@ -60,6 +60,8 @@ pub struct Config {
     pub amqp: kontiki_amqp::Options,
     /// The RabbitMQ management API.
     pub management: kontiki_management::Options,
+    /// The KurrentDB gateway.
+    pub kurrentdb: kontiki_kurrent::Options,
     /// Logging and tracing.
     pub telemetry: TelemetryOptions,
 }

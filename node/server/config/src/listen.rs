@@ -18,13 +18,15 @@ const RESERVED_NAMES: [&str; 3] = ["client", "peer", "http"];
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ListenOptions {
-    /// Protocol of the listener: `grpc`, `kafka`, `sqs`, `amqp` or `management`. Default `grpc`.
+    /// Protocol of the listener: `grpc`, `kafka`, `sqs`, `amqp`, `management` or `kurrentdb`.
+    /// Default `grpc`.
     pub protocol: ListenProtocol,
     /// Listen address, `host:port`.
     pub address: String,
-    /// The address, `host:port`, that this node advertises for this listener (gRPC and Kafka only).
-    /// Clients get it when they connect to the listener of the same name on any node. A node that
-    /// lacks this listener advertises its `node.client_advertise` or `node.kafka_advertise`.
+    /// The address, `host:port`, that this node advertises for this listener (gRPC, Kafka and
+    /// KurrentDB only). Clients get it when they connect to the listener of the same name on any
+    /// node. A node that lacks this listener advertises its `node.client_advertise` or
+    /// `node.kafka_advertise`.
     /// Default: `address`, with a wildcard host (0.0.0.0) replaced by the host of the peer address.
     pub advertise: Option<String>,
     /// Certificate that this listener presents instead of `tls.certificate_file`, for example one
@@ -49,6 +51,8 @@ pub enum ListenProtocol {
     Amqp,
     /// The RabbitMQ management API.
     Management,
+    /// KurrentDB's gRPC API.
+    Kurrentdb,
 }
 
 impl ListenProtocol {
@@ -57,7 +61,7 @@ impl ListenProtocol {
     #[must_use]
     pub fn purpose(self) -> ListenerKind {
         match self {
-            Self::Grpc | Self::Kafka | Self::Amqp => ListenerKind::Clients,
+            Self::Grpc | Self::Kafka | Self::Amqp | Self::Kurrentdb => ListenerKind::Clients,
             Self::Sqs | Self::Management => ListenerKind::Http,
         }
     }

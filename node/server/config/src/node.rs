@@ -27,6 +27,8 @@ pub struct NodeOptions {
     pub amqp_listen: Option<String>,
     /// Listen address for the RabbitMQ management API, like `kafka_listen`. Default: port 15672.
     pub management_listen: Option<String>,
+    /// Listen address for KurrentDB clients, like `kafka_listen`. Default: port 2113.
+    pub kurrentdb_listen: Option<String>,
     /// Listen address for other nodes, `host:port`. Default 127.0.0.1:9641.
     pub peer_listen: String,
     /// Listen address for the web console, `/metrics`, `/livez` and `/readyz`, `host:port`. Default
@@ -39,6 +41,9 @@ pub struct NodeOptions {
     /// load balancer's, because any node can serve any request. Default: `kafka_listen`; if that is
     /// a wildcard (0.0.0.0), its port on the host of `client_advertise` or of the peer address.
     pub kafka_advertise: Option<String>,
+    /// Address advertised to KurrentDB clients, `host:port`. Default: derived from
+    /// `kurrentdb_listen`, like `kafka_advertise`.
+    pub kurrentdb_advertise: Option<String>,
     /// Address advertised to other nodes, `host:port`. Default: this node's entry in
     /// `initial_members`, otherwise `peer_listen`.
     pub peer_advertise: Option<String>,
@@ -65,10 +70,12 @@ impl Default for NodeOptions {
             sqs_listen: None,
             amqp_listen: None,
             management_listen: None,
+            kurrentdb_listen: None,
             peer_listen: "127.0.0.1:9641".to_owned(),
             http_listen: "127.0.0.1:9642".to_owned(),
             client_advertise: None,
             kafka_advertise: None,
+            kurrentdb_advertise: None,
             peer_advertise: None,
             initial_members: Members::default(),
             join: Vec::new(),
@@ -93,6 +100,7 @@ impl NodeOptions {
             ("http_listen", Some(&self.http_listen)),
             ("client_advertise", self.client_advertise.as_ref()),
             ("kafka_advertise", self.kafka_advertise.as_ref()),
+            ("kurrentdb_advertise", self.kurrentdb_advertise.as_ref()),
             ("peer_advertise", self.peer_advertise.as_ref()),
         ] {
             if let Some(address) = address {
@@ -151,12 +159,21 @@ impl NodeOptions {
     /// Returns the address advertised to Kafka clients, given the Kafka listen address `listen`.
     #[must_use]
     pub fn kafka_address(&self, listen: &str) -> String {
+        self.kafka_advertise.clone().unwrap_or_else(|| self.gateway_address(listen))
+    }
+
+    /// Returns the address advertised to KurrentDB clients, given their listen address `listen`.
+    #[must_use]
+    pub fn kurrentdb_address(&self, listen: &str) -> String {
+        self.kurrentdb_advertise.clone().unwrap_or_else(|| self.gateway_address(listen))
+    }
+
+    fn gateway_address(&self, listen: &str) -> String {
         let public = self.client_advertise.as_deref().and_then(|address| split(address).ok());
-        let default = match (public, split(listen)) {
+        match (public, split(listen)) {
             (Some((host, _)), Ok((_, port))) if is_wildcard(listen) => format!("{host}:{port}"),
             (_, _) => self.routable_address(listen),
-        };
-        self.kafka_advertise.clone().unwrap_or(default)
+        }
     }
 
     /// Returns `listen` with a wildcard host (0.0.0.0) replaced by the host of the peer address.

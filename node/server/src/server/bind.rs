@@ -5,6 +5,7 @@ use kontiki_gateway::accept::{AcceptOptions, Acceptor};
 use kontiki_gateway::budget::ConnectionBudget;
 use kontiki_gateway::connections::ConnectionMetrics;
 use kontiki_gateway::tls::ListenerKind;
+use kontiki_state::catalog::{KAFKA_LISTENER, KURRENT_LISTENER};
 
 use super::descriptors::{self, DescriptorBudget};
 use crate::config::{Config, GATEWAYS, Gateway, ListenProtocol};
@@ -16,8 +17,8 @@ use crate::telemetry::Metrics;
 pub struct Listeners {
     /// Client listeners of all protocols.
     pub clients: Vec<ClientListener>,
-    /// Address of the built-in Kafka listener, if it is bound.
-    pub kafka: Option<String>,
+    /// Advertised addresses of the bound gateways that have one, by their names in the catalog.
+    pub advertised: Vec<(String, String)>,
     /// Listener for other nodes.
     pub peer: Acceptor,
     /// Listener for the console, metrics and health checks.
@@ -63,8 +64,7 @@ impl Binder {
         let (protocol, key) = (gateway.name, format!("node.{}", gateway.key));
         match self.bind(protocol, &key, &address, (&config.server.client).into()).await {
             Ok(bound) => {
-                let is_kafka = gateway.protocol == ListenProtocol::Kafka;
-                let advertised = is_kafka.then(|| config.node.kafka_address(&address));
+                let advertised = catalog_entry(gateway, config).map(|(_, address)| address);
                 tracing::info!(protocol, address, advertised, "gateway listening");
                 Ok(Some(bound))
             }
@@ -78,6 +78,20 @@ impl Binder {
             }
         }
     }
+}
+
+/// Returns the name and the advertised address of a gateway whose clients are sent to other nodes.
+fn catalog_entry(gateway: &Gateway, config: &Config) -> Option<(String, String)> {
+    let listen = gateway.address(config)?;
+    let (name, address) = match gateway.protocol {
+        ListenProtocol::Kafka => (KAFKA_LISTENER, config.node.kafka_address(&listen)),
+        ListenProtocol::Kurrentdb => (KURRENT_LISTENER, config.node.kurrentdb_address(&listen)),
+        ListenProtocol::Grpc
+        | ListenProtocol::Sqs
+        | ListenProtocol::Amqp
+        | ListenProtocol::Management => return None,
+    };
+    Some((name.to_owned(), address))
 }
 
 impl Listeners {
@@ -119,19 +133,17 @@ impl Listeners {
         // Bind explicit addresses first, so that they take precedence over default ports.
         let mut gateways = GATEWAYS.each_ref();
         gateways.sort_by_key(|gateway| gateway.explicit_address(node).is_none());
-        let mut kafka = None;
+        let mut advertised = Vec::new();
         for gateway in gateways {
             let Some(bound) = binder.gateway(gateway, config).await? else { continue };
             let protocol = gateway.protocol;
-            if protocol == ListenProtocol::Kafka {
-                kafka = gateway.address(config);
-            }
+            advertised.extend(catalog_entry(gateway, config));
             let acceptor = bound.with_security(security.default_guard(protocol.purpose()));
             clients.push(ClientListener { name: None, protocol, acceptor });
         }
         Ok(Self {
             clients,
-            kafka,
+            advertised,
             // The peer and HTTP listeners each have a separate connection limit, so that they stay
             // reachable when clients have reached theirs.
             peer: peer

@@ -13,7 +13,7 @@ use anyhow::{Context as _, anyhow};
 use kontiki_broker::cluster::IdentityError;
 use kontiki_broker::{Broker, StartError};
 use kontiki_raft::{Committer, FatalError};
-use kontiki_state::catalog::{DiskId, FeatureRange, KAFKA_LISTENER, NodeSpec};
+use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_storage::Engine;
 use kontiki_storage::error::UNREADABLE_ERRNOS;
 use kontiki_storage::files::Files;
@@ -151,7 +151,7 @@ pub async fn broker(
     config: &Config,
     storage: &Storage,
     security: &TransportSecurity,
-    kafka_listen: Option<&str>,
+    gateways: Vec<(String, String)>,
 ) -> Result<(Broker, Committer), Failure> {
     let members = config.node.initial_members.0.iter();
     let initial_members: BTreeMap<NodeId, String> =
@@ -164,7 +164,7 @@ pub async fn broker(
     let rocks = Weak::clone(&storage.rocks);
     let dial = config.server.dial.fit_round_trip(&config.raft);
     let started = Broker::start(kontiki_broker::BrokerConfig {
-        spec: spec(config, kafka_listen),
+        spec: spec(config, gateways),
         engine: Arc::clone(&storage.engine),
         payloads: Arc::clone(&storage.payloads),
         dialer: Arc::new(PeerDialer::new(dial, security.default_guard(ListenerKind::Nodes))),
@@ -182,12 +182,10 @@ pub async fn broker(
     Ok(started.await?)
 }
 
-fn spec(config: &Config, kafka_listen: Option<&str>) -> NodeSpec {
+fn spec(config: &Config, gateways: Vec<(String, String)>) -> NodeSpec {
     let node = &config.node;
     let advertised =
         |(name, listener): (&String, &ListenOptions)| (name.clone(), listener.advertised(node));
-    let kafka = kafka_listen.map(|listen| node.kafka_address(listen));
-    let kafka = kafka.map(|address| (KAFKA_LISTENER.to_owned(), address));
     NodeSpec {
         node: NodeId(node.id),
         // A placeholder id: at startup, the broker replaces it with the id of the node's data
@@ -195,7 +193,7 @@ fn spec(config: &Config, kafka_listen: Option<&str>) -> NodeSpec {
         disk: DiskId([0; 16]),
         peer_address: node.peer_address(),
         client_address: node.client_address(),
-        listeners: config.listen.iter().map(advertised).chain(kafka).collect(),
+        listeners: config.listen.iter().map(advertised).chain(gateways).collect(),
         rack: node.rack.clone(),
         labels: node.labels.clone(),
         features: FeatureRange::THIS_RELEASE,

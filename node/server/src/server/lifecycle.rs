@@ -83,7 +83,7 @@ async fn run_node(config: Arc<Config>) -> Result<(), Failure> {
     let security = preflight::run(&config)?;
     metrics.register(|registry| security.register(registry));
     let listeners = Listeners::bind(&config, &metrics, &security).await?;
-    let kafka = listeners.kafka.as_deref();
+    let gateways = listeners.advertised;
     // Dropping the set aborts these tasks.
     let mut background = JoinSet::new();
     background.spawn(security.clone().watch_certificates());
@@ -103,7 +103,7 @@ async fn run_node(config: Arc<Config>) -> Result<(), Failure> {
         () = signals.recv() => return Ok(()),
     };
     metrics.storage(Arc::clone(&storage.engine), Arc::clone(&storage.payloads));
-    let (broker, committer) = components::broker(&config, &storage, &security, kafka).await?;
+    let (broker, committer) = components::broker(&config, &storage, &security, gateways).await?;
     metrics.register(|registry| broker.register_metrics(registry));
     let committed = components::committer(committer).map_err(|error| {
         Failure::new(Exit::Failed, anyhow!("failed to start the committer thread: {error}"))
@@ -190,6 +190,11 @@ async fn serve_clients(
             let routes = kontiki_grpc::routes(broker, &config.grpc, name);
             kontiki_grpc::serve(clients, acceptor, routes, stop).await?;
         }
+        ListenProtocol::Kurrentdb => {
+            let clients = listeners::client_server(&config.server.client, &config.grpc);
+            let routes = kontiki_kurrent::routes(broker, &config.kurrentdb, &config.grpc, name);
+            kontiki_grpc::serve(clients, acceptor, routes, stop).await?;
+        }
         ListenProtocol::Kafka => {
             kontiki_kafka::serve(broker, &config.kafka, name, acceptor, stop).await;
         }
@@ -222,6 +227,7 @@ fn port(listener: &ClientListener) -> Port {
         ListenProtocol::Sqs => "sqs",
         ListenProtocol::Amqp => "amqp",
         ListenProtocol::Management => "http",
+        ListenProtocol::Kurrentdb => "kurrentdb",
     };
     Port::new(protocol, &listener.acceptor)
 }

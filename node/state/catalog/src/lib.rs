@@ -49,7 +49,9 @@ pub use self::exchange::{
     Argument, BUILT_IN_EXCHANGES, Binding, BindingId, Destination, EXCHANGE_NAME_BYTES_MAX,
     Exchange, ExchangeKind, Labels, Route,
 };
-pub use self::node::{DiskId, ENTRIES_MAX, KAFKA_LISTENER, Node, NodeSpec, TEXT_BYTES_MAX};
+pub use self::node::{
+    DiskId, ENTRIES_MAX, KAFKA_LISTENER, KURRENT_LISTENER, Node, NodeSpec, TEXT_BYTES_MAX,
+};
 pub use self::parameter::{Component, Parameter, ParameterKey, Parameters};
 pub use self::placement::Placement;
 pub use self::reply::{LostReplica, Reply};

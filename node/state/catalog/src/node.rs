@@ -68,6 +68,8 @@ pub struct Node {
 
 /// The reserved name of a node's default Kafka listener in `listeners`.
 pub const KAFKA_LISTENER: &str = "node.kafka_listen";
+/// The reserved name of a node's default KurrentDB listener in `listeners`.
+pub const KURRENT_LISTENER: &str = "node.kurrentdb_listen";
 
 /// Maximum length of an address, listener name, rack, label name or label value, in bytes.
 pub const TEXT_BYTES_MAX: usize = 255;

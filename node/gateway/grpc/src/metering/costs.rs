@@ -5,6 +5,7 @@
 //! they cover new message types automatically.
 
 use std::collections::{BTreeMap, HashMap};
+use std::iter::repeat;
 
 use kontiki_proto::DESCRIPTORS;
 use prost::Message as _;
@@ -29,7 +30,7 @@ const DEPTH_MAX: usize = 16;
 /// A table for estimating how much memory a gRPC request needs when decoded: the size of each
 /// protobuf type, and the request type of each method.
 #[derive(Debug)]
-pub(crate) struct DecodeCosts {
+pub struct DecodeCosts {
     methods: HashMap<String, Method>,
     layouts: Vec<MessageLayout>,
 }
@@ -67,13 +68,23 @@ enum Field {
 impl DecodeCosts {
     /// Computes the decoded size of each message type from the protobuf descriptors.
     pub(crate) fn new() -> Self {
-        let set = FileDescriptorSet::decode(DESCRIPTORS)
+        Self::of_packages(DESCRIPTORS, |package| package == PACKAGE)
+    }
+
+    /// Computes the table for another API, from the encoded `FileDescriptorSet` of its generator.
+    #[must_use]
+    pub fn for_api(descriptors: &[u8]) -> Self {
+        Self::of_packages(descriptors, |_| true)
+    }
+
+    fn of_packages(descriptors: &[u8], is_included: fn(&str) -> bool) -> Self {
+        let set = FileDescriptorSet::decode(descriptors)
             .expect("the descriptors are generated with the code");
-        let files = || set.file.iter().filter(|file| file.package() == PACKAGE);
+        let files = || set.file.iter().filter(|file| is_included(file.package()));
         let mut messages = Vec::new();
         for file in files() {
             for message in &file.message_type {
-                collect(&format!(".{PACKAGE}"), message, &mut messages);
+                collect(&format!(".{}", file.package()), message, &mut messages);
             }
         }
         let indexes: BTreeMap<&str, usize> =
@@ -83,9 +94,9 @@ impl DecodeCosts {
         };
         let layouts = messages.iter().map(of).collect();
         let mut methods = HashMap::new();
-        for service in files().flat_map(|file| &file.service) {
+        for (file, service) in files().flat_map(|file| repeat(file).zip(&file.service)) {
             for method in &service.method {
-                let path = format!("/{PACKAGE}.{}/{}", service.name(), method.name());
+                let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
                 let request = indexes.get(method.input_type()).copied().unwrap_or_default();
                 let streams = method.client_streaming() || method.server_streaming();
                 methods.insert(path, Method { request, streams });

@@ -22,9 +22,9 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
 
-pub(super) use self::costs::DecodeCosts;
+pub use self::costs::DecodeCosts;
 use self::request::MeteredRequest;
-pub(crate) use self::request::Reservations;
+pub use self::request::Reservations;
 use self::response::MeteredResponse;
 
 /// Memory reserved for each unary call, for its state and buffers.
@@ -54,23 +54,31 @@ const REQUEST_REPLY_METHOD: &str = "/kontiki.v1.Requests/Request";
 
 /// A service whose calls count against the memory budget.
 #[derive(Clone)]
-pub(super) struct Metered<S> {
+pub struct Metered<S> {
     service: S,
     memory: Arc<Memory>,
     costs: Arc<DecodeCosts>,
     /// Maximum request size. The inner service rejects larger requests.
     request_bytes_max: usize,
+    write_methods: &'static [&'static str],
 }
 
 impl<S> Metered<S> {
-    pub(super) fn new(
+    /// Wraps a service, which must reject requests above `request_bytes_max` itself.
+    pub fn new(
         service: S,
         memory: &Arc<Memory>,
         costs: &Arc<DecodeCosts>,
         request_bytes_max: usize,
     ) -> Self {
         let (memory, costs) = (Arc::clone(memory), Arc::clone(costs));
-        Self { service, memory, costs, request_bytes_max }
+        Self { service, memory, costs, request_bytes_max, write_methods: &WRITE_METHODS }
+    }
+
+    /// Sets the paths of the methods that store data, for a service of another API.
+    #[must_use]
+    pub fn with_write_methods(self, write_methods: &'static [&'static str]) -> Self {
+        Self { write_methods, ..self }
     }
 }
 
@@ -97,7 +105,7 @@ where
             // Unknown method: the inner service returns the error.
             return MeteredFuture::Uncounted(self.service.call(request));
         };
-        let writes = WRITE_METHODS.contains(&path);
+        let writes = self.write_methods.contains(&path);
         let releases_early = method.streams || path == REQUEST_REPLY_METHOD;
         let (bytes, purpose) = match method.streams {
             true => (STREAM_BYTES, Purpose::Open),
@@ -128,7 +136,7 @@ where
 }
 
 /// The memory reserved for a gRPC call until its response is sent or its stream ends.
-pub(super) struct CallReservation {
+pub struct CallReservation {
     memory: Arc<Memory>,
     streams: bool,
     reservations: Reservations,
@@ -136,7 +144,7 @@ pub(super) struct CallReservation {
 }
 
 /// The response future of a metered call.
-pub(super) enum MeteredFuture<F> {
+pub enum MeteredFuture<F> {
     Counted { future: F, reservation: Option<CallReservation> },
     Uncounted(F),
     Rejected(Option<http::Response<Body>>),

@@ -30,7 +30,7 @@ const SMALL_BYTES: usize = 256 << 10;
 
 /// The memory reservations of a gRPC call's unfinished requests, in arrival order.
 #[derive(Clone)]
-pub(crate) struct Reservations {
+pub struct Reservations {
     shares: Arc<Mutex<VecDeque<Share>>>,
     /// Whether each request's memory reservation is released when the next request arrives. Set if
     /// the gRPC handler does not manage the reservations itself.
@@ -44,13 +44,14 @@ impl Reservations {
 
     /// Returns the memory reservations of a gRPC call, which are stored in its request's
     /// `extensions`.
-    pub(crate) fn from_extensions(extensions: &Extensions) -> Self {
+    #[must_use]
+    pub fn from_extensions(extensions: &Extensions) -> Self {
         extensions.get::<Self>().cloned().unwrap_or_else(|| Self::new(true))
     }
 
     /// Takes the memory reserved for the stream's next request. Call this once per request, in
     /// order, and keep the result until the request completes.
-    pub(crate) fn next(&self) -> Option<Share> {
+    pub fn next(&self) -> Option<Share> {
         self.lock().pop_front()
     }
 

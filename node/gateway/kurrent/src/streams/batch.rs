@@ -1,0 +1,279 @@
+//! The `BatchAppend` call: any number of appends, each in one or more requests.
+//!
+//! The appends that arrive while others are being committed form the next round. They thus take
+//! effect in order, and share a commit.
+
+use std::collections::BTreeMap;
+
+use futures_util::StreamExt as _;
+use kontiki_broker::Session;
+use kontiki_broker::events::request::Expected;
+use kontiki_broker::memory::Share;
+use kontiki_grpc::Reservations;
+use tokio::sync::mpsc;
+use tonic::{Code, Status, Streaming};
+use uuid::Uuid;
+
+use super::target;
+use crate::append::{self, Builder, Failure, Mismatch};
+use crate::error::{detail, status, stream_deleted};
+use crate::event::wire_name;
+use crate::gateway::Gateway;
+use crate::id;
+use crate::wire::streams::{
+    BadRequest, BatchConflict, BatchError, BatchRequest, BatchResponse, ProposedEvent,
+    SizeExceeded, StreamReference, Success, batch_conflict, batch_response,
+};
+use crate::wire::{self, Empty};
+
+/// Maximum number of requests in one round.
+const ROUND_REQUESTS_MAX: usize = 512;
+/// Maximum number of appends on one call that still wait for their final request.
+const UNFINISHED_MAX: usize = 256;
+
+/// An append whose response has not been sent.
+struct Pending {
+    /// The response without its result.
+    response: BatchResponse,
+    stream: String,
+    /// An invalid append is answered after its final request too.
+    builder: Result<Builder, Failure>,
+    shares: Vec<Share>,
+}
+
+/// Serves the call until the client ends it.
+pub(super) async fn serve(
+    session: &Session,
+    gateway: &Gateway,
+    requests: Streaming<BatchRequest>,
+    reservations: Reservations,
+    responses: &mpsc::Sender<Result<BatchResponse, Status>>,
+) -> Result<(), Status> {
+    let mut rounds = requests.ready_chunks(ROUND_REQUESTS_MAX);
+    let mut unfinished = Unfinished::new(gateway.limits.message_bytes_max);
+    loop {
+        let round = tokio::select! {
+            biased;
+            () = responses.closed() => None,
+            error = session.ended() => return Err(status(error)),
+            round = rounds.next() => round,
+        };
+        let Some(round) = round else { return Ok(()) };
+        let mut finished = Vec::new();
+        for request in round {
+            finished.extend(unfinished.add(request?, reservations.next())?);
+        }
+        // An error that ends the call must not hide the results of the round's other appends.
+        let mut end = Ok(());
+        for response in perform(session, &gateway.store, finished).await {
+            match response {
+                // If the client has disconnected, the next round ends the call.
+                Ok(response) => drop(responses.send(Ok(response)).await),
+                Err(error) => end = Err(error),
+            }
+        }
+        end?;
+    }
+}
+
+/// Joins the requests of each append.
+struct Unfinished {
+    appends: BTreeMap<Uuid, Pending>,
+    bytes_max: usize,
+}
+
+impl Unfinished {
+    fn new(bytes_max: usize) -> Self {
+        Self { appends: BTreeMap::new(), bytes_max }
+    }
+
+    /// Returns the request's append if it is now complete.
+    fn add(
+        &mut self,
+        request: BatchRequest,
+        share: Option<Share>,
+    ) -> Result<Option<Pending>, Status> {
+        let id = id::decode(request.correlation_id.as_ref())?;
+        let mut pending = self.appends.remove(&id).unwrap_or_else(|| self.begin(&request));
+        pending.builder =
+            pending.builder.and_then(|it| extend(it, &pending.stream, request.events));
+        match pending.builder {
+            Ok(_) => pending.shares.extend(share),
+            Err(_) => pending.shares.clear(),
+        }
+        if request.is_final {
+            return Ok(Some(pending));
+        }
+        if self.appends.len() == UNFINISHED_MAX {
+            return Err(Status::resource_exhausted(format!(
+                "more than {UNFINISHED_MAX} appends on this call are unfinished: send their final \
+                 requests first"
+            )));
+        }
+        self.appends.insert(id, pending);
+        Ok(None)
+    }
+
+    fn begin(&self, request: &BatchRequest) -> Pending {
+        use batch_response::Expected as Echo;
+        let mut response = BatchResponse {
+            correlation_id: request.correlation_id.clone(),
+            stream: Some(wire::StreamName::default()),
+            ..BatchResponse::default()
+        };
+        let (stream, builder) = match target::decode(request.target.as_ref()) {
+            Ok((stream, expected)) => {
+                response.stream = Some(wire_name(&stream));
+                response.expected = Some(match expected {
+                    Expected::Revision(revision) => Echo::Revision(revision),
+                    Expected::NoStream => Echo::NoStream(Empty {}),
+                    Expected::Exists => Echo::Exists(Empty {}),
+                    Expected::Any | Expected::Count(_) => Echo::Any(Empty {}),
+                });
+                let mut builder = Builder::new(self.bytes_max);
+                builder.require(stream.clone(), expected);
+                (stream, Ok(builder))
+            }
+            Err(error) => (String::new(), Err(error.into())),
+        };
+        Pending { response, stream, builder, shares: Vec::new() }
+    }
+}
+
+fn extend(mut to: Builder, stream: &str, events: Vec<ProposedEvent>) -> Result<Builder, Failure> {
+    for event in events {
+        to.push(target::new_event(stream, event)?)?;
+    }
+    Ok(to)
+}
+
+/// Performs the appends of a round, and releases their memory.
+async fn perform(
+    session: &Session,
+    store: &str,
+    finished: Vec<Pending>,
+) -> Vec<Result<BatchResponse, Status>> {
+    let (mut responses, mut appends, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
+    for Pending { response, stream, builder, shares } in finished {
+        match builder {
+            Ok(builder) => {
+                appends.push(builder.finish());
+                waiting.push((response, stream, shares));
+            }
+            Err(failure) => responses.push(respond(response, Err(failure))),
+        }
+    }
+    let results = append::all(session, store, appends).await;
+    for ((response, stream, _shares), result) in waiting.into_iter().zip(results) {
+        let result = match result {
+            Ok(it) => target::succeeded(session, store, &stream, &it).await.map_err(Failure::from),
+            Err(failure) => Err(failure),
+        };
+        responses.push(respond(response, result));
+    }
+    responses
+}
+
+fn respond(
+    response: BatchResponse,
+    result: Result<Success, Failure>,
+) -> Result<BatchResponse, Status> {
+    let result = match result {
+        Ok(success) => batch_response::Result::Success(success),
+        Err(failure) => batch_response::Result::Error(error(failure)?),
+    };
+    Ok(BatchResponse { result: Some(result), ..response })
+}
+
+/// Converts the failure of one append. Fails if it should end the call instead, because clients
+/// reconnect or retry only after such a status.
+fn error(failure: Failure) -> Result<BatchError, Status> {
+    let (status, detail) = match failure {
+        Failure::Conflict(failed) => {
+            let first = failed.iter().find(|it| it.is_deleted()).or(failed.first());
+            conflict(first.ok_or_else(|| Status::internal("a conflict names no stream"))?)
+        }
+        Failure::TooLarge { message, bytes_max, .. } => {
+            let limit = SizeExceeded { bytes_max: u32::try_from(bytes_max).unwrap_or(u32::MAX) };
+            let detail = detail("event_store.client.MaximumAppendSizeExceeded", &limit);
+            (Status::invalid_argument(message), detail)
+        }
+        Failure::Other(status) if status.code() == Code::PermissionDenied => {
+            (status, detail("event_store.client.AccessDenied", &Empty {}))
+        }
+        Failure::Other(status) => {
+            let refusals = [Code::InvalidArgument, Code::FailedPrecondition, Code::Unimplemented];
+            if !refusals.contains(&status.code()) {
+                return Err(status);
+            }
+            let request = BadRequest { message: status.message().to_owned() };
+            (status, detail("event_store.client.BadRequest", &request))
+        }
+    };
+    let (code, message) = (status.code().into(), status.message().to_owned());
+    Ok(BatchError { code, message, detail: Some(detail) })
+}
+
+fn conflict(mismatch: &Mismatch) -> (Status, prost_types::Any) {
+    use batch_conflict::{Actual, Expected as Wanted};
+    if mismatch.is_deleted() {
+        let reference = StreamReference { stream: Some(wire_name(&mismatch.stream)) };
+        let detail = detail("event_store.client.StreamDeleted", &reference);
+        return (stream_deleted(&mismatch.stream), detail);
+    }
+    let actual =
+        mismatch.last_revision().map_or(Actual::ActualNoStream(Empty {}), Actual::ActualRevision);
+    let expected = match mismatch.expected {
+        Expected::Revision(revision) => Wanted::Revision(revision),
+        Expected::NoStream => Wanted::NoStream(Empty {}),
+        Expected::Exists => Wanted::Exists(Empty {}),
+        Expected::Any | Expected::Count(_) => Wanted::Any(Empty {}),
+    };
+    let conflict = BatchConflict { actual: Some(actual), expected: Some(expected) };
+    let status = Status::already_exists("the stream does not have the expected revision");
+    (status, detail("event_store.client.WrongExpectedVersion", &conflict))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::UuidForm;
+    use crate::wire::streams::{Target, target::Expected as Wanted};
+
+    fn request(id: u128, stream: Option<&str>, is_final: bool) -> BatchRequest {
+        let id = Some(UuidForm::Text.encode(Uuid::from_u128(id)));
+        let property = |key: &str| wire::Property { key: key.to_owned(), value: "x".to_owned() };
+        let system_metadata = vec![property("type"), property("content-type")];
+        let event = ProposedEvent { id: id.clone(), system_metadata, ..ProposedEvent::default() };
+        let expected = Some(Wanted::Any(Empty {}));
+        let target = stream.map(|stream| Target { stream: Some(wire_name(stream)), expected });
+        BatchRequest { correlation_id: id, target, events: vec![event], is_final }
+    }
+
+    #[test]
+    fn interleaved_requests_are_joined_by_their_correlation_id() {
+        let mut unfinished = Unfinished::new(1 << 20);
+        let mut add = |request| unfinished.add(request, None).expect("the call continues");
+        assert!(add(request(1, Some("a"), false)).is_none());
+        assert!(add(request(2, Some("$ce-b"), false)).is_none());
+        let first = add(request(1, None, true)).expect("complete").builder.expect("valid").finish();
+        let streams: Vec<_> = first.events.iter().map(|event| &event.stream).collect();
+        assert_eq!(streams, ["a", "a"]);
+        let second = add(request(2, None, true)).expect("complete").builder.expect_err("refused");
+        let second = error(second).expect("the call continues");
+        assert!(second.message.contains("$ce- streams"), "{second:?}");
+    }
+
+    #[test]
+    fn unfinished_appends_are_limited() {
+        let mut unfinished = Unfinished::new(1 << 20);
+        let accepted =
+            (0..1_000).filter(|id| unfinished.add(request(*id, None, false), None).is_ok());
+        assert_eq!(accepted.count(), UNFINISHED_MAX);
+    }
+
+    #[test]
+    fn an_unavailable_store_ends_the_call() {
+        assert!(error(Status::unavailable("no leader").into()).is_err());
+    }
+}

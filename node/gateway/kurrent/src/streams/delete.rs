@@ -1,0 +1,61 @@
+//! The `Delete` and `Tombstone` calls.
+
+use kontiki_broker::Session;
+use kontiki_broker::events::request::{Append, AppendOutcome, Expected, StreamRow};
+use tonic::{Code, Status};
+
+use super::target;
+use crate::append::Mismatch;
+use crate::error::{exception, status, stream_deleted};
+use crate::event::position;
+use crate::wire::streams::{DeleteRequest, DeleteResponse};
+
+pub(super) async fn serve(
+    session: &Session,
+    store: &str,
+    request: DeleteRequest,
+    is_permanent: bool,
+) -> Result<DeleteResponse, Status> {
+    let (stream, expected) = target::decode(request.target.as_ref())?;
+    // KurrentDB refuses to soft-delete a stream that never existed, whatever is expected.
+    let accepts_missing = matches!(expected, Expected::Any | Expected::NoStream);
+    if !is_permanent && accepts_missing && never_existed(session, store, &stream).await? {
+        return Err(refusal(&Mismatch { stream, expected, actual: StreamRow::default() }));
+    }
+    match session.delete_stream(store, &stream, expected, is_permanent).await.map_err(status)? {
+        AppendOutcome::Appended(appended) => {
+            Ok(DeleteResponse { position: Some(position(appended.position)) })
+        }
+        AppendOutcome::Conflict(failed) => {
+            Err(Mismatch::all(failed).first().map_or_else(|| stream_deleted(&stream), refusal))
+        }
+    }
+}
+
+/// Asks with an append without events, which needs the same right as the deletion.
+async fn never_existed(session: &Session, store: &str, stream: &str) -> Result<bool, Status> {
+    let conditions = vec![(stream.to_owned(), Expected::Count(0))];
+    let check = Append { conditions, ..Append::default() };
+    let outcome = session.append_events(store, vec![check]).await.map_err(status)?.pop();
+    Ok(matches!(outcome.transpose().map_err(status)?, Some(AppendOutcome::Appended(_))))
+}
+
+fn refusal(mismatch: &Mismatch) -> Status {
+    let stream = &mismatch.stream;
+    if mismatch.is_deleted() {
+        return stream_deleted(stream);
+    }
+    let expected = mismatch.expected_number().to_string();
+    let actual = mismatch.actual_number().to_string();
+    // Clients search the message for the first word and for the actual version.
+    let message = format!(
+        "WrongExpectedVersion: Expected version: {expected}, Actual version: {actual}, in stream \
+         {stream:?}"
+    );
+    let trailers = [
+        ("stream-name", stream.as_str()),
+        ("expected-version", expected.as_str()),
+        ("actual-version", actual.as_str()),
+    ];
+    exception(Code::FailedPrecondition, "wrong-expected-version", message, &trailers)
+}

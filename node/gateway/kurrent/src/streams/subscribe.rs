@@ -1,0 +1,138 @@
+//! Catch-up subscriptions: the events after a start, first stored ones and then new ones.
+
+use std::time::Duration;
+
+use kontiki_broker::events::request::{Poll, Polled, StreamStatus};
+use tonic::Status;
+use uuid::Uuid;
+
+use super::output::{Output, PAGE_EVENTS};
+use super::read::{Origin, Selection};
+use crate::error::{status, stream_deleted};
+use crate::event::position;
+use crate::wire::streams::read_response::Content;
+use crate::wire::streams::{CaughtUp, Checkpoint, Confirmation};
+
+/// The time that one poll waits for new events.
+const WAIT: Duration = Duration::from_secs(10);
+
+/// Serves a subscription until it fails.
+pub(super) async fn serve(output: &Output, selection: Selection, id: Uuid) -> Result<(), Status> {
+    if selection.is_backward {
+        return Err(Status::invalid_argument("a subscription cannot read backward"));
+    }
+    output.session.open_event_subscription(output.store()).map_err(status)?;
+    let start = match selection.origin {
+        Origin::Start => Some(0),
+        Origin::At(cursor) => Some(cursor + 1),
+        Origin::End => None,
+    };
+    // Find the end before confirming, so that no event appended after the confirmation is missed.
+    let mut polled = poll(output, &selection, start, Duration::ZERO).await?;
+    output.send(Content::Confirmation(Confirmation { subscription_id: id.to_string() })).await?;
+    let mut progress = Progress::new(start.unwrap_or(polled.next), selection.checkpoint_interval);
+    loop {
+        let step = progress.advance(&polled);
+        let last = polled.next.checked_sub(1);
+        output.send_events(polled.events).await?;
+        let time = Some(timestamp(output.session.wall_ms()));
+        if let Some(at) = step.checkpoint {
+            output.send(Content::Checkpoint(Checkpoint { commit: at, prepare: at, time })).await?;
+        }
+        if step.has_caught_up {
+            let is_stream = selection.stream.is_some();
+            let revision = last.filter(|_| is_stream).map(u64::cast_signed);
+            let position = last.filter(|_| !is_stream).map(position);
+            output.send(Content::CaughtUp(CaughtUp { time, revision, position })).await?;
+        }
+        let wait = if progress.is_live { WAIT } else { Duration::ZERO };
+        polled = poll(output, &selection, Some(progress.next), wait).await?;
+    }
+}
+
+async fn poll(
+    output: &Output,
+    selection: &Selection,
+    start: Option<u64>,
+    wait: Duration,
+) -> Result<Polled, Status> {
+    let (source, filter) = (selection.source(), selection.filter.clone());
+    let poll = Poll { source, filter, start, limit: PAGE_EVENTS, wait };
+    let polled = output.session.poll_events(output.store(), poll).await.map_err(status)?;
+    match (&selection.stream, polled.stream.map(|row| row.status)) {
+        (Some(stream), Some(StreamStatus::Tombstoned)) => Err(stream_deleted(stream)),
+        (_, _) => Ok(polled),
+    }
+}
+
+fn timestamp(time_ms: i64) -> prost_types::Timestamp {
+    let nanos = i32::try_from(time_ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0);
+    prost_types::Timestamp { seconds: time_ms.div_euclid(1_000), nanos }
+}
+
+/// Decides when a subscription reports its progress.
+struct Progress {
+    /// The first cursor that has not been examined.
+    next: u64,
+    /// The position of the last checkpoint, or else the one before the start.
+    checkpoint: u64,
+    checkpoint_interval: Option<u64>,
+    is_live: bool,
+}
+
+/// The responses that follow the events of a poll.
+#[derive(Debug, PartialEq, Eq)]
+struct Step {
+    checkpoint: Option<u64>,
+    has_caught_up: bool,
+}
+
+impl Progress {
+    fn new(next: u64, checkpoint_interval: Option<u64>) -> Self {
+        Self { next, checkpoint: next.saturating_sub(1), checkpoint_interval, is_live: false }
+    }
+
+    fn advance(&mut self, polled: &Polled) -> Step {
+        let is_idle = polled.next == self.next;
+        let has_caught_up = !self.is_live && polled.is_caught_up;
+        (self.next, self.is_live) = (polled.next, self.is_live || has_caught_up);
+        // A client resumes after its checkpoint, so it must be the position of an examined event.
+        let examined = self.next.saturating_sub(1);
+        let unreported = examined.saturating_sub(self.checkpoint);
+        let is_due = self.checkpoint_interval.is_some_and(|interval| {
+            unreported >= interval || (unreported > 0 && (is_idle || has_caught_up))
+        });
+        if is_due {
+            self.checkpoint = examined;
+        }
+        Step { checkpoint: is_due.then_some(examined), has_caught_up }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn advance(progress: &mut Progress, next: u64, is_caught_up: bool) -> (Option<u64>, bool) {
+        let step = progress.advance(&Polled { next, is_caught_up, ..Polled::default() });
+        (step.checkpoint, step.has_caught_up)
+    }
+
+    #[test]
+    fn checkpoints_name_examined_events_although_none_matches() {
+        let mut progress = Progress::new(0, Some(10));
+        assert_eq!(advance(&mut progress, 10, false), (None, false));
+        assert_eq!(advance(&mut progress, 11, false), (Some(10), false));
+        assert_eq!(advance(&mut progress, 13, true), (Some(12), true));
+        assert_eq!(advance(&mut progress, 14, true), (None, false));
+        assert_eq!(advance(&mut progress, 14, true), (Some(13), false), "the store is idle");
+        assert_eq!(advance(&mut progress, 14, true), (None, false));
+    }
+
+    #[test]
+    fn there_is_no_checkpoint_without_a_filter_or_before_the_first_event() {
+        assert_eq!(advance(&mut Progress::new(0, None), 1_000, true), (None, true));
+        assert_eq!(advance(&mut Progress::new(0, Some(1)), 1, true), (None, true));
+        assert_eq!(advance(&mut Progress::new(500, Some(1)), 500, true), (None, true));
+    }
+}
