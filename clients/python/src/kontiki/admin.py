@@ -1,0 +1,126 @@
+"""Creates, describes and deletes topics and queues."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from google.protobuf.message import Message as Request
+
+from kontiki._connection import Connection, R
+from kontiki.errors import NotFoundError
+from kontiki.v1 import queue_pb2, topics_pb2
+
+Settings = Mapping[str, str | int | float | bool]
+
+
+@dataclass(frozen=True)
+class PartitionInfo:
+    """The offsets of a partition. They are None if its leader did not respond."""
+
+    partition: int
+    start_offset: int | None
+    end_offset: int | None
+
+
+@dataclass(frozen=True)
+class TopicInfo:
+    """A topic's settings and partitions. A topic that is created again gets a new `id`."""
+
+    name: str
+    id: int
+    settings: dict[str, str]
+    partitions: tuple[PartitionInfo, ...]
+
+
+@dataclass(frozen=True)
+class QueueInfo:
+    """A queue's settings, and its numbers of messages and consumers."""
+
+    name: str
+    id: int
+    settings: dict[str, str]
+    available: int
+    leased: int
+    scheduled: int
+    consumers: int
+
+
+class AdminCalls:
+    """The part of `Client` that manages topics and queues."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+
+    def create_topic(
+        self,
+        name: str,
+        *,
+        partitions: int = 1,
+        settings: Settings | None = None,
+        exist_ok: bool = False,
+    ) -> None:
+        """Creates a topic. `exist_ok` accepts an existing one with as many partitions."""
+        request = topics_pb2.CreateTopicRequest(
+            topic=name, partitions=partitions, settings=_encode(settings), if_not_exists=exist_ok
+        )
+        self._connection.call(
+            "Topics/CreateTopic", request, topics_pb2.CreateTopicResponse, idempotent=exist_ok
+        )
+        self._connection.forget_topic(name)
+
+    def describe_topic(self, name: str) -> TopicInfo:
+        """Returns a topic's settings and offsets."""
+        request = topics_pb2.DescribeTopicRequest(topic=name)
+        topic = self._connection.call(
+            "Topics/DescribeTopic", request, topics_pb2.DescribeTopicResponse, idempotent=True
+        )
+        partitions = tuple(
+            PartitionInfo(p.info.partition, p.log_start_offset, p.high_watermark)
+            if p.known
+            else PartitionInfo(p.info.partition, None, None)
+            for p in topic.partitions
+        )
+        return TopicInfo(topic.topic, topic.topic_id, dict(topic.settings), partitions)
+
+    def delete_topic(self, name: str, *, missing_ok: bool = False) -> None:
+        """Deletes a topic and its records."""
+        request = topics_pb2.DeleteTopicRequest(topic=name)
+        self._delete("Topics/DeleteTopic", request, topics_pb2.DeleteTopicResponse, missing_ok)
+        self._connection.forget_topic(name)
+
+    def create_queue(
+        self, name: str, *, settings: Settings | None = None, exist_ok: bool = False
+    ) -> None:
+        """Creates a queue. `exist_ok` accepts an existing one with the same settings."""
+        request = queue_pb2.CreateQueueRequest(
+            queue=name, settings=_encode(settings), if_not_exists=exist_ok
+        )
+        self._connection.call(
+            "Queue/CreateQueue", request, queue_pb2.CreateQueueResponse, idempotent=exist_ok
+        )
+
+    def describe_queue(self, name: str) -> QueueInfo:
+        """Returns a queue's settings and counts."""
+        request = queue_pb2.DescribeQueueRequest(queue=name)
+        q = self._connection.call(
+            "Queue/DescribeQueue", request, queue_pb2.DescribeQueueResponse, idempotent=True
+        )
+        return QueueInfo(
+            q.queue, q.queue_id, dict(q.settings), q.available, q.leased, q.scheduled, q.consumers
+        )
+
+    def delete_queue(self, name: str, *, missing_ok: bool = False) -> None:
+        """Deletes a queue and its messages."""
+        request = queue_pb2.DeleteQueueRequest(queue=name)
+        self._delete("Queue/DeleteQueue", request, queue_pb2.DeleteQueueResponse, missing_ok)
+
+    def _delete(self, method: str, request: Request, response: type[R], missing_ok: bool) -> None:
+        try:
+            self._connection.call(method, request, response, idempotent=missing_ok)
+        except NotFoundError:
+            if not missing_ok:
+                raise
+
+
+def _encode(settings: Settings | None) -> dict[str, str]:
+    items = (settings or {}).items()
+    return {name: str(v).lower() if isinstance(v, bool) else str(v) for name, v in items}

@@ -1,0 +1,79 @@
+"""The entry point of the package."""
+
+import os
+import re
+from collections.abc import Sequence
+
+from kontiki._connection import Connection
+from kontiki._queues import QueueCalls
+from kontiki.admin import AdminCalls
+from kontiki.errors import InvalidError
+from kontiki.security import Security
+from kontiki.transactions import TransactionCalls
+
+
+class Client(AdminCalls, QueueCalls, TransactionCalls):
+    """A connection to a cluster. Thread-safe; create one for each process, after any `fork`.
+
+    Args:
+        bootstrap: Addresses of nodes, as "host:port", in a list or separated by commas. The other
+            nodes are discovered. Default: `KONTIKI_BOOTSTRAP`, or else 127.0.0.1:9640.
+        security: TLS settings and credentials. Default: `Security.from_environment()`.
+        timeout: Seconds for which a call is retried, across all nodes.
+        attempt_timeout: Seconds after which one attempt of a call is abandoned.
+        connect_timeout: Seconds within which a node must respond to a new connection or a ping.
+    """
+
+    def __init__(
+        self,
+        bootstrap: str | Sequence[str] | None = None,
+        *,
+        security: Security | None = None,
+        timeout: float = 60.0,
+        attempt_timeout: float = 30.0,
+        connect_timeout: float = 3.0,
+    ) -> None:
+        if not all(0 < t <= 86_400 for t in (timeout, attempt_timeout, connect_timeout)):
+            raise InvalidError("timeouts must be above 0 and at most 86,400 seconds")
+        self._bootstrap = _addresses(bootstrap)
+        self._connection = Connection(
+            self._bootstrap,
+            security or Security.from_environment(),
+            timeout=timeout,
+            attempt_timeout=attempt_timeout,
+            connect_timeout=connect_timeout,
+        )
+
+    def __repr__(self) -> str:
+        return f"Client({','.join(self._bootstrap)!r})"
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    @property
+    def connection(self) -> Connection:
+        """The transport, whose `call` reaches any unary method of `kontiki.v1` with failover."""
+        return self._connection
+
+    def close(self) -> None:
+        """Cancels all open calls. Close producers, consumers and workers first."""
+        self._connection.close()
+
+
+def _addresses(bootstrap: str | Sequence[str] | None) -> list[str]:
+    if bootstrap is None:
+        bootstrap = os.environ.get("KONTIKI_BOOTSTRAP") or "127.0.0.1:9640"
+    parts = bootstrap.split(",") if isinstance(bootstrap, str) else bootstrap
+    addresses = [part.strip() for part in parts]
+    if not addresses:
+        raise InvalidError("bootstrap is empty: give the address of at least one node")
+    for address in addresses:
+        match = re.fullmatch(r"(?:[\w.-]+|\[[\w:.%]+\]):([0-9]{1,5})", address)
+        if match is None or not 0 < int(match[1]) < 65536:
+            # A URL may contain a password.
+            shown = address.rpartition("@")[2]
+            raise InvalidError(f"bootstrap address {shown!r} is not of the form host:port")
+    return addresses

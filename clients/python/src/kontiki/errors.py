@@ -1,0 +1,128 @@
+"""The exceptions of the client: one class for each error kind, and subclasses for some codes."""
+
+from kontiki.v1 import errors_pb2 as pb
+
+_STALE_LEADER_EPOCH = 108
+
+
+class KontikiError(Exception):
+    """An error that a node returned, or that the client raised itself.
+
+    Attributes:
+        code: The stable number from docs/errors.md, or 0 if the error has only a kind.
+        retry_after: The delay that the node suggests before a retry, in seconds, or 0.
+        outcome_unknown: Whether this or an earlier attempt of the request may have taken effect.
+    """
+
+    _retryable = False
+
+    def __init__(self, message: str, code: int = 0, retry_after: float = 0.0) -> None:
+        super().__init__(message)
+        self.code = code
+        self.retry_after = retry_after
+        self.outcome_unknown = isinstance(self, UnknownOutcomeError)
+
+    @property
+    def is_retryable(self) -> bool:
+        """Whether the same request may succeed later. Check `outcome_unknown` before a retry."""
+        return self._retryable or self.code == _STALE_LEADER_EPOCH
+
+
+class InvalidError(KontikiError, ValueError):
+    """The request violates a rule or limit."""
+
+
+class NotFoundError(KontikiError):
+    """The topic, queue or other resource does not exist."""
+
+
+class OffsetOutOfRangeError(NotFoundError):
+    """The offset is below the start of the log or above its end."""
+
+
+class ExistsError(KontikiError):
+    """The resource to create already exists."""
+
+
+class DeniedError(KontikiError):
+    """The caller lacks a permission."""
+
+
+class UnauthenticatedError(DeniedError):
+    """The credentials are missing or wrong."""
+
+
+class FencedError(KontikiError):
+    """A newer producer or group member has replaced this one."""
+
+
+class ConflictError(KontikiError):
+    """The request conflicts with the current state."""
+
+
+class LeaseEndedError(ConflictError):
+    """The message was already settled, or its lease has expired."""
+
+
+class OffsetChangedError(ConflictError):
+    """The group's committed offset is not the one that the unit of work expects."""
+
+
+class ThrottledError(KontikiError):
+    """A limit is temporarily exceeded. The request had no effect."""
+
+    _retryable = True
+
+
+class UnavailableError(KontikiError):
+    """No node could serve the request. It had no effect."""
+
+    _retryable = True
+
+
+class UnknownOutcomeError(KontikiError):
+    """The request may or may not have taken effect."""
+
+    _retryable = True
+
+
+class InternalError(KontikiError):
+    """A node has encountered a bug or corrupt data."""
+
+
+class ClosedError(KontikiError):
+    """The client, producer or consumer is closed."""
+
+
+class RequestFailedError(KontikiError):
+    """The responder replied to a request with an error."""
+
+
+_BY_KIND: dict[int, type[KontikiError]] = {
+    pb.ERROR_KIND_INVALID: InvalidError,
+    pb.ERROR_KIND_NOT_FOUND: NotFoundError,
+    pb.ERROR_KIND_EXISTS: ExistsError,
+    pb.ERROR_KIND_DENIED: DeniedError,
+    pb.ERROR_KIND_FENCED: FencedError,
+    pb.ERROR_KIND_CONFLICT: ConflictError,
+    pb.ERROR_KIND_NOT_LEADER: UnavailableError,
+    pb.ERROR_KIND_THROTTLED: ThrottledError,
+    pb.ERROR_KIND_UNAVAILABLE: UnavailableError,
+    pb.ERROR_KIND_INTERNAL: InternalError,
+}
+_BY_CODE: dict[int, type[KontikiError]] = {
+    110: OffsetOutOfRangeError,
+    304: LeaseEndedError,
+    305: OffsetChangedError,
+    1012: OffsetOutOfRangeError,
+    1019: LeaseEndedError,
+    1070: UnauthenticatedError,
+}
+
+
+def from_proto(error: pb.Error) -> KontikiError:
+    """Converts an error of the gRPC API. An unrecognized kind leaves the outcome unknown."""
+    kind = _BY_KIND.get(error.kind, UnknownOutcomeError)
+    specific = _BY_CODE.get(error.code, kind)
+    chosen = specific if issubclass(specific, kind) else kind
+    return chosen(error.message, error.code, error.retry_after_ms / 1000)

@@ -1,0 +1,106 @@
+"""Decides and inspects units of work, and reads the offsets that they commit."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from kontiki._connection import Connection
+from kontiki.errors import UnavailableError
+from kontiki.unit import Unit
+from kontiki.v1 import groups_pb2
+from kontiki.v1 import transactions_pb2 as pb
+
+_PARTITIONS_PER_CALL = 1024
+
+
+@dataclass(frozen=True)
+class KeyInfo:
+    """An idempotency key. Unless it is `committed`, its unit may still be aborted."""
+
+    transaction_id: str
+    committed: bool
+    result: bytes
+    expires_ms: int
+
+
+@dataclass(frozen=True)
+class TransactionInfo:
+    """An unfinished transaction. `state` is "open", "prepared", "committing" or "aborting"."""
+
+    transaction_id: str
+    name: str
+    state: str
+    started_ms: int
+
+
+class TransactionCalls:
+    """The part of `Client` that handles units of work."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+
+    def unit(self, *, timeout: float = 10.0) -> Unit:
+        """Returns an empty unit of work. An attempt is aborted after `timeout` seconds."""
+        return Unit(self._connection, timeout)
+
+    def decide(self, transaction_id: str, *, commit: bool) -> None:
+        """Commits a prepared unit, or aborts an undecided one. Repeating a decision succeeds."""
+        decision = pb.TRANSACTION_DECISION_COMMIT if commit else pb.TRANSACTION_DECISION_ABORT
+        request = pb.DecideTransactionRequest(transaction_id=transaction_id, decision=decision)
+        self._connection.call(
+            "Transactions/Decide", request, pb.DecideTransactionResponse, idempotent=True
+        )
+
+    def describe_key(self, key: str) -> KeyInfo | None:
+        """Describes an idempotency key. Returns None if no unit holds it."""
+        request = pb.DescribeTransactionRequest(key=key)
+        response = self._connection.call(
+            "Transactions/Describe", request, pb.DescribeTransactionResponse, idempotent=True
+        )
+        if not response.HasField("key"):
+            return None
+        found = response.key
+        return KeyInfo(found.transaction_id, found.committed, found.result, found.expires_ms)
+
+    def list_transactions(self, prefix: str = "") -> list[TransactionInfo]:
+        """Returns the unfinished transactions whose key starts with `prefix`."""
+        request = pb.ListTransactionsRequest(prefix=prefix)
+        found: list[TransactionInfo] = []
+        while True:
+            page = self._connection.call(
+                "Transactions/List", request, pb.ListTransactionsResponse, idempotent=True
+            )
+            for one in page.transactions:
+                state = pb.TransactionState.Name(one.state).removeprefix("TRANSACTION_STATE_")
+                found.append(
+                    TransactionInfo(one.transaction_id, one.name, state.lower(), one.started_ms)
+                )
+            if not (page.more and page.transactions):
+                return found
+            request.after = found[-1].transaction_id
+
+    def committed_offsets(
+        self, group: str, topic: str, partitions: Iterable[int] | None = None
+    ) -> dict[int, int | None]:
+        """Returns a group's offset in each partition, once no unfinished unit can change it."""
+        if partitions is None:
+            partitions = range(self._connection.partition_count(topic))
+        numbers = list(partitions)
+
+        def check(response: pb.FetchStableOffsetsResponse) -> None:
+            if any(position.pending for position in response.positions):
+                raise UnavailableError(f"an unfinished transaction holds an offset of {group!r}")
+
+        offsets: dict[int, int | None] = {}
+        for start in range(0, len(numbers), _PARTITIONS_PER_CALL):
+            page = numbers[start : start + _PARTITIONS_PER_CALL]
+            wanted = [groups_pb2.TopicPartition(topic=topic, partition=number) for number in page]
+            response = self._connection.call(
+                "Transactions/FetchOffsets",
+                pb.FetchStableOffsetsRequest(group=group, partitions=wanted),
+                pb.FetchStableOffsetsResponse,
+                idempotent=True,
+                check=check,
+            )
+            for number, position in zip(page, response.positions, strict=True):
+                offsets[number] = position.offset if position.HasField("offset") else None
+        return offsets
