@@ -3,6 +3,8 @@ import uuid
 import pytest
 from cluster import Cluster
 
+import kontiki
+
 
 @pytest.fixture(scope="session")
 def shared_cluster(tmp_path_factory):
@@ -27,3 +29,20 @@ def client(cluster):
 def name():
     """A name that no other test uses."""
     return f"t{uuid.uuid4().hex[:12]}"
+
+
+@pytest.fixture
+def lose_response(client, monkeypatch):
+    """Returns a function that makes `client` lose the next response of a method."""
+    methods, attempt = [], client.connection.attempt
+
+    def lossy(method, *arguments):
+        response = attempt(method, *arguments)
+        if method in methods:
+            methods.remove(method)
+            raise kontiki.UnknownOutcomeError("the response was lost")
+        return response
+
+    monkeypatch.setattr(client.connection, "attempt", lossy)
+    yield methods.append
+    assert not methods

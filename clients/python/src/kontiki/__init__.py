@@ -2,6 +2,7 @@
 
 from kontiki.admin import PartitionInfo, QueueInfo, TopicInfo
 from kontiki.client import Client
+from kontiki.consumer import Consumer
 from kontiki.errors import (
     ClosedError,
     ConflictError,
@@ -22,14 +23,17 @@ from kontiki.errors import (
     UnknownOutcomeError,
 )
 from kontiki.messages import Message, OutgoingMessage, Record, RecordPosition, Reply
+from kontiki.producer import Producer
 from kontiki.security import Security
 from kontiki.transactions import KeyInfo, TransactionInfo
 from kontiki.unit import Outcome, Prepared, Unit
+from kontiki.worker import Reject, Retry, Worker
 
 __all__ = [
     "Client",
     "ClosedError",
     "ConflictError",
+    "Consumer",
     "DeniedError",
     "ExistsError",
     "FencedError",
@@ -46,11 +50,14 @@ __all__ = [
     "OutgoingMessage",
     "PartitionInfo",
     "Prepared",
+    "Producer",
     "QueueInfo",
     "Record",
     "RecordPosition",
+    "Reject",
     "Reply",
     "RequestFailedError",
+    "Retry",
     "Security",
     "ThrottledError",
     "TopicInfo",
@@ -59,4 +66,5 @@ __all__ = [
     "UnavailableError",
     "Unit",
     "UnknownOutcomeError",
+    "Worker",
 ]

@@ -31,6 +31,8 @@ R = TypeVar("R", bound=Message)
 logger = logging.getLogger("kontiki")
 
 _REQUEST_BYTES_MAX = 80 << 20
+# An unfinished transaction holds the resource, which is the same on every node.
+_HELD = 303
 _METADATA_SECONDS = 60.0
 _TOPICS_CACHED_MAX = 10_000
 
@@ -125,8 +127,12 @@ class Connection:
             limit = min(remaining, self.attempt_timeout) + wait
             try:
                 response = self.attempt(method, request, response_type, limit)
-                if check is not None:
-                    check(response)
+                try:
+                    if check is not None:
+                        check(response)
+                except KontikiError as error:
+                    self.failed_in_response(error)
+                    raise
                 return response
             except KontikiError as error:
                 delay = backoff(failures, error)
@@ -171,7 +177,7 @@ class Connection:
             closed = ClosedError("the client is closed")
             closed.outcome_unknown = error.outcome_unknown
             return closed
-        if error.is_retryable and not isinstance(error, ThrottledError):
+        if error.is_retryable and not isinstance(error, ThrottledError) and error.code != _HELD:
             if error.code == 0:
                 node.responds = False
             with self._lock:
@@ -181,6 +187,13 @@ class Connection:
             if is_current:
                 logger.info("trying the next node: %s", error)
         return error
+
+    def failed_in_response(self, error: KontikiError) -> None:
+        """Like `failed`, for an error inside a response: the node may be cut off from the rest."""
+        with self._lock:
+            node = self._nodes.get(self._addresses[0])
+        if node is not None:
+            self.failed(node, error)
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """Returns the headers of a call."""

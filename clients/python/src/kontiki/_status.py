@@ -40,7 +40,9 @@ def _details(status: grpc.RpcError) -> errors_pb2.Error | None:
         if name != "grpc-status-details-bin":
             continue
         try:
-            for field in unknown_fields.UnknownFieldSet(empty_pb2.Empty.FromString(value)):
+            fields = unknown_fields.UnknownFieldSet(empty_pb2.Empty.FromString(value))
+            for index in range(len(fields)):
+                field = fields[index]
                 if field.field_number == _DETAILS_FIELD and isinstance(field.data, bytes):
                     error = errors_pb2.Error()
                     if any_pb2.Any.FromString(field.data).Unpack(error):

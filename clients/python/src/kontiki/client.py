@@ -2,14 +2,18 @@
 
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from kontiki._connection import Connection
 from kontiki._queues import QueueCalls
 from kontiki.admin import AdminCalls
+from kontiki.consumer import Consumer, Start
 from kontiki.errors import InvalidError
+from kontiki.messages import Data, Message, Reply
+from kontiki.producer import Compression, Producer
 from kontiki.security import Security
 from kontiki.transactions import TransactionCalls
+from kontiki.worker import Worker, responder
 
 
 class Client(AdminCalls, QueueCalls, TransactionCalls):
@@ -57,6 +61,77 @@ class Client(AdminCalls, QueueCalls, TransactionCalls):
     def connection(self) -> Connection:
         """The transport, whose `call` reaches any unary method of `kontiki.v1` with failover."""
         return self._connection
+
+    def producer(
+        self,
+        *,
+        batch_bytes: int = 256 << 10,
+        buffer_bytes: int = 32 << 20,
+        compression: Compression = "none",
+    ) -> Producer:
+        """Returns an idempotent producer.
+
+        Args:
+            batch_bytes: Size at which a partition's batch takes no more records.
+            buffer_bytes: Size of the unsent records at which `send` blocks.
+            compression: Codec with which the node stores the records.
+        """
+        return Producer(self._connection, batch_bytes, buffer_bytes, compression)
+
+    def consumer(
+        self,
+        group: str,
+        topics: str | Sequence[str],
+        *,
+        start: Start = "earliest",
+        auto_commit: bool = True,
+        session_timeout: float = 45.0,
+        rebalance_timeout: float = 300.0,
+    ) -> Consumer:
+        """Joins a consumer group.
+
+        Args:
+            start: Position in a partition without a committed offset, or whose offset is no
+                longer in the log.
+            auto_commit: Commit processed records every second, before a rebalance and on close.
+            session_timeout: Seconds without contact after which the member loses its partitions.
+            rebalance_timeout: Seconds that a rebalance waits for the application to poll again.
+        """
+        names = [topics] if isinstance(topics, str) else list(topics)
+        return Consumer(
+            self._connection, group, names, start, auto_commit, session_timeout, rebalance_timeout
+        )
+
+    def worker(
+        self,
+        queue: str,
+        handler: Callable[[Message], object],
+        *,
+        concurrency: int = 1,
+        lease: float = 0,
+    ) -> Worker:
+        """Returns a worker that calls `handler` for each message. Call `run`, or use `with`.
+
+        Args:
+            concurrency: Number of messages that are processed at once, each in its own thread.
+            lease: Seconds until the messages of a crashed worker are redelivered; 0 means the
+                queue's setting.
+        """
+        return Worker(self._connection, queue, handler, concurrency, lease)
+
+    def serve(
+        self,
+        queue: str,
+        handler: Callable[[Message], Data | Reply],
+        *,
+        concurrency: int = 1,
+        lease: float = 0,
+    ) -> Worker:
+        """Returns a worker that replies to each request with the result of `handler`.
+
+        The text of an exception is sent to the caller as an error reply, except for `Retry`.
+        """
+        return self.worker(queue, responder(self, handler), concurrency=concurrency, lease=lease)
 
     def close(self) -> None:
         """Cancels all open calls. Close producers, consumers and workers first."""

@@ -79,7 +79,7 @@ class Login:
             raise InvalidError("set only one of user, token and token_file")
         password = security.password
         if security.password_file:
-            password = _read(security.password_file).rstrip("\r\n")
+            password = _read(security.password_file).partition("\n")[0].removesuffix("\r")
         if bool(security.user) != (password is not None):
             raise InvalidError("a login needs both user and password (or password_file)")
         self._token_file = security.token_file

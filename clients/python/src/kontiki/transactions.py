@@ -88,7 +88,9 @@ class TransactionCalls:
 
         def check(response: pb.FetchStableOffsetsResponse) -> None:
             if any(position.pending for position in response.positions):
-                raise UnavailableError(f"an unfinished transaction holds an offset of {group!r}")
+                raise UnavailableError(
+                    f"an unfinished transaction holds an offset of {group!r}", 303
+                )
 
         offsets: dict[int, int | None] = {}
         for start in range(0, len(numbers), _PARTITIONS_PER_CALL):

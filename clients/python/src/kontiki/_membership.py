@@ -1,0 +1,213 @@
+"""The membership of a consumer in its group: assignments, heartbeats and commits."""
+
+import threading
+import time
+from collections.abc import Iterable, Mapping, Sequence
+
+from kontiki._connection import Connection, backoff, logger
+from kontiki._stream import Stream
+from kontiki.errors import (
+    ConflictError,
+    KontikiError,
+    UnknownOutcomeError,
+    from_proto,
+)
+from kontiki.messages import to_ms
+from kontiki.v1 import groups_pb2 as pb
+
+Partition = tuple[str, int]
+
+_REJOIN_CODES = (1100, 1103, 1108)
+_STALE_EPOCH = 1109
+_NOT_ASSIGNED = 1115
+_LEAVE_SECONDS = 5.0
+
+
+class Membership:
+    """Keeps a `Join` stream open, in two threads, while the application processes records."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        group: str,
+        topics: Sequence[str],
+        session: float,
+        rebalance: float,
+    ) -> None:
+        self._connection = connection
+        self._session = session
+        self._member = pb.JoinGroupRequest.Member(
+            group=group,
+            topics=topics,
+            session_ms=to_ms(session),
+            rebalance_ms=to_ms(rebalance),
+            client="kontiki-python",
+        )
+        self._changed = threading.Condition()
+        # The offset at which each partition was assigned. Includes revoked, unreleased ones.
+        self._owned: dict[Partition, int | None] = {}
+        self._assigned: set[Partition] = set()
+        self._pages: list[pb.JoinGroupResponse.Assigned] = []
+        # Counts the times that the member has lost all its partitions.
+        self._incarnation = self._joined_as = 0
+        self._version = 0
+        self._calls = 0
+        self._commit_id = 0
+        self._committed: pb.JoinGroupResponse.Committed | None = None
+        self._heard_at = self._opened_at = time.monotonic()
+        self._error: KontikiError | None = None
+        self._leaving = threading.Event()
+        self._stream = Stream(
+            connection, "Groups/Join", self._join_request, pb.JoinGroupResponse, bidirectional=True
+        )
+        self._reader = threading.Thread(target=self._read, name="kontiki-group", daemon=True)
+        self._reader.start()
+        threading.Thread(target=self._beat, name="kontiki-heartbeat", daemon=True).start()
+
+    def version(self) -> int:
+        """Returns a number that changes with the assignment, or raises the member's error."""
+        with self._changed:
+            self._raise_error()
+            self._expire()
+            return self._version
+
+    def wait(self, version: int, timeout: float) -> None:
+        with self._changed:
+            self._changed.wait_for(lambda: self._version != version or self._error, timeout)
+
+    def assignment(self) -> tuple[int, dict[Partition, int | None]]:
+        """Returns the incarnation, and the offset at which each partition was assigned."""
+        with self._changed:
+            return self._incarnation, {key: self._owned[key] for key in sorted(self._assigned)}
+
+    def release(self, in_use: Iterable[Partition]) -> None:
+        """Releases the revoked partitions that the application no longer uses."""
+        with self._changed:
+            revoked = self._owned.keys() - self._assigned - set(in_use)
+            for key in revoked:
+                del self._owned[key]
+            if revoked:
+                self._stream.send(pb.JoinGroupRequest(released=_encode(revoked)))
+
+    def commit(self, incarnation: int, offsets: Mapping[Partition, int]) -> None:
+        """Commits offsets, and repeats that on a new call if the open one fails."""
+        commit = [pb.GroupOffset(topic=t, partition=p, offset=o) for (t, p), o in offsets.items()]
+        deadline = time.monotonic() + self._connection.timeout
+        failures = 0
+        while errors := self._try_commit(incarnation, commit, deadline):
+            for error in errors:
+                is_transient = error.is_retryable or error.code == _STALE_EPOCH
+                if not is_transient or time.monotonic() >= deadline:
+                    raise error
+            time.sleep(backoff(failures, errors[0]))
+            failures += 1
+
+    def leave(self) -> None:
+        """Leaves the group, so that the partitions are reassigned at once."""
+        with self._changed:
+            self._leaving.set()
+            self._stream.send(pb.JoinGroupRequest(leave=True))
+        self._reader.join(_LEAVE_SECONDS)
+        self._stream.close()
+
+    def _try_commit(
+        self, incarnation: int, commit: list[pb.GroupOffset], deadline: float
+    ) -> list[KontikiError]:
+        with self._changed:
+            self._commit_id += 1
+            self._committed, sent_on = None, -1
+            while self._committed is None:
+                self._raise_error()
+                if self._incarnation != incarnation:
+                    message = "the member has lost its partitions: their records are read again"
+                    raise ConflictError(message, _NOT_ASSIGNED)
+                if sent_on != self._calls:
+                    sent_on = self._calls
+                    self._stream.send(pb.JoinGroupRequest(commit=commit, commit_id=self._commit_id))
+                if not self._changed.wait(deadline - time.monotonic()):
+                    raise UnknownOutcomeError("no node confirmed the commit within the timeout")
+            return [from_proto(failure.error) for failure in self._committed.failures]
+
+    def _raise_error(self) -> None:
+        if (error := self._error) is not None:
+            if error.is_retryable:
+                self._error = None
+            raise error
+
+    def _join_request(self) -> pb.JoinGroupRequest:
+        with self._changed:
+            self._calls += 1
+            self._joined_as = self._incarnation
+            self._opened_at = time.monotonic()
+            self._pages.clear()
+            self._changed.notify_all()
+            request = pb.JoinGroupRequest(member=self._member, leave=self._leaving.is_set())
+            request.member.owned.extend(_encode(self._owned))
+            return request
+
+    def _read(self) -> None:
+        while not self._leaving.is_set():
+            try:
+                for response in self._stream:
+                    self._handle(response)
+            except KontikiError as error:
+                with self._changed:
+                    if error.code in _REJOIN_CODES:
+                        self._lose(str(error))
+                    elif error.code != _STALE_EPOCH:
+                        self._error = error
+                        self._changed.notify_all()
+                        if not error.is_retryable:
+                            self._leaving.set()
+            self._leaving.wait(0.1)
+
+    def _handle(self, response: pb.JoinGroupResponse) -> None:
+        with self._changed:
+            if self._joined_as != self._incarnation:
+                return  # The response was in flight when the session expired.
+            self._heard_at = time.monotonic()
+            if self._error is not None and self._error.is_retryable:
+                self._error = None
+            if response.HasField("committed") and response.committed.commit_id == self._commit_id:
+                self._committed = response.committed
+            self._pages.extend(response.assignment.partitions)
+            if response.HasField("assignment") and not response.assignment.more:
+                self._member.member_id = response.assignment.member_id
+                self._member.epoch = response.assignment.epoch
+                self._assigned = {(page.topic, page.partition) for page in self._pages}
+                for page in self._pages:
+                    offset = page.offset if page.HasField("offset") else None
+                    self._owned.setdefault((page.topic, page.partition), offset)
+                self._pages.clear()
+                self._version += 1
+            self._changed.notify_all()
+
+    def _beat(self) -> None:
+        while not self._leaving.wait(self._session / 4):
+            with self._changed:
+                self._expire()
+                silence = time.monotonic() - max(self._heard_at, self._opened_at)
+            if silence > self._session * 2 / 3:
+                self._stream.reopen()
+            else:
+                self._stream.send(pb.JoinGroupRequest())
+
+    def _expire(self) -> None:
+        if self._owned and time.monotonic() - self._heard_at > self._session:
+            self._lose("no node responded within the session timeout")
+            self._stream.reopen()
+
+    def _lose(self, reason: str) -> None:
+        """Gives up all partitions, because other members may own them by now."""
+        if self._owned:
+            logger.warning("lost the partitions of group %r: %s", self._member.group, reason)
+        self._member.epoch = 0
+        self._owned.clear()
+        self._assigned.clear()
+        self._incarnation += 1
+        self._version += 1
+        self._changed.notify_all()
+
+
+def _encode(partitions: Iterable[Partition]) -> list[pb.TopicPartition]:
+    return [pb.TopicPartition(topic=topic, partition=number) for topic, number in partitions]

@@ -1,0 +1,14 @@
+import re
+from pathlib import Path
+
+
+def test_the_examples_of_the_manual_run(cluster, capsys):
+    # scripts/python keeps the two at the same relative paths in its copy.
+    page = (Path(__file__).parents[3] / "docs/clients/python.md").read_text()
+    code = "\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL))
+    addresses = "127.0.0.1:9640,127.0.0.1:9650"
+    assert addresses in code
+    exec(code.replace(addresses, ",".join(cluster.addresses)), {})
+    printed = capsys.readouterr().out
+    for expected in ("b'alice'", "resize photo 7", "RecordPosition", "send reminder"):
+        assert expected in printed
