@@ -3,11 +3,12 @@ queue agree after recovery.
 
 Usage: python crashes.py 127.0.0.1:9640
 
-scripts/examples runs this next to the example and its generated code. A step is an SQL
-statement, a request or a response. The example runs in a child process that prints each
-step and sends itself a signal just before the chosen one.
+scripts/examples runs this next to the example. A step is an SQL statement, a request or
+a response. The example runs in a child process that prints each step and sends itself a
+signal just before the chosen one.
 """
 
+import dataclasses
 import itertools
 import os
 import signal
@@ -16,16 +17,16 @@ import sys
 import tempfile
 import uuid
 from collections.abc import Callable
-from types import SimpleNamespace
-from typing import cast
+from unittest import mock
 
 import grpc
-
-import two_phase
+import kontiki
 from kontiki.v1 import queue_pb2 as queues
 from kontiki.v1 import transactions_pb2 as tx
 from kontiki.v1.queue_pb2_grpc import QueueStub
 from kontiki.v1.transactions_pb2_grpc import TransactionsStub
+
+import two_phase
 
 ORDER = "order-17"
 TIMEOUT_S = 120
@@ -40,21 +41,20 @@ def child(address: str, path: str, queue: str, at: str, how: str, *names: str) -
             os.kill(os.getpid(), signal.Signals[how])
         print(name, flush=True)
 
-    def traced(name: str, call: Callable[..., object]) -> Callable[..., object]:
-        def wrapper(request: object, timeout: float) -> object:
-            step(f"{name} request")
-            response = call(request, timeout=timeout)
-            step(f"{name} response")
-            return response
+    client = kontiki.Client(address)
+    call: Callable[..., object] = client.connection.call
 
-        return wrapper
+    def traced(method: str, *arguments: object, **options: object) -> object:
+        name = method.removeprefix("Transactions/")
+        step(f"{name} request")
+        response = call(method, *arguments, **options)
+        step(f"{name} response")
+        return response
 
     db = two_phase.connect(path)
     db.set_trace_callback(lambda statement: step(statement.split()[0]))
-    node = TransactionsStub(grpc.insecure_channel(address))
-    for name in ["Prepare", "Decide", "List"]:
-        setattr(node, name, traced(name, getattr(node, name)))
-    two_phase.run(db, node, queue, *names)
+    with client, mock.patch.object(client.connection, "call", traced):
+        two_phase.run(db, client, queue, *names)
 
 
 class Shop:
@@ -148,22 +148,14 @@ def recover_during_a_pause(shop: Shop, at: int, commits: bool) -> None:
 
 def recover_during_a_prepare(shop: Shop, at: int) -> None:
     """The unit is open when it is listed, and prepared when it is decided."""
-
-    def list_as_open(
-        request: tx.ListTransactionsRequest, timeout: float
-    ) -> tx.ListTransactionsResponse:
-        if request.only_prepared:
-            return tx.ListTransactionsResponse()
-        page = shop.node.List(request, timeout=timeout)
-        for unit in page.transactions:
-            unit.state = tx.TRANSACTION_STATE_OPEN
-        return page
-
     shop.crash(at, ORDER)
     assert shop.prepared() == 1
-    node = SimpleNamespace(List=list_as_open, Decide=shop.node.Decide)
     db = two_phase.connect(shop.path)
-    two_phase.recover(db, cast(TransactionsStub, node), shop.queue)
+    with kontiki.Client(shop.arguments[0]) as client:
+        listed = client.list_transactions(f"{shop.queue}/")
+        as_open = [dataclasses.replace(unit, state="open") for unit in listed]
+        with mock.patch.object(client, "list_transactions", return_value=as_open):
+            two_phase.recover(db, client, shop.queue)
     db.close()
     assert (shop.prepared(), shop.sent()) == (0, [])
 

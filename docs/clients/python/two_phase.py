@@ -11,30 +11,19 @@ which no other key or transactional id may have.
 import sqlite3
 import sys
 
-import grpc
-
-from kontiki.v1 import queue_pb2 as queues
-from kontiki.v1 import transactions_pb2 as tx
-from kontiki.v1.transactions_pb2_grpc import TransactionsStub
+import kontiki
 
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS orders (name TEXT PRIMARY KEY);
 CREATE TABLE IF NOT EXISTS decisions (id TEXT PRIMARY KEY, committed INTEGER NOT NULL);
 """
-# Longer than a unit's own timeout, so that the node can report that one.
-TIMEOUT_S = 30
 
 
 def place(
-    db: sqlite3.Connection, node: TransactionsStub, queue: str, name: str
+    db: sqlite3.Connection, client: kontiki.Client, queue: str, name: str
 ) -> None:
-    message = queues.OutgoingMessage(body=name.encode())
-    unit = tx.Unit(
-        writes=[tx.UnitWrite(send=tx.UnitWrite.Send(queue=queue, messages=[message]))],
-        key=tx.IdempotencyKey(name=f"{queue}/{name}"),
-    )
-    prepared = node.Prepare(tx.PrepareUnitRequest(unit=unit), timeout=TIMEOUT_S)
-    if prepared.HasField("duplicate"):
+    prepared = client.unit().send(queue, name).key(f"{queue}/{name}").prepare()
+    if prepared.duplicate:
         return  # An earlier run has placed this order.
     unit_id = prepared.transaction_id
     try:
@@ -42,46 +31,32 @@ def place(
             db.execute("INSERT INTO decisions VALUES (?, TRUE)", [unit_id])
             db.execute("INSERT INTO orders VALUES (?)", [name])
     finally:
-        decide(db, node, unit_id)
+        decide(db, client, unit_id)
 
 
-def decide(db: sqlite3.Connection, node: TransactionsStub, unit_id: str) -> None:
+def decide(db: sqlite3.Connection, client: kontiki.Client, unit_id: str) -> None:
     with db:  # The first row wins, so a writer that was only paused cannot commit.
         db.execute("INSERT OR IGNORE INTO decisions VALUES (?, FALSE)", [unit_id])
     row = db.execute("SELECT committed FROM decisions WHERE id = ?", [unit_id])
-    commit, abort = tx.TRANSACTION_DECISION_COMMIT, tx.TRANSACTION_DECISION_ABORT
-    request = tx.DecideTransactionRequest(
-        transaction_id=unit_id, decision=commit if row.fetchone()[0] else abort
-    )
-    node.Decide(request, timeout=TIMEOUT_S)
+    client.decide(unit_id, commit=bool(row.fetchone()[0]))
 
 
-def recover(db: sqlite3.Connection, node: TransactionsStub, queue: str) -> None:
-    request = tx.ListTransactionsRequest(prefix=f"{queue}/")
-    # An open unit may be prepared a moment later. The node finishes decided ones.
-    undecided = (tx.TRANSACTION_STATE_OPEN, tx.TRANSACTION_STATE_PREPARED)
-    while True:
-        page = node.List(request, timeout=TIMEOUT_S)
-        for unit in page.transactions:
-            if unit.state not in undecided:
-                continue
+def recover(db: sqlite3.Connection, client: kontiki.Client, queue: str) -> None:
+    for unit in client.list_transactions(f"{queue}/"):
+        # An open unit may be prepared a moment later. The node finishes decided ones.
+        if unit.state in ("open", "prepared"):
             try:
-                decide(db, node, unit.transaction_id)
-            except grpc.RpcError as error:
-                # An open unit may have timed out since it was listed.
-                if error.code() != grpc.StatusCode.NOT_FOUND:
-                    raise
-        if not page.more:
-            return
-        request.after = page.transactions[-1].transaction_id
+                decide(db, client, unit.transaction_id)
+            except kontiki.NotFoundError:
+                pass  # An open unit may have timed out since it was listed.
 
 
 def run(
-    db: sqlite3.Connection, node: TransactionsStub, queue: str, *names: str
+    db: sqlite3.Connection, client: kontiki.Client, queue: str, *names: str
 ) -> None:
-    recover(db, node, queue)
+    recover(db, client, queue)
     for name in names:
-        place(db, node, queue, name)
+        place(db, client, queue, name)
 
 
 def connect(path: str) -> sqlite3.Connection:
@@ -92,4 +67,5 @@ def connect(path: str) -> sqlite3.Connection:
 
 if __name__ == "__main__":
     address, path, queue, *names = sys.argv[1:]
-    run(connect(path), TransactionsStub(grpc.insecure_channel(address)), queue, *names)
+    with kontiki.Client(address) as client:
+        run(connect(path), client, queue, *names)
