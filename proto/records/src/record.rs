@@ -171,6 +171,25 @@ impl Cursor {
         Some(decoded)
     }
 
+    /// Returns the bytes after the next record, if its offset is below `offset`. A malformed record
+    /// is left to [`step`](Self::step), which reports it.
+    fn skip<'a>(&mut self, rest: &'a [u8], offset: i64) -> Option<&'a [u8]> {
+        if self.ended || self.next >= self.header.record_count {
+            return None;
+        }
+        let mut reader = Reader::new(rest);
+        let length = usize::try_from(reader.varint("record length").ok()?).ok()?;
+        let mut record = Reader::new(reader.take("record", length).ok()?);
+        record.i8("record attributes").ok()?;
+        record.varlong("timestamp delta").ok()?;
+        let delta = i64::from(record.varint("offset delta").ok()?);
+        if delta < self.delta_min || self.header.base_offset.checked_add(delta)? >= offset {
+            return None;
+        }
+        (self.next, self.delta_min) = (self.next.saturating_add(1), delta.saturating_add(1));
+        Some(reader.rest())
+    }
+
     fn decode<'a>(&mut self, reader: &mut Reader<'a>) -> Result<RecordRef<'a>, Error> {
         let length = reader.varint("record length")?;
         let length = usize::try_from(length).map_err(|_| Error::Invalid {
@@ -312,6 +331,13 @@ pub struct RecordRefs<'a> {
 impl<'a> RecordRefs<'a> {
     pub(crate) fn new(header: BatchHeader, bytes: &'a [u8], headers_max: u32) -> Self {
         Self { cursor: Cursor::new(header, headers_max), rest: bytes }
+    }
+
+    /// Skips the records below `offset`, without decoding their keys, values and headers.
+    pub fn skip_to(&mut self, offset: i64) {
+        while let Some(rest) = self.cursor.skip(self.rest, offset) {
+            self.rest = rest;
+        }
     }
 
     /// Returns the uncompressed size of the remaining records in bytes.

@@ -46,6 +46,19 @@ fn retain_keeps_the_codec_and_ends_at_the_last_kept_record() {
 }
 
 #[test]
+fn skipping_stops_at_the_first_record_from_an_offset() {
+    let batch = batch_of(&compressible(6), Compression::None, None).at(100, 3);
+    let (batch, kept) = (sparse(&batch, &[101, 103, 104]), [101, 103, 104]);
+    let bytes = batch.encoded_records();
+    for from in 99..107 {
+        let mut records = batch.record_refs(&bytes, &Limits::default());
+        records.skip_to(from);
+        let found: Vec<_> = records.map(|record| record.unwrap().offset).collect();
+        assert_eq!(found, kept[kept.partition_point(|offset| *offset < from)..]);
+    }
+}
+
+#[test]
 fn retain_keeps_the_log_append_time() {
     let batch = batch_of(&compressible(3), Compression::None, None).with_log_append_time(5);
     let kept = sparse(&batch, &[1]);
