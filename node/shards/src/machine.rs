@@ -170,6 +170,7 @@ impl Machine for PartitionsReplica {
             match effect {
                 Effect::Appended { partition, .. }
                 | Effect::LogStartMoved { partition, .. }
+                | Effect::StreamChanged { watch_id: partition }
                 | Effect::PartitionCreated { partition }
                 | Effect::PartitionDeleted { partition } => {
                     self.changed.insert(partition);

@@ -113,6 +113,51 @@ impl IndexKeys {
     }
 }
 
+/// The type of an event store's row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EventRowKind {
+    /// See [`IndexKeys::stream`].
+    Stream,
+    /// See [`IndexKeys::event`].
+    Event,
+    /// See [`IndexKeys::event_id`].
+    Id,
+    /// See [`IndexKeys::tag`].
+    Tag,
+    /// See [`IndexKeys::cleanup`].
+    Cleanup,
+    /// See [`IndexKeys::id_expiry`].
+    IdExpiry,
+}
+
+/// Returns the type of a row; `None` unless it belongs to the index of an event store.
+#[must_use]
+pub fn event_row_kind(key: &[u8]) -> Option<EventRowKind> {
+    match (*key.get(SPACE_BYTES)?, *key.get(PREFIX_BYTES - 1)?) {
+        (INDEX, STREAM) => Some(EventRowKind::Stream),
+        (INDEX, EVENT) => Some(EventRowKind::Event),
+        (INDEX, EVENT_ID) => Some(EventRowKind::Id),
+        (INDEX, TAG) => Some(EventRowKind::Tag),
+        (INDEX, CLEANUP) => Some(EventRowKind::Cleanup),
+        (INDEX, ID_EXPIRY) => Some(EventRowKind::IdExpiry),
+        _ => None,
+    }
+}
+
+/// Returns the time and the stream in the key of a cleanup row.
+#[must_use]
+pub fn cleanup_of(key: &[u8]) -> Option<(u64, String)> {
+    let (time, stream) = fields(key).split_first_chunk()?;
+    Some((u64::from_be_bytes(*time), String::from_utf8(stream.to_vec()).ok()?))
+}
+
+/// Returns the time and the digest in the key of an id expiry row.
+#[must_use]
+pub fn id_expiry_of(key: &[u8]) -> Option<(u64, [u8; 16])> {
+    let (time, digest) = fields(key).split_first_chunk()?;
+    Some((u64::from_be_bytes(*time), digest.try_into().ok()?))
+}
+
 /// Returns the fields of an index key, without the shard, partition and index.
 #[must_use]
 pub fn fields(key: &[u8]) -> &[u8] {
@@ -154,5 +199,9 @@ mod tests {
             assert!(keys.all().contains(&key));
         }
         assert_eq!(last_number(&keys.event("a", 5)), Some(5));
+        assert_eq!(cleanup_of(&keys.cleanup(5, "a")), Some((5, "a".to_owned())));
+        assert_eq!(id_expiry_of(&keys.id_expiry(5, &[7; 16])), Some((5, [7; 16])));
+        assert_eq!(event_row_kind(&keys.tag("t", Offset(5))), Some(EventRowKind::Tag));
+        assert_eq!(event_row_kind(&keys.lookup(b"k")), None);
     }
 }

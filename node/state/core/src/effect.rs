@@ -36,6 +36,11 @@ pub enum Effect {
         /// The queue.
         queue: PartitionId,
     },
+    /// A stream of an event store got events or new limits.
+    StreamChanged {
+        /// The id that the stream's subscribers watch instead of the store's partition id.
+        watch_id: PartitionId,
+    },
     /// The shard was restored from a backup, so all cached state about it is invalid.
     Restored,
 }

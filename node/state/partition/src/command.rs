@@ -10,7 +10,7 @@ use kontiki_storage::key::{Space, queue as keys};
 use minicbor::{Decode, Encode};
 
 use crate::compaction::BatchChange;
-use crate::events::AppendEvents;
+use crate::events::{AppendEvents, CleanEvents};
 use crate::level::FeatureLevel;
 use crate::queue_settings::QueueSettings;
 use crate::settings::Settings;
@@ -200,6 +200,10 @@ pub enum Command {
     /// [`EVENTS`](FeatureLevel::EVENTS).
     #[n(16)]
     AppendEvents(#[n(0)] AppendEvents),
+    /// Removes hidden events and expired event ids from an event store. Replies like
+    /// [`Command::Rewrite`]. Requires the feature level [`EVENTS`](FeatureLevel::EVENTS).
+    #[n(17)]
+    CleanEvents(#[n(0)] CleanEvents),
 }
 
 /// Identifies the row with which a queue deduplicates the messages moved to it from one source

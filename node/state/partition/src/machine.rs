@@ -81,8 +81,8 @@ impl Partitions {
         Ok(loaded)
     }
 
-    /// Checks that a stored producer state, aborted range or feature level can be decoded. Accepts
-    /// all other kinds of rows without checking.
+    /// Checks that a stored producer state, aborted range, feature level or row of an event index
+    /// can be decoded. Accepts all other kinds of rows without checking.
     pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
         if key::is_producer_key(row_key) {
             let short = || Error::corrupt_row(space.shard, "producer", "its key is too short");
@@ -93,7 +93,7 @@ impl Partitions {
         } else if row_key == key::level(space) {
             read::decode_level(space.shard, value).map(drop)
         } else {
-            Ok(())
+            crate::events::check_row(space, row_key, value)
         }
     }
 

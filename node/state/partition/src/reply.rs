@@ -71,7 +71,7 @@ pub enum Reply {
     /// queues, such as dead letters.
     #[n(9)]
     Draining,
-    /// The reply to `Rewrite` and `FinishSweep`.
+    /// The reply to `Rewrite`, `FinishSweep` and `CleanEvents`.
     #[n(10)]
     Compacted {
         /// Whether the command took effect. A stale or invalid command changes nothing.

@@ -26,9 +26,21 @@ pub(super) fn rewrite(
     partition: PartitionId,
     changes: &[BatchChange],
 ) -> Result<Reply, ApplyError> {
+    let applied =
+        compacts(machine.live(partition)?) && change_batches(machine, context, partition, changes)?;
+    Ok(Reply::Compacted { applied })
+}
+
+/// Removes or replaces batches. Returns false, and does nothing, if a change is stale or invalid.
+pub(crate) fn change_batches(
+    machine: &mut Partitions,
+    context: Context<'_>,
+    partition: PartitionId,
+    changes: &[BatchChange],
+) -> Result<bool, ApplyError> {
     let at = (machine.space, partition);
     let Some(valid) = check(&context, at, machine.live(partition)?, changes)? else {
-        return Ok(NOT_APPLIED);
+        return Ok(false);
     };
     let Context { view, batch, .. } = context;
     let state = machine.row_mut(partition);
@@ -43,7 +55,7 @@ pub(super) fn rewrite(
     }
     state.bound_compaction();
     machine.put(partition, batch);
-    Ok(Reply::Compacted { applied: true })
+    Ok(true)
 }
 
 fn compacts(state: &PartitionState) -> bool {
@@ -62,7 +74,7 @@ fn check(
     let is_well_formed = changes.len() <= CHANGES_MAX
         && changes.is_sorted_by(|a, b| a.base_offset < b.base_offset)
         && changes.iter().filter_map(|change| change.replacement).all(|r| used.insert(r.payload));
-    if !compacts(state) || !is_well_formed {
+    if !is_well_formed {
         return Ok(None);
     }
     let rows = MergedView::new(context.view, context.batch);

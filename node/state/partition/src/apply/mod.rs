@@ -3,7 +3,7 @@
 
 pub mod append;
 mod cleanup;
-mod compact;
+pub(crate) mod compact;
 mod create;
 mod delete;
 mod expire;
@@ -100,6 +100,7 @@ impl Partitions {
             &Command::FinishSweep { partition, end, clean_bytes, first_tombstone } => {
                 compact::finish_sweep(self, context, partition, end, clean_bytes, first_tombstone)
             }
+            Command::CleanEvents(command) => events::clean(self, context, command),
             Command::AppendEvents(command) => {
                 let mut context = context;
                 let valid = events::check(self, &mut context, command)?;

@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 use kontiki_state_core::apply::{ApplyError, Context};
-use kontiki_storage::id::Offset;
+use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::index::IndexKeys;
 use kontiki_storage::{Family, WriteBatch};
 use minicbor::{Decode, Encode};
 
 use super::rows::{self, EventRow, IdDigest, IdRow, StreamRow, TagRow};
 use crate::append::{self, AppendCheck, AppendSource, ValidAppend};
+use crate::effect::Effect;
 use crate::rejection::Rejection;
 use crate::{Append, BatchAppendReply, Partitions};
 
@@ -126,6 +127,7 @@ pub fn perform(
     machine.put(partition, context.batch);
     for StreamUpdate { name, row, is_altered } in &command.streams {
         context.batch.put(Family::State, keys.stream(name), rows::encode(row));
+        context.effects.push(Effect::StreamChanged { watch_id: watch_id(partition, name) });
         let is_due = *is_altered || (row.count_max != 0 && row.count > row.count_max);
         let now_ms = context.stamp.time_ms;
         for due_ms in is_due.then_some(now_ms).into_iter().chain(row.expiry_ms(time_ms)) {
@@ -145,6 +147,14 @@ pub fn perform(
 #[must_use]
 pub fn cleanup_time(time_ms: i64) -> u64 {
     (time_ms.max(0).cast_unsigned() / CLEANUP_INTERVAL_MS + 1) * CLEANUP_INTERVAL_MS
+}
+
+/// Returns the id that a stream's subscribers watch, so that appends to other streams do not wake
+/// them. A collision only causes a needless wake-up.
+#[must_use]
+pub fn watch_id(store: PartitionId, stream: &str) -> PartitionId {
+    let hash = crc32c::crc32c_append(crc32c::crc32c(&store.0.to_be_bytes()), stream.as_bytes());
+    PartitionId((u64::MAX << 32) | u64::from(hash))
 }
 
 fn put_event(

@@ -6,14 +6,21 @@
 //!
 //! * `rows`: the index rows, and which events are hidden
 //! * `append`: stores a batch of events and its rows
+//! * `cleanup`: removes hidden events and their rows
 //! * [`read`]: reads the rows
 
 mod append;
+mod cleanup;
 pub mod read;
 mod rows;
 
 pub use self::append::{
     AppendEvents, CLEANUP_INTERVAL_MS, EventEntry, EventTags, StreamUpdate, check, cleanup_time,
-    perform,
+    perform, watch_id,
 };
+pub(crate) use self::cleanup::clean;
+pub use self::cleanup::{
+    CLEANUP_ROWS_MAX, CleanEvents, ExpiredId, ID_RETENTION_MS, RemovedEvent, StreamCleanup,
+};
+pub(crate) use self::rows::check_row;
 pub use self::rows::{EventRow, IdDigest, IdRow, StreamRow, StreamStatus, TagRow};

@@ -5,11 +5,13 @@ use std::ops::Range;
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::id::Offset;
-use kontiki_storage::key::index::{IndexKeys, last_number};
-use kontiki_storage::{Error, Family, View};
+use kontiki_storage::key::index::{IndexKeys, cleanup_of, id_expiry_of, last_number};
+use kontiki_storage::{Error, Family, View, key};
 use minicbor::Decode;
 
 use super::rows::{self, EventRow, IdDigest, IdRow, StreamRow, TagRow};
+use crate::read::Batch;
+use crate::retention;
 
 /// Reads the index of one store.
 #[derive(Clone, Copy)]
@@ -59,6 +61,93 @@ impl EventIndex<'_> {
         self.scan(|offset| self.keys.tag(tag, Offset(offset)), offsets, order, limit)
     }
 
+    /// Returns an event of a stream, even a hidden one, unless it is removed.
+    pub fn event(self, stream: &str, revision: u64) -> Result<Option<EventRow>, Error> {
+        self.get(&self.keys.event(stream, revision))
+    }
+
+    /// Returns the first of a stream's `revisions` that is stored and was appended at or after
+    /// `since_ms`, or else their end, which must not exceed the stream's count.
+    ///
+    /// Events are removed oldest first, so a binary search finds it. A scan would instead have to
+    /// skip the deletion marker of every removed event.
+    pub fn first_revision(
+        self,
+        stream: &str,
+        revisions: Range<u64>,
+        since_ms: i64,
+    ) -> Result<u64, Error> {
+        let (mut low, mut high, mut probe) = (revisions.start, revisions.end, revisions.start);
+        while low < high {
+            if self.event(stream, probe)?.is_some_and(|event| event.time_ms >= since_ms) {
+                high = probe;
+            } else {
+                low = probe + 1;
+            }
+            probe = low.midpoint(high);
+        }
+        Ok(low)
+    }
+
+    /// Returns the last `limit` batches whose base offsets are in `offsets`, newest first.
+    pub fn last_batches(self, offsets: Range<u64>, limit: usize) -> Result<Vec<Batch>, Error> {
+        let IndexKeys { space, partition } = self.keys;
+        let range = key::batches(space, partition, Offset(offsets.start), Offset(offsets.end));
+        let found = self.view.scan(Family::State, range, Order::Reverse, ScanLimit::rows(limit))?;
+        found.iter().map(|row| retention::decode(space.shard, row)).collect()
+    }
+
+    /// Returns the batch that contains `offset`.
+    pub fn batch(self, offset: Offset) -> Result<Option<Batch>, Error> {
+        let last = self.last_batches(0..offset.0 + 1, 1)?.pop();
+        Ok(last.filter(|batch| batch.next_offset() > offset))
+    }
+
+    /// Returns the times and streams of at most `limit` cleanups, from `from` on and before
+    /// `end_ms`.
+    pub fn cleanups(
+        self,
+        from: &(u64, String),
+        end_ms: u64,
+        limit: usize,
+    ) -> Result<Vec<(u64, String)>, Error> {
+        let range =
+            KeyRange::new(self.keys.cleanup(from.0, &from.1), self.keys.cleanup(end_ms, ""));
+        self.scan_keys(range, limit, cleanup_of)
+    }
+
+    /// Like [`cleanups`](Self::cleanups), for the ids of removed events.
+    pub fn id_expiries(
+        self,
+        from: &(u64, IdDigest),
+        end_ms: u64,
+        limit: usize,
+    ) -> Result<Vec<(u64, IdDigest)>, Error> {
+        let end = self.keys.id_expiry(end_ms, &IdDigest::default());
+        let range = KeyRange::new(self.keys.id_expiry(from.0, &from.1), end);
+        self.scan_keys(range, limit, id_expiry_of)
+    }
+
+    /// Returns the offset of the removed event whose id expires at `time_ms`.
+    pub(super) fn id_expiry(
+        self,
+        time_ms: u64,
+        digest: &IdDigest,
+    ) -> Result<Option<Offset>, Error> {
+        Ok(self.get(&self.keys.id_expiry(time_ms, digest))?.map(Offset))
+    }
+
+    fn scan_keys<T>(
+        self,
+        range: KeyRange,
+        limit: usize,
+        parse: fn(&[u8]) -> Option<T>,
+    ) -> Result<Vec<T>, Error> {
+        let found = self.view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
+        let malformed = || rows::malformed_key(self.keys);
+        found.iter().map(|(key, _)| parse(key).ok_or_else(malformed)).collect()
+    }
+
     fn get<T: for<'b> Decode<'b, ()>>(self, row_key: &[u8]) -> Result<Option<T>, Error> {
         let row = self.view.get(Family::State, row_key)?;
         row.map(|row| rows::decode(self.keys, &row)).transpose()
@@ -77,7 +166,7 @@ impl EventIndex<'_> {
         let range = KeyRange::new(key_of(numbers.start), key_of(numbers.end));
         let limit = ScanLimit { rows, bytes: usize::MAX };
         let found = self.view.scan(Family::State, range, order, limit)?.into_iter();
-        let short = || Error::corrupt_row(self.keys.space.shard, "event index", "a short key");
+        let short = || rows::malformed_key(self.keys);
         found
             .map(|(key, row)| {
                 Ok((last_number(&key).ok_or_else(short)?, rows::decode(self.keys, &row)?))

@@ -4,7 +4,8 @@
 use bytes::Bytes;
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
-use kontiki_storage::key::index::IndexKeys;
+use kontiki_storage::key::index::{self, EventRowKind, IndexKeys};
+use kontiki_storage::key::{self, Space};
 use minicbor::{Decode, Encode};
 
 use crate::codec;
@@ -122,6 +123,36 @@ pub struct TagRow {
     /// Append time, in milliseconds since 1970.
     #[n(3)]
     pub time_ms: i64,
+}
+
+/// Checks that a row of an event index can be decoded. Accepts all other rows.
+pub(crate) fn check_row(space: Space, row_key: &[u8], row: &[u8]) -> Result<(), Error> {
+    let Some((kind, partition)) = index::event_row_kind(row_key).zip(key::partition_of(row_key))
+    else {
+        return Ok(());
+    };
+    let keys = IndexKeys { space, partition };
+    let is_key_valid = match kind {
+        EventRowKind::Stream | EventRowKind::Id => true,
+        EventRowKind::Event | EventRowKind::Tag => index::last_number(row_key).is_some(),
+        EventRowKind::Cleanup => index::cleanup_of(row_key).is_some(),
+        EventRowKind::IdExpiry => index::id_expiry_of(row_key).is_some(),
+    };
+    if !is_key_valid {
+        return Err(malformed_key(keys));
+    }
+    match kind {
+        EventRowKind::Stream => decode::<StreamRow>(keys, row).map(drop),
+        EventRowKind::Event => decode::<EventRow>(keys, row).map(drop),
+        EventRowKind::Id => decode::<IdRow>(keys, row).map(drop),
+        EventRowKind::Tag => decode::<TagRow>(keys, row).map(drop),
+        EventRowKind::Cleanup => Ok(()),
+        EventRowKind::IdExpiry => decode::<u64>(keys, row).map(drop),
+    }
+}
+
+pub(super) fn malformed_key(keys: IndexKeys) -> Error {
+    Error::corrupt_row(keys.space.shard, "event index", "a malformed key")
 }
 
 pub(super) fn encode(row: &impl Encode<()>) -> Bytes {

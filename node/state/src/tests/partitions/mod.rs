@@ -4,6 +4,8 @@
 mod any_order;
 mod compaction;
 mod compaction_model;
+mod events;
+mod events_cleanup;
 mod reads;
 mod staging;
 mod transactions;
