@@ -1,0 +1,143 @@
+//! The removal of hidden events, and what readers, Kafka consumers and backups see afterwards.
+
+use std::time::Duration;
+
+use super::backups::back_up;
+use super::events_read::{
+    STORE, alter, append, append_all, delete, empty_node, event, events, found, keep, pages,
+    pass_seconds, sized, store_node, stream, tags,
+};
+use super::node::{TestNode, records};
+use crate::events::event::NewEvent;
+use crate::events::request::{
+    Append, AppendOutcome, EventFilter, LimitChanges, Read, StreamStatus,
+};
+
+const REMOVED: &str = "broker_events_removed_total";
+
+/// Waits until the events that are hidden now are removed.
+async fn clean_up() {
+    pass_seconds(30).await;
+}
+
+fn everything() -> Read {
+    let filter = EventFilter { include_system: true, ..EventFilter::default() };
+    Read { filter, ..Read::default() }
+}
+
+fn stored_bytes(node: &TestNode) -> u64 {
+    node.state(STORE, 0).unwrap().bytes
+}
+
+/// Returns the offsets that a consumer of the topic gets from `offset` on.
+async fn fetched_offsets(node: &TestNode, offset: u64) -> Vec<i64> {
+    let fetched = node.fetch(STORE, &[(0, offset)], Duration::ZERO).await.remove(0).unwrap();
+    assert_eq!(fetched.next_offset, node.state(STORE, 0).unwrap().log_end_offset.0);
+    let offsets = records(&fetched.batches).into_iter().map(|(offset, ..)| offset);
+    offsets.filter(|found| found.cast_unsigned() >= offset).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn hidden_events_leave_the_log_and_consumers_skip_the_gaps() {
+    let node = store_node().await;
+    append_all(&node, vec![sized("a:T:x", 100_000)]).await;
+    append(&node, "a:T:x b:T:x a:T:x").await;
+    append(&node, "a:T:x").await;
+    append(&node, "a:T:x b").await;
+    alter(&node, "a", keep(1)).await;
+    assert!(stored_bytes(&node) > 100_000);
+    clean_up().await;
+    assert!(stored_bytes(&node) < 2_000);
+    assert_eq!(node.metric(REMOVED), 4);
+    assert_eq!(found(&node, everything()).await, "b0 a4 b1 $$a0");
+    assert_eq!(found(&node, Read { start: Some(4), end: Some(5), ..everything() }).await, "");
+    assert_eq!(found(&node, stream("b")).await, "b0 b1");
+    assert_eq!(fetched_offsets(&node, 0).await, [2, 5, 6, 7]);
+    assert_eq!(fetched_offsets(&node, 3).await, [5, 6, 7]);
+
+    alter(&node, "a", keep(0)).await;
+    assert_eq!(found(&node, stream("a")).await, "a4");
+    assert_eq!(found(&node, tags(&[("x", "")])).await, "b0 a4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_interleaved_streams_are_cleaned_in_several_commands() {
+    let node = store_node().await;
+    let names = ["a", "b", "c", "d", "e"];
+    for _ in 0..3 {
+        append_all(&node, names.iter().cycle().take(1_500).map(|it| event(it)).collect()).await;
+    }
+    for name in &names[1..] {
+        alter(&node, name, keep(1)).await;
+    }
+    clean_up().await;
+    assert_eq!(node.metric(REMOVED), 4 * 899);
+    assert_eq!(events(&node, Read::default()).await.len(), 904);
+    assert_eq!(events(&node, stream("a")).await.len(), 900);
+    alter(&node, "b", keep(0)).await;
+    assert_eq!(found(&node, stream("b")).await, "b899");
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_events_are_removed_in_turn_and_the_last_record_after_the_next_append() {
+    let node = store_node().await;
+    append(&node, "a").await;
+    pass_seconds(40).await;
+    append(&node, "a").await;
+    alter(&node, "a", LimitChanges { age_ms_max: Some(60_000), ..LimitChanges::default() }).await;
+    append(&node, "a").await;
+    pass_seconds(45).await;
+    assert_eq!(found(&node, Read::default()).await, "a1 a2");
+    pass_seconds(45).await;
+    assert_eq!(found(&node, Read::default()).await, "a2");
+    assert_eq!(found(&node, stream("a")).await, "");
+    append(&node, "b").await;
+    pass_seconds(120).await;
+    assert_eq!(found(&node, Read::default()).await, "b0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_soft_deleted_stream_continues_its_revisions_and_ignores_a_late_retry() {
+    let node = store_node().await;
+    let first = vec![NewEvent { id: "first".to_owned(), ..event("a") }];
+    append_all(&node, first.clone()).await;
+    delete(&node, "a", false).await;
+    assert_eq!(found(&node, stream("a")).await, "");
+    append(&node, "a").await;
+    assert_eq!(found(&node, stream("a")).await, "a1");
+    delete(&node, "a", false).await;
+    clean_up().await;
+    assert_eq!(found(&node, Read::default()).await, "");
+
+    let retried = append_all(&node, first).await;
+    assert_eq!((retried.is_duplicate, retried.position), (true, 1));
+    let row = node.session.describe_stream(STORE, "a").await.unwrap();
+    assert_eq!((row.status, row.count), (StreamStatus::Deleted, 2));
+    append(&node, "a").await;
+    assert_eq!(found(&node, stream("a")).await, "a2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tombstone_survives_cleanup_and_restore() {
+    let old = store_node().await;
+    append(&old, "a:T:x b:T:x a c c").await;
+    delete(&old, "a", true).await;
+    append(&old, "b").await;
+    clean_up().await;
+    alter(&old, "c", keep(1)).await;
+    let new = empty_node(|_| {}).await;
+    back_up(&old.session).await.restore(&new.session).await;
+    // The new node's clock is behind the time of the cleanup that the backup has scheduled.
+    pass_seconds(90).await;
+    for node in [&old, &new] {
+        assert_eq!(found(node, everything()).await, "b0 c1 a2 b1 $$c0");
+        assert_eq!(found(node, tags(&[("x", "")])).await, "b0");
+        let page = pages(node, stream("a")).await.remove(0);
+        assert_eq!((page.events.len(), page.stream.unwrap().status), (0, StreamStatus::Tombstoned));
+        let appends = vec![Append { events: vec![event("a")], ..Append::default() }];
+        let outcome = node.session.append_events(STORE, appends).await.unwrap().remove(0);
+        assert!(matches!(outcome, Ok(AppendOutcome::Conflict(_))), "{outcome:?}");
+        append(node, "b").await;
+        assert_eq!(found(node, stream("b")).await, "b0 b1 b2");
+    }
+}

@@ -1,0 +1,214 @@
+//! Plans the commands that remove the hidden events of many streams.
+//!
+//! It takes the events in offset order across all streams, so that a batch is rewritten once for
+//! all of them. Its reads need no confirmed leadership: a command is verified when it is applied.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::mem;
+
+use bytes::Bytes;
+use kontiki_records::{Decompressor, Retained};
+use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_shards::leader_read::{ReadContext, StorageResult};
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::partition::events::read::EventIndex;
+use kontiki_state::partition::events::{
+    CLEANUP_ROWS_MAX, CleanEvents, RemovedEvent, StreamCleanup, StreamRow,
+};
+use kontiki_state::partition::{BatchChange, Replacement, read};
+use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::key::index::IndexKeys;
+
+use crate::event::Event;
+
+/// A command ends after batches of this many bytes.
+const COMMAND_BYTES_MAX: usize = 1 << 20;
+/// The number of streams to look up between yields.
+const YIELD_STREAMS: usize = 64;
+
+/// Returns the error that ends a round after a concurrent change.
+pub(super) fn interrupted() -> Error {
+    Error::new(Kind::Unavailable, Code::NOT_READY, "the store changed during its cleanup")
+}
+
+/// The current rows of a store on this node.
+pub(super) struct StoreRows<'a> {
+    pub(super) reading: ReadContext<'a>,
+    pub(super) partition: PartitionId,
+    /// The time of the round.
+    pub(super) now_ms: i64,
+}
+
+impl StoreRows<'_> {
+    pub(super) async fn read<T>(
+        &self,
+        read_index: impl Fn(EventIndex<'_>) -> StorageResult<T>,
+    ) -> Result<T, Error> {
+        let found = self.reading.read_rows(|view, space| {
+            read_index(EventIndex { view, keys: IndexKeys { space, partition: self.partition } })
+        });
+        self.reading.check_corruption(found).await
+    }
+}
+
+/// A stream that has due cleanup rows.
+struct DueStream {
+    name: String,
+    row: StreamRow,
+    /// The oldest revision that is stored and in no command yet.
+    next: u64,
+    due_ms: Vec<u64>,
+}
+
+/// The removals of one round.
+pub(super) struct Plan<'a> {
+    rows: &'a StoreRows<'a>,
+    log_end: Offset,
+    /// In ascending order of their names. The other fields refer to a stream by its index.
+    streams: Vec<DueStream>,
+    /// The offset of each stream's next hidden event.
+    hidden: BinaryHeap<Reverse<(Offset, usize)>>,
+    /// The streams that have no further event to remove, but still have their cleanup rows.
+    finished: Vec<usize>,
+}
+
+/// A command that is being planned.
+#[derive(Default)]
+struct PendingCommand {
+    changes: Vec<BatchChange>,
+    payloads: Vec<Bytes>,
+    streams: BTreeMap<usize, StreamCleanup>,
+    events: usize,
+    bytes: usize,
+}
+
+impl PendingCommand {
+    fn stream(&mut self, number: usize, stream: &DueStream) -> &mut StreamCleanup {
+        self.streams.entry(number).or_insert_with(|| StreamCleanup {
+            name: stream.name.clone(),
+            first: stream.next,
+            ..StreamCleanup::default()
+        })
+    }
+}
+
+impl<'a> Plan<'a> {
+    /// Starts a round for these times and streams of cleanup rows.
+    pub(super) async fn new(
+        rows: &'a StoreRows<'a>,
+        due: Vec<(u64, String)>,
+    ) -> Result<Self, Error> {
+        let mut times: BTreeMap<String, Vec<u64>> = BTreeMap::new();
+        for (time_ms, name) in due {
+            times.entry(name).or_default().push(time_ms);
+        }
+        let state = rows.read(|it| read::partition(it.view, it.keys.space, it.keys.partition));
+        let log_end = state.await?.ok_or_else(interrupted)?.log_end_offset;
+        let (streams, hidden, finished) = (Vec::new(), BinaryHeap::new(), Vec::new());
+        let mut plan = Self { rows, log_end, streams, hidden, finished };
+        for (number, (name, due_ms)) in times.into_iter().enumerate() {
+            let row = rows.read(|index| index.stream(&name)).await?;
+            let next =
+                rows.read(|index| index.first_revision(&name, 0..row.count, i64::MIN)).await?;
+            plan.streams.push(DueStream { name, row, next, due_ms });
+            plan.enqueue(number).await?;
+            if (number + 1).is_multiple_of(YIELD_STREAMS) {
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(plan)
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.hidden.is_empty() && self.finished.is_empty()
+    }
+
+    /// Looks up a stream's next event, and adds the stream to `hidden` or `finished`.
+    async fn enqueue(&mut self, number: usize) -> Result<(), Error> {
+        let DueStream { name, row, next, .. } = &self.streams[number];
+        let event = self.rows.read(|index| index.event(name, *next)).await?;
+        // The log's last record stays. Applying the command schedules its stream again.
+        let removable = event.filter(|event| {
+            row.hides(*next, event.time_ms, self.rows.now_ms) && event.offset.0 + 1 < self.log_end.0
+        });
+        match removable {
+            Some(event) => self.hidden.push(Reverse((event.offset, number))),
+            None => self.finished.push(number),
+        }
+        Ok(())
+    }
+
+    /// Returns the next command and its payloads. The earlier ones must be applied.
+    pub(super) async fn next_command(&mut self) -> Result<(CleanEvents, Vec<Bytes>), Error> {
+        // Keep the payloads from being deleted on disk between reading a row and its payload.
+        let _pin = self.rows.reading.node.payloads.pin();
+        let mut command = PendingCommand::default();
+        while command.events < CLEANUP_ROWS_MAX && command.bytes < COMMAND_BYTES_MAX {
+            let Some(&Reverse((offset, _))) = self.hidden.peek() else { break };
+            let stored = self.rows.read(|index| index.batch(offset)).await?;
+            self.rewrite(stored.ok_or_else(interrupted)?, &mut command).await?;
+            tokio::task::yield_now().await;
+        }
+        while command.streams.len() < CLEANUP_ROWS_MAX {
+            let Some(number) = self.finished.pop() else { break };
+            let stream = &mut self.streams[number];
+            let due_ms = mem::take(&mut stream.due_ms);
+            command.stream(number, stream).finished_ms = due_ms;
+        }
+        let PendingCommand { changes, payloads, streams, .. } = command;
+        let (partition, streams) = (self.rows.partition, streams.into_values().collect());
+        Ok((CleanEvents { partition, changes, streams, expired_ids: Vec::new() }, payloads))
+    }
+
+    /// Adds the removal of a batch's hidden events to the command, as far as they fit.
+    async fn rewrite(
+        &mut self,
+        stored: read::Batch,
+        command: &mut PendingCommand,
+    ) -> Result<(), Error> {
+        let (base_offset, record_count) = (stored.base_offset, stored.row.record_count);
+        let end = stored.next_offset();
+        command.bytes += stored.row.payload.len();
+        let batch = self.rows.reading.batch(stored).await?;
+        let mut removed = Vec::new();
+        for record in batch.records(&STORED_LIMITS)? {
+            let Some(&Reverse((offset, number))) = self.hidden.peek() else { break };
+            if offset >= end || command.events == CLEANUP_ROWS_MAX {
+                break;
+            }
+            let record = record?;
+            if record.offset != offset.0.cast_signed() {
+                continue;
+            }
+            removed.push(record.offset);
+            let event = Event::from_record(record).content;
+            let event = RemovedEvent { id: event.id_digest(), tags: event.tags };
+            command.stream(number, &self.streams[number]).events.push(event);
+            command.events += 1;
+            self.hidden.pop();
+            self.streams[number].next += 1;
+            self.enqueue(number).await?;
+        }
+        let retained = batch.retain(&STORED_LIMITS, &mut Decompressor::default(), |record| {
+            removed.binary_search(&record.offset).is_err()
+        });
+        let replacement = match retained? {
+            // An earlier leader's command was applied late, and has removed the record.
+            Retained::All => return Err(interrupted()),
+            Retained::None => None,
+            Retained::Some(kept) => {
+                let (header, payload) = (*kept.header(), command.payloads.len());
+                command.payloads.push(kept.into_bytes());
+                Some(Replacement {
+                    payload: u16::try_from(payload).expect("CLEANUP_ROWS_MAX fits in 16 bits"),
+                    record_count: header.record_count,
+                    last_offset_delta: header.last_offset_delta,
+                    max_timestamp: header.max_timestamp,
+                })
+            }
+        };
+        command.changes.push(BatchChange { base_offset, record_count, replacement });
+        Ok(())
+    }
+}

@@ -1,0 +1,108 @@
+//! Reads pages of events from a store's leader. A subscription is a loop of reads that wait.
+//!
+//! * `query`: the request and response between nodes; `serve`: the leader's handler
+//! * `snapshot`: the rows of one read, and its bounds
+//! * `scan`, `tags`: find the events of a source; `page`: collects them
+
+mod page;
+mod query;
+mod scan;
+mod serve;
+mod snapshot;
+mod tags;
+
+use std::time::Duration;
+
+use kontiki_shards::wire::{Request, Response};
+use kontiki_shards::{Error, Kind, Node};
+use tokio::time::Instant;
+
+use self::query::{LIMIT_MAX, Query, end_cursor};
+use crate::request::{Page, Poll, Polled, Read, Source, StreamRow};
+use crate::{Events, validate};
+
+/// Maximum time that a poll waits.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// Minimum time between the attempts of a throttled poll.
+const RETRY_MIN: Duration = Duration::from_millis(10);
+
+impl Events {
+    /// Returns one page of events. It reflects every append that was acknowledged before the call.
+    ///
+    /// # Errors
+    /// The request is invalid, or the store does not exist or is unavailable.
+    pub async fn read(&self, store: &str, read: Read) -> Result<Page, Error> {
+        self.query(store, &read, false, Duration::ZERO).await
+    }
+
+    /// Returns the next events of a subscription, and waits for them if there are none. While a
+    /// node lacks memory for reads, it returns no events instead of failing.
+    ///
+    /// # Errors
+    /// The request is invalid, or the store does not exist or is unavailable.
+    pub async fn poll(&self, store: &str, poll: Poll) -> Result<Polled, Error> {
+        let Poll { source, filter, start, limit, wait } = poll;
+        let read = Read { source, filter, start, limit, ..Read::default() };
+        let until = Instant::now() + wait.min(WAIT_MAX);
+        let page = loop {
+            let wait = until.saturating_duration_since(Instant::now());
+            match (self.query(store, &read, start.is_none(), wait).await, start) {
+                (Err(error), Some(next)) if error.kind == Kind::Throttled => {
+                    tokio::time::sleep(error.retry_after().unwrap_or(RETRY_MIN)).await;
+                    if Instant::now() >= until {
+                        return Ok(Polled { next, ..Polled::default() });
+                    }
+                }
+                (result, _) => break result?,
+            }
+        };
+        let Page { events, next, head, stream } = page;
+        let is_caught_up = next.is_none();
+        let next = next.unwrap_or_else(|| end_cursor(head, stream)).max(start.unwrap_or(0));
+        Ok(Polled { events, next, is_caught_up, stream })
+    }
+
+    /// Returns the state and the limits of a stream, which need not exist.
+    ///
+    /// # Errors
+    /// The name is invalid, or the store does not exist or is unavailable.
+    pub async fn describe_stream(&self, store: &str, stream: &str) -> Result<StreamRow, Error> {
+        let read = Read { source: Source::Stream(stream.to_owned()), ..Read::default() };
+        let page = self.query(store, &read, true, Duration::ZERO).await?;
+        Ok(page.stream.unwrap_or_default())
+    }
+
+    async fn query(
+        &self,
+        store: &str,
+        read: &Read,
+        omits_events: bool,
+        wait: Duration,
+    ) -> Result<Page, Error> {
+        self.check_read(read)?;
+        let location = self.locate(store).await?;
+        let query = Query { partition: location.partition.0, read: read.clone(), omits_events };
+        // Rounded up, so that a poll does not return before its time.
+        let wait_ms = u32::try_from(wait.as_micros().div_ceil(1_000)).unwrap_or(u32::MAX);
+        let wait_ms = if omits_events { 0 } else { wait_ms };
+        let request = Request::ReadEvents { request: query.encode(), wait_ms };
+        let deadline = self.node.default_deadline() + wait;
+        let (response, payloads) = self.node.read_shard(location.shard, request, deadline).await?;
+        let Response::Events(summary) = response else {
+            return Err(Node::unexpected_response(location.shard));
+        };
+        query::decode_page(&summary, payloads)
+    }
+
+    fn check_read(&self, read: &Read) -> Result<(), Error> {
+        if read.limit > LIMIT_MAX {
+            return Err(Error::invalid("limit", read.limit, &format!("at most {LIMIT_MAX}")));
+        }
+        match &read.source {
+            Source::All => {}
+            Source::Stream(stream) => validate::stream(stream)?,
+            Source::Tags(query) => validate::tag_query(query)?,
+        }
+        self.filters.compile(&read.filter).map(drop)
+    }
+}

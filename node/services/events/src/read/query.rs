@@ -1,0 +1,108 @@
+//! A read and its response between nodes: one version byte, then CBOR whose field numbers are only
+//! ever appended. The events travel as one record batch, whose bytes the decoded events share.
+
+use bytes::Bytes;
+use kontiki_records::Batch;
+use kontiki_shards::Error;
+use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_shards::leader_read::ReadOutput;
+use kontiki_shards::wire::Response;
+use kontiki_state::codec;
+use minicbor::{Decode, Encode};
+
+use crate::event::Event;
+use crate::request::{Page, Read, StreamRow};
+
+const VERSION: u8 = 1;
+
+/// Maximum number of events in a page.
+pub(super) const LIMIT_MAX: u32 = 10_000;
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Query {
+    #[n(0)]
+    pub(super) partition: u64,
+    #[n(1)]
+    pub(super) read: Read,
+    /// Whether only the head and the stream's state are wanted.
+    #[n(2)]
+    pub(super) omits_events: bool,
+}
+
+impl Query {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        codec::encode(VERSION, self).into()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Error> {
+        Ok(codec::decode(VERSION, bytes)?)
+    }
+}
+
+/// A [`Page`] without its records.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Summary {
+    /// The position of each record in the response's batch.
+    #[n(0)]
+    pub(super) positions: Vec<u64>,
+    #[n(1)]
+    pub(super) next: Option<u64>,
+    #[n(2)]
+    pub(super) head: u64,
+    #[n(3)]
+    pub(super) stream: Option<StreamRow>,
+}
+
+impl Summary {
+    /// Returns the response. A page without events has no batch.
+    pub(super) fn with_batch(&self, batch: Option<Bytes>) -> ReadOutput {
+        let response = Response::Events(codec::encode(VERSION, self).into());
+        ReadOutput { response, payloads: batch.into_iter().collect() }
+    }
+}
+
+/// Decodes the response of [`Summary::with_batch`].
+pub(super) fn decode_page(summary: &[u8], mut payloads: Vec<Bytes>) -> Result<Page, Error> {
+    let Summary { positions, next, head, stream } = codec::decode(VERSION, summary)?;
+    let mut events = Vec::with_capacity(positions.len());
+    if let Some(bytes) = payloads.pop() {
+        let records = Batch::from_verified(bytes, &STORED_LIMITS)?.records(&STORED_LIMITS)?;
+        for (record, &position) in records.zip(&positions) {
+            events.push(Event { position, ..Event::from_record(record?) });
+        }
+    }
+    if events.len() != positions.len() {
+        return Err(Error::internal("a page of events has fewer records than positions"));
+    }
+    Ok(Page { events, next, head, stream })
+}
+
+/// Returns the cursor of the next event that is appended to a source. `stream` is the source's
+/// state, if it is a stream.
+pub(super) fn end_cursor(head: u64, stream: Option<StreamRow>) -> u64 {
+    stream.map_or(head + 1, |stream| stream.count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::request::Source;
+
+    #[test]
+    fn queries_and_summaries_round_trip() {
+        let source = Source::Stream("s".to_owned());
+        let read = Read { source, start: Some(3), as_of_ms: Some(-1), ..Read::default() };
+        let query = Query { partition: 7, read, omits_events: true };
+        assert_eq!(Query::decode(&query.encode()), Ok(query));
+
+        let stream = Some(StreamRow { count: 4, ..StreamRow::default() });
+        let mut summary = Summary { positions: Vec::new(), next: Some(2), head: 9, stream };
+        let decode = |summary: &Summary| decode_page(&codec::encode(VERSION, summary), Vec::new());
+        assert_eq!(
+            decode(&summary),
+            Ok(Page { events: Vec::new(), next: Some(2), head: 9, stream })
+        );
+        summary.positions.push(1);
+        assert!(decode(&summary).is_err(), "a missing record is not skipped");
+    }
+}
