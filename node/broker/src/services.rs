@@ -52,6 +52,9 @@ impl ReadHandler for Services {
                 Request::Select(select) => return self.log.serve_select(&reading, &select).await,
                 Request::Positions(query) => return Log::serve_positions(&reading, &query).await,
                 Request::Attach(attach) => return self.log.serve_attach(&reading, attach).await,
+                Request::FeedPauses(query) => {
+                    return self.feeds.serve_pauses(&reading, &query).await;
+                }
                 Request::Group { request: query, .. } => {
                     return self.groups.serve(&reading, &query).await;
                 }

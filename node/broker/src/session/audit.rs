@@ -25,6 +25,7 @@ impl Verb {
             | Self::DeleteTopic
             | Self::DeleteRecords => Some("topic"),
             Self::CreateSubscription | Self::DeleteSubscription => Some("subscription"),
+            Self::CreateFeed | Self::SetFeedLabel => Some("subscription"),
             Self::ResetOffsets | Self::DeleteGroup => Some("group"),
             Self::CreateQueue
             | Self::AlterQueue
@@ -62,6 +63,7 @@ impl Verb {
             Self::DescribeTopic | Self::ListTopics | Self::Metadata | Self::Produce
             | Self::Fetch | Self::OpenReader | Self::ListOffsets | Self::InitProducer
             | Self::DescribeProducers | Self::Subscribe | Self::ListSubscriptions
+            | Self::DescribeFeed | Self::ListFeeds
             | Self::JoinGroup | Self::CommitOffsets | Self::FetchOffsets
             | Self::DescribeGroup | Self::ListGroups | Self::DescribeQueue
             | Self::ListQueues | Self::Send | Self::Receive | Self::Settle | Self::Peek

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `topics` | topics and metadata |
 //! | `log` | records and subscriptions |
+//! | `feeds` | subscriptions that copy their records to a queue |
 //! | `queues` | queues, their messages, requests and replies |
 //! | `replies` | reply addresses that accept many replies |
 //! | `groups` | consumer groups and their offsets |
@@ -28,6 +29,7 @@ mod caller;
 mod cluster;
 mod events;
 mod exchanges;
+mod feeds;
 mod groups;
 mod hosts;
 mod log;
@@ -250,6 +252,8 @@ fn session_futures_are_send(
     fn assert_send<T: Send>(_: T) {}
     assert_send(session.describe_cluster());
     assert_send(session.create_topic(create));
+    assert_send(session.create_topic_feed(Default::default()));
+    assert_send(session.describe_feed("a"));
     assert_send(session.receive(receive));
     assert_send(session.publish(publish.clone()));
     assert_send(session.publisher().publish(publish));

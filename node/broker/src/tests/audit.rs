@@ -81,6 +81,9 @@ async fn change_data(session: &Session) {
         session.delete_topic("x");
         session.create_subscription(subscription);
         session.delete_subscription("x");
+        session.create_topic_feed(crate::feeds::NewFeed { name: x(), ..Default::default() });
+        session.set_feed_label("x", x());
+        session.describe_feed("x");
         session.reset_offsets("x", Vec::new());
         session.delete_group("x", ROUTING);
         session.create_queue(create("x", &[]));

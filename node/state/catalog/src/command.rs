@@ -13,7 +13,7 @@ use super::cluster::Limits;
 use super::exchange::{Exchange, ExchangeKind, Labels, Route};
 use super::node::NodeSpec;
 use super::parameter::{Parameter, ParameterKey};
-use super::subscription::Start;
+use super::subscription::{Feed, Start};
 use super::topic::RequestId;
 use super::{FeatureLevel, PlacementVersion};
 use crate::filter::{FilterText, PatternSyntax};
@@ -248,6 +248,16 @@ pub enum Command {
         #[cbor(n(1), with = "crate::codec::id")]
         queue: TopicId,
     },
+    /// Replaces the label of a feed.
+    #[n(41)]
+    SetFeedLabel {
+        /// The subscription name.
+        #[n(0)]
+        name: String,
+        /// The new label.
+        #[n(1)]
+        label: String,
+    },
 }
 
 /// See [`Command::CreateUser`].
@@ -327,6 +337,9 @@ pub struct CreateSubscription {
     /// Identifies the request, so that it can be retried after an unknown outcome.
     #[n(5)]
     pub request: Option<RequestId>,
+    /// Set to create a feed.
+    #[n(6)]
+    pub feed: Option<Box<Feed>>,
 }
 
 /// Maximum number of producer ids that one command may allocate.

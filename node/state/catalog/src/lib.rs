@@ -33,7 +33,8 @@ pub use kontiki_state_core::name::{
 };
 pub use kontiki_state_core::rejection::{NodeState, PlacementVersion};
 use kontiki_state_core::{
-    codec, era, filter, level, name, queue_settings, rejection, restore, settings, stamp,
+    codec, era, event_filter, filter, level, name, queue_settings, rejection, restore, settings,
+    stamp,
 };
 
 pub use self::cluster::{
@@ -57,7 +58,10 @@ pub use self::placement::Placement;
 pub use self::reply::{LostReplica, Reply};
 pub use self::routes::{Routes, RoutingChange};
 pub use self::state::{Catalog, PartitionRef};
-pub use self::subscription::{PATTERN_BYTES_MAX, SUBSCRIPTIONS_MAX, Start, Subscription};
+pub use self::subscription::{
+    FEED_LABEL_BYTES_MAX, Feed, FeedOwner, PATTERN_BYTES_MAX, SUBSCRIPTIONS_MAX, Start,
+    Subscription,
+};
 pub use self::topic::{PartitionPlacement, RequestId, Topic, TopicState, collision_key};
 
 #[cfg(test)]

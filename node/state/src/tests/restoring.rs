@@ -238,6 +238,7 @@ fn subscription(name: &str) -> C {
         filter: None,
         start: Start::Earliest,
         request: None,
+        feed: None,
     })
 }
 

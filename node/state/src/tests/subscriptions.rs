@@ -46,6 +46,7 @@ fn create(name: &str, request: u8) -> CreateSubscription {
         filter: Some(FilterText { language: Language::Cel, text: "true".to_owned() }),
         start: Start::Timestamp(1_700_000_000_000),
         request: Some(RequestId([request; 16])),
+        feed: None,
     }
 }
 

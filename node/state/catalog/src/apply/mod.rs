@@ -124,6 +124,9 @@ impl Catalog {
             }
             Command::CreateSubscription(create) => subscription::create(self, stamp, create, batch),
             Command::DeleteSubscription { name } => subscription::delete(self, name, batch),
+            Command::SetFeedLabel { name, label } => {
+                subscription::set_label(self, name, label, batch)
+            }
             Command::CreateUser(create) => access::create_user(self, stamp, create, batch),
             Command::AlterUser(alter) => access::alter_user(self, stamp, alter, batch),
             Command::DeleteUser { name } => access::delete_user(self, name, batch),

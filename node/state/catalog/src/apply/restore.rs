@@ -36,6 +36,7 @@ pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejectio
             | Command::Unbind { .. }
             | Command::CreateSubscription(_)
             | Command::DeleteSubscription { .. }
+            | Command::SetFeedLabel { .. }
     );
     if creates && catalog.is_restoring() {
         return Err(Rejection::Restoring(ShardId::CATALOG));

@@ -126,6 +126,7 @@ fn subscription_command() -> impl Strategy<Value = Command> {
             filter: None,
             start: Start::Earliest,
             request: None,
+            feed: None,
         })),
         1 => "[ab]c?".prop_map(|name| Command::DeleteSubscription { name }),
     ]

@@ -1,0 +1,107 @@
+//! Feeds: durable subscriptions that copy their records to a queue.
+//!
+//! A feed is a route, so its creator needs `read` on the topics and `write` on the queue. A pattern
+//! with wildcards also matches later topics; the feed then checks its creator's `read` permission
+//! for as long as it runs.
+
+use kontiki_access::{Kind, Right};
+use kontiki_feeds::{CreateFeed, FeedInfo, FeedOwner, FeedPartition, NewFeed};
+use kontiki_log::subscriptions::NewSubscription;
+use kontiki_shards::Error;
+
+use crate::counters::Verb;
+use crate::session::Session;
+use crate::session::routes::Destination;
+
+impl Session {
+    /// Creates a feed from all topics that match a pattern.
+    /// [`delete_subscription`](Self::delete_subscription) deletes it.
+    ///
+    /// # Errors
+    /// A permission is missing, the name is in use, the queue does not exist, or an argument is
+    /// invalid.
+    pub async fn create_feed(&self, create: CreateFeed) -> Result<(), Error> {
+        let (subscription, queue) = (&create.subscription, &create.queue);
+        let detail = || format!("pattern={:?} queue={queue:?}", subscription.pattern);
+        let call = self.caller.start_with(Verb::CreateFeed, &subscription.name, detail)?;
+        let checked = self.check_feed_queue(&subscription.name, queue);
+        let result = match checked.and_then(|()| self.check_feed_pattern(subscription)) {
+            Ok(owner) => Box::pin(self.services.feeds.create(create, owner)).await,
+            Err(error) => Err(error),
+        };
+        call.finish(result)
+    }
+
+    /// Creates a feed from one topic.
+    ///
+    /// # Errors
+    /// As [`create_feed`](Self::create_feed). The kind is [`Exists`](crate::Kind::Exists) if the
+    /// name is in use.
+    pub async fn create_topic_feed(&self, feed: NewFeed) -> Result<(), Error> {
+        let (verb, NewFeed { name, topic, queue, .. }) = (Verb::CreateFeed, &feed);
+        let detail = || format!("topic={topic:?} queue={queue:?}");
+        let call = self.caller.start_with(verb, name, detail)?;
+        let call = call.ensure(self.check_feed_queue(name, queue))?;
+        let call = call.ensure(self.caller.authorize_for(verb, Right::Read, Kind::Topic, topic))?;
+        let result = Box::pin(self.services.feeds.create_for_topic(feed)).await;
+        call.finish(result)
+    }
+
+    /// Replaces the label of a feed.
+    ///
+    /// # Errors
+    /// The feed does not exist, the label is too long, or the catalog is unavailable.
+    pub async fn set_feed_label(&self, name: &str, label: String) -> Result<(), Error> {
+        let call = self.caller.start(Verb::SetFeedLabel, name)?;
+        let result = Box::pin(self.services.feeds.set_label(name, label)).await;
+        call.finish(result)
+    }
+
+    /// Returns the feeds with this name prefix that the client may describe, sorted by name.
+    ///
+    /// # Errors
+    /// The catalog is unavailable.
+    pub async fn list_feeds(&self, name_prefix: &str) -> Result<Vec<FeedInfo>, Error> {
+        let call = self.caller.start(Verb::ListFeeds, "")?;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Subscription]);
+        let result = self.services.feeds.list(name_prefix, &visible).await;
+        call.finish(result)
+    }
+
+    /// Returns the definition of a feed, and its progress in each partition.
+    ///
+    /// # Errors
+    /// The feed does not exist, or the catalog or all of its partitions are unavailable.
+    pub async fn describe_feed(&self, name: &str) -> Result<(FeedInfo, Vec<FeedPartition>), Error> {
+        let call = self.caller.start(Verb::DescribeFeed, name)?;
+        let result = Box::pin(self.services.feeds.describe(name)).await;
+        call.finish(result)
+    }
+
+    fn check_feed_queue(&self, name: &str, queue: &str) -> Result<(), Error> {
+        let destination = Some(Destination::Queue(queue));
+        self.check_route(Verb::CreateFeed, (Kind::Subscription, name), destination)
+    }
+
+    /// Checks that the client may read the matching topics. Returns the user whose permissions
+    /// apply to later ones, if there can be any that it may not read.
+    fn check_feed_pattern(&self, create: &NewSubscription) -> Result<Option<FeedOwner>, Error> {
+        let (client, pattern) = (self.client(), &create.pattern);
+        if client.may_do_everything() {
+            return Ok(None);
+        }
+        if !pattern.contains(['*', '#', '>']) {
+            self.caller.authorize_for(Verb::CreateFeed, Right::Read, Kind::Topic, pattern)?;
+            return Ok(None);
+        }
+        let sources = self.services.feeds.sources(pattern, create.syntax)?;
+        // The error names no topic, because the client may not know that it exists.
+        if !sources.iter().all(|topic| client.allowed(Right::Read, Kind::Topic, topic)) {
+            return Err(self.denied(format_args!(
+                "read every topic that matches {pattern:?}: use a narrower pattern"
+            )));
+        }
+        let (user, roles) = (client.principal().name().to_owned(), client.roles().to_vec());
+        Ok(Some(FeedOwner { user, roles }))
+    }
+}

@@ -1,0 +1,168 @@
+//! Converts records to queue messages, and such messages back to events.
+
+use std::fmt::Write as _;
+
+use bytes::Bytes;
+use kontiki_events::event::Event;
+use kontiki_queues::{ID_BYTES_MAX, NewMessage, QueueSettings};
+use kontiki_records::{Header, Record};
+use sha2::{Digest as _, Sha256};
+
+const TOPIC: &str = "kontiki.source.topic";
+const PARTITION: &str = "kontiki.source.partition";
+const OFFSET: &str = "kontiki.source.offset";
+const TIMESTAMP: &str = "kontiki.source.timestamp";
+/// Names a topic that an earlier feed copied the record from. A dead letter can be routed to a
+/// topic, and be copied again.
+const EARLIER_TOPIC: &str = "kontiki.source.earlier-topic";
+/// The headers that describe a dead letter's earlier copy or its delivery in an earlier queue. The
+/// target queue would apply the latter when it moves the message.
+const OBSOLETE: [&str; 9] = [
+    PARTITION,
+    OFFSET,
+    TIMESTAMP,
+    "kontiki.group",
+    "kontiki.dedup-id",
+    "kontiki.priority",
+    "kontiki.deliver-at",
+    "kontiki.expires-at",
+    "kontiki.sent-at",
+];
+
+/// Converts the records of one partition.
+#[derive(Debug)]
+pub(crate) struct Converter {
+    topic: Bytes,
+    partition: Bytes,
+    /// The FIFO group of records without a key, which keeps them in the partition's order.
+    keyless_group: String,
+}
+
+impl Converter {
+    pub(crate) fn new(topic: &str, partition: u32) -> Self {
+        Self {
+            topic: Bytes::copy_from_slice(topic.as_bytes()),
+            partition: partition.to_string().into(),
+            keyless_group: group(format!("{topic}/{partition}").as_bytes()),
+        }
+    }
+
+    /// Whether a feed has copied the record from this topic before. Copying it again could repeat
+    /// without end.
+    pub(crate) fn has_returned(&self, record: &Record) -> bool {
+        record.headers.iter().any(|Header { name, value }| {
+            (name == TOPIC || name == EARLIER_TOPIC) && value.as_ref() == Some(&self.topic)
+        })
+    }
+
+    /// Returns the message for the record at `offset`.
+    pub(crate) fn message(&self, offset: u64, record: &Record, to: &QueueSettings) -> NewMessage {
+        let mut headers = Vec::with_capacity(record.headers.len() + 4);
+        for mut header in record.headers.iter() {
+            if header.name == TOPIC {
+                header.name = Bytes::from_static(EARLIER_TOPIC.as_bytes());
+            }
+            if !OBSOLETE.iter().any(|name| header.name == *name) {
+                headers.push(header);
+            }
+        }
+        headers.extend([
+            Header::new(TOPIC, self.topic.clone()),
+            Header::new(PARTITION, self.partition.clone()),
+            Header::new(OFFSET, offset.to_string()),
+            Header::new(TIMESTAMP, record.timestamp.to_string()),
+        ]);
+        let group = match record.key.as_deref().filter(|key| !key.is_empty()) {
+            Some(key) if to.fifo || to.fair_groups => group(key),
+            None if to.fifo => self.keyless_group.clone(),
+            Some(_) | None => String::new(),
+        };
+        let (key, body) = (record.key.clone(), record.value.clone().unwrap_or_default());
+        NewMessage { key, body, headers, group, ..NewMessage::default() }
+    }
+}
+
+/// Returns the key as a group name, or its SHA-256 in hexadecimal if it is not a short text.
+fn group(key: &[u8]) -> String {
+    let fits = |text: &&str| text.len() <= ID_BYTES_MAX && !text.chars().any(char::is_control);
+    if let Some(text) = std::str::from_utf8(key).ok().filter(fits) {
+        return text.to_owned();
+    }
+    Sha256::digest(key).iter().fold(String::with_capacity(64), |mut text, byte| {
+        write!(text, "{byte:02x}").expect("writing to a String cannot fail");
+        text
+    })
+}
+
+/// Returns the event that a feed copied into a message. The position and time are 0 if the message
+/// does not come from a feed.
+#[must_use]
+pub fn event_of(key: Option<&[u8]>, body: Bytes, headers: &[Header]) -> Event {
+    let text = |name: &str| {
+        let header = headers.iter().rfind(|header| header.name == name.as_bytes())?;
+        std::str::from_utf8(header.value.as_deref()?).ok()
+    };
+    let offset = text(OFFSET).and_then(|text| text.parse::<u64>().ok());
+    let position = offset.map_or(0, |offset| offset.saturating_add(1));
+    let time_ms = text(TIMESTAMP).and_then(|text| text.parse().ok()).unwrap_or(0);
+    let parts = headers.iter().map(|header| (header.name.clone(), header.value.clone()));
+    Event { position, time_ms, ..Event::from_parts(key, Some(body), parts) }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_records::{BatchBuilder, Compression};
+    use kontiki_shards::batch::STORED_LIMITS;
+
+    use super::*;
+
+    fn record(key: Option<&[u8]>, headers: &[Header]) -> Record {
+        let mut builder = BatchBuilder::new(STORED_LIMITS);
+        builder.push(1_234, key, Some(b"data"), headers).unwrap();
+        let batch = builder.finish(Compression::None, None).unwrap();
+        batch.records(&STORED_LIMITS).unwrap().next().unwrap().unwrap()
+    }
+
+    #[test]
+    fn a_message_converts_back_to_its_event() {
+        let headers = [
+            Header::new("kontiki.event.type", "Shipped"),
+            Header::new("kontiki.event.revision", "3"),
+        ];
+        let record = record(Some(b"order-1"), &headers);
+        let message = Converter::new("store", 0).message(41, &record, &QueueSettings::default());
+        let event = event_of(message.key.as_deref(), message.body, &message.headers);
+        assert_eq!((event.position, event.time_ms, event.revision), (42, 1_234, 3));
+        assert_eq!(event.content, Event::from_record(record).content);
+    }
+
+    #[test]
+    fn the_group_is_the_key_if_it_fits_and_else_its_hash() {
+        let fifo = QueueSettings { fifo: true, ..QueueSettings::default() };
+        let group_of = |key: Option<&[u8]>, to: &QueueSettings| {
+            Converter::new("orders", 2).message(0, &record(key, &[]), to).group
+        };
+        let longest = "k".repeat(ID_BYTES_MAX);
+        assert_eq!(group_of(Some(longest.as_bytes()), &fifo), longest);
+        assert_eq!([group_of(None, &fifo), group_of(Some(b""), &fifo)], ["orders/2"; 2]);
+        let (one, other) = (format!("{longest}1"), format!("{longest}2"));
+        let keys: [&[u8]; 3] = [one.as_bytes(), other.as_bytes(), &[0xff]];
+        let hashes = keys.map(|key| group_of(Some(key), &fifo));
+        assert!(hashes.iter().all(|hash| hash.len() == 64) && hashes[0] != hashes[1], "{hashes:?}");
+        assert_eq!(group_of(Some(b"k"), &QueueSettings::default()), "");
+    }
+
+    #[test]
+    fn a_record_is_recognized_in_every_topic_that_it_was_copied_from() {
+        let [a, b, c] = ["a", "b", "c"].map(|topic| Converter::new(topic, 0));
+        let copy = |from: &Converter, original: &Record| {
+            record(None, &from.message(7, original, &QueueSettings::default()).headers)
+        };
+        let original = record(None, &[Header::new("kontiki.group", "old")]);
+        let twice = copy(&b, &copy(&a, &original));
+        assert!(!a.has_returned(&original));
+        assert_eq!([&a, &b, &c].map(|topic| topic.has_returned(&twice)), [true, true, false]);
+        let names: Vec<Bytes> = twice.headers.iter().map(|header| header.name).collect();
+        assert_eq!(names, [EARLIER_TOPIC, TOPIC, PARTITION, OFFSET, TIMESTAMP]);
+    }
+}
