@@ -164,6 +164,11 @@ fn every_transaction_rejection_has_a_named_code_and_a_kind() {
         (Code::NOT_PREPARED, Kind::Conflict, R::NotPrepared(id)),
         (Code::PREVIOUS_UNFINISHED, Kind::Unavailable, R::PreviousUnfinished(id)),
         (Code::TRANSACTIONS_NOT_READY, Kind::Unavailable, R::FeatureLevelTooLow(S)),
+        (
+            Code::POSITION_CHANGED,
+            Kind::Conflict,
+            R::PositionChanged { current: None, expected: Some(2) },
+        ),
     ];
     for (code, kind, rejection) in table {
         let error = Error::from(Rejection::from(rejection.clone()));

@@ -76,6 +76,7 @@ impl Part {
         let inputs = match &write {
             Write::Settle(settle) => settle.settlements.len(),
             Write::Offsets(stage) => stage.offsets.len(),
+            Write::Position(_) => 1,
             Write::Produce { .. } | Write::Send(_) | Write::Key(_) | Write::Open { .. } => 0,
         };
         let has_room = |piece: &Piece| {
@@ -91,7 +92,11 @@ impl Part {
         match &mut write {
             Write::Produce { append, .. } => append.payload = index,
             Write::Send(enqueue) => enqueue.payload = index,
-            Write::Settle(_) | Write::Offsets(_) | Write::Key(_) | Write::Open { .. } => {}
+            Write::Settle(_)
+            | Write::Position(_)
+            | Write::Offsets(_)
+            | Write::Key(_)
+            | Write::Open { .. } => {}
         }
         piece.writes.push(write);
         piece.payloads.extend(payload);

@@ -66,6 +66,14 @@ pub enum UnitWrite {
         /// The receipts and their actions.
         settlements: Vec<Settle>,
     },
+    /// Advances a durable subscription's position. Only feeds use it. The position prevents
+    /// repeats, so queues do not deduplicate the unit's messages.
+    Position {
+        /// The shard that hosts the position's partition.
+        shard: kontiki_storage::id::ShardId,
+        /// The position, with its expected and new values.
+        advance: kontiki_state::partition::transaction::AdvancePosition,
+    },
     /// Commits offsets of a consumer group.
     Offsets {
         /// Group name.

@@ -47,6 +47,8 @@ impl Code {
     pub const PREVIOUS_UNFINISHED: Self = Self(315);
     /// A shard has not yet adopted the cluster's feature level, which transactions need.
     pub const TRANSACTIONS_NOT_READY: Self = Self(316);
+    /// A durable subscription's position is not the one that the unit of work expected.
+    pub const POSITION_CHANGED: Self = Self(317);
     /// A request field has an invalid value.
     pub const INVALID_FIELD: Self = Self(1000);
     /// A record batch is malformed or inconsistent.

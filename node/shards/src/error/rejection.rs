@@ -132,6 +132,7 @@ fn transaction_kind(rejection: &TransactionRejection) -> Kind {
         | TransactionRejection::TimedOut(_)
         | TransactionRejection::LeaseEnded(..)
         | TransactionRejection::OffsetChanged { .. }
+        | TransactionRejection::PositionChanged { .. }
         | TransactionRejection::KeyCommitted(_)
         | TransactionRejection::FingerprintMismatch(_)
         | TransactionRejection::NotOpen(_)

@@ -4,6 +4,7 @@
 //! removed when the partition or the subscription is deleted.
 
 use bytes::Bytes;
+use kontiki_state_core::transaction::TransactionId;
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, ShardId};
 use minicbor::{Decode, Encode};
@@ -23,9 +24,13 @@ pub struct Position {
     #[n(1)]
     pub committed_ms: i64,
     /// The fencing token of the consumer that last reset the position; newer consumers have higher
-    /// tokens. 0 if it was never reset.
+    /// tokens. 0 if it was never reset. A unit of work raises it to at least 1.
     #[cbor(n(2), with = "crate::codec::unset", has_nil)]
     pub generation: u64,
+    /// The unfinished unit of work that advances the position. Nothing else changes or deletes the
+    /// row until that unit is finished.
+    #[n(3)]
+    pub pinned_by: Option<TransactionId>,
 }
 
 impl Position {

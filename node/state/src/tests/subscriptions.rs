@@ -284,5 +284,6 @@ fn a_position_records_its_commit_time() {
     changed(&mut shard, Command::CommitPositions(vec![commit_at(ONE, 5, false)]));
     shard.write();
     let found = read::position(&shard.rows, shard.space, PARTITION, ONE).unwrap();
-    assert_eq!(found, Some(Position { offset: Offset(5), committed_ms: 5_000, generation: 0 }));
+    let (offset, committed_ms) = (Offset(5), 5_000);
+    assert_eq!(found, Some(Position { offset, committed_ms, generation: 0, pinned_by: None }));
 }

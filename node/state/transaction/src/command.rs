@@ -3,6 +3,7 @@
 use kontiki_group::{StageOffsets, TopicPartition};
 use kontiki_partition::Append;
 use kontiki_partition::events::AppendEvents;
+use kontiki_partition::transaction::AdvancePosition;
 use kontiki_queue::{ConsumerWakeup, Enqueue, StageSettle};
 use kontiki_storage::id::{PartitionId, ProducerId, ShardId};
 use minicbor::{Decode, Encode};
@@ -323,6 +324,9 @@ pub enum Write {
         #[cbor(n(2), with = "crate::codec::flag", has_nil)]
         is_new_epoch: bool,
     },
+    /// Advances a durable subscription's position at commit, and pins it until then.
+    #[n(6)]
+    Position(#[n(0)] AdvancePosition),
 }
 
 impl Write {
@@ -332,7 +336,7 @@ impl Write {
     pub fn is_output(&self) -> bool {
         match self {
             Self::Produce { .. } | Self::Send(_) | Self::Open { .. } => true,
-            Self::Settle(_) | Self::Offsets(_) | Self::Key(_) => false,
+            Self::Settle(_) | Self::Position(_) | Self::Offsets(_) | Self::Key(_) => false,
         }
     }
 }

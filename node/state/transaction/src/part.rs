@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_group::TopicPartition;
 use kontiki_partition::Append;
+use kontiki_partition::transaction::AdvancePosition;
 use kontiki_queue::{Enqueue, Reservation, StageSettle};
 use kontiki_storage::id::PartitionId;
 use minicbor::{Decode, Encode};
@@ -85,6 +86,9 @@ pub(crate) enum StagedWrite {
         #[n(1)]
         retention_ms: i64,
     },
+    /// A pinned position of a durable subscription.
+    #[n(5)]
+    Position(#[n(0)] AdvancePosition),
 }
 
 impl StagedWrite {

@@ -66,6 +66,9 @@ impl Session {
                 check_publications(&self.services.node, caller, exchange, messages)
             }
             UnitWrite::Settle { queue, .. } => caller.authorize_verb(Verb::Settle, queue),
+            UnitWrite::Position { .. } => {
+                Err(self.denied(format_args!("advance a feed's position: only the cluster does")))
+            }
             UnitWrite::Offsets { group, offsets, .. } => {
                 caller.authorize_verb(Verb::CommitOffsets, group)?;
                 offsets.iter().try_for_each(|it| caller.authorize_verb(Verb::Fetch, &it.0.topic))

@@ -103,6 +103,7 @@ impl Plan {
                 let error = Error::new(Kind::Unavailable, Code::NOT_READY, detail);
                 Error { retry_after_ms: REROUTE_AFTER_MS, ..error }
             }
+            Target::Position => error,
             Target::Queue(name) => unknown_queue(name),
             Target::Partition(..) | Target::Exchange(_) | Target::Group(_) | Target::Store(_) => {
                 error

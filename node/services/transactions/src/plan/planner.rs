@@ -93,6 +93,11 @@ impl<'a> Planner<'a> {
             UnitWrite::Settle { queue, settlements } => {
                 self.settle(source, &queue, &settlements).map_err(about)?
             }
+            UnitWrite::Position { shard, advance } => {
+                self.count(1, INPUT_BYTES).map_err(about)?;
+                let write = Write::Position(advance);
+                (PlannedWrite { source, shard, write, payload: None }, Summary::Offsets)
+            }
             UnitWrite::Offsets { group, by, offsets } => {
                 Box::pin(self.offsets(source, group, by, offsets)).await.map_err(about)?
             }
@@ -110,6 +115,7 @@ impl<'a> Planner<'a> {
             pending.add_demand(&mut rates);
             self.encode(pending)?;
         }
+        self.exempt_from_deduplication();
         // A shard then refuses the earliest of its writes that it cannot accept. The sort is
         // stable, so the batches of one write keep their order.
         self.planned.sort_by_key(|(planned, _)| planned.source);
@@ -122,6 +128,19 @@ impl<'a> Planner<'a> {
             share: self.share,
             rates,
         })
+    }
+
+    /// Keeps queues from dropping the messages of a unit that advances a position. They are copies
+    /// of distinct records, even if their bodies or headers are equal.
+    fn exempt_from_deduplication(&mut self) {
+        if !self.planned.iter().any(|(planned, _)| matches!(planned.write, Write::Position(_))) {
+            return;
+        }
+        for (planned, _) in &mut self.planned {
+            if let Write::Send(enqueue) = &mut planned.write {
+                enqueue.attributes.iter_mut().for_each(|one| one.deduplication = None);
+            }
+        }
     }
 
     /// Counts items toward the unit's limits, and reserves their memory before they are copied.

@@ -11,6 +11,7 @@ use crate::unit::UnitWrite;
 pub(super) enum Target {
     Partition(String, u32),
     Queue(String),
+    Position,
     Exchange(String),
     Group(String),
     Store(String),
@@ -36,6 +37,7 @@ impl Subject {
             UnitWrite::Send { queue, .. } | UnitWrite::Settle { queue, .. } => {
                 Target::Queue(queue.clone())
             }
+            UnitWrite::Position { .. } => Target::Position,
             UnitWrite::Publish { exchange, .. } => Target::Exchange(exchange.clone()),
             UnitWrite::Offsets { group, .. } => Target::Group(group.clone()),
             UnitWrite::Append { store, .. } => Target::Store(store_name(store).to_owned()),
@@ -55,6 +57,7 @@ impl fmt::Display for Subject {
         match target {
             Target::Partition(name, number) => write!(f, "(topic {name:?}, partition {number})"),
             Target::Queue(name) => write!(f, "(queue {name:?})"),
+            Target::Position => f.write_str("(subscription position)"),
             Target::Exchange(name) => write!(f, "(exchange {name:?})"),
             Target::Group(name) => write!(f, "(group {name:?})"),
             Target::Store(name) => write!(f, "(event store {name:?})"),

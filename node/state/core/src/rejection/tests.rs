@@ -77,6 +77,7 @@ fn codes_of_transactions_are_the_numbers_of_their_inner_variants() {
         T::NotPrepared(id),
         T::PreviousUnfinished(id),
         T::FeatureLevelTooLow(ShardId(2)),
+        T::PositionChanged { current: Some(5), expected: None },
     ];
     for (code, rejection) in (300..).zip(all.map(Rejection::from)) {
         assert_eq!(rejection.code(), code);

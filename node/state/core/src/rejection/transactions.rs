@@ -112,6 +112,20 @@ pub enum TransactionRejection {
     #[error("shard {0} has not yet reached the feature level of transactions: retry shortly")]
     #[n(316)]
     FeatureLevelTooLow(#[cbor(n(0), with = "crate::codec::id")] ShardId),
+    /// A durable subscription's position is not the expected one.
+    #[error(
+        "the subscription's position is {}, expected {}: resume from the stored position",
+        OffsetText(*.current), OffsetText(*.expected)
+    )]
+    #[n(317)]
+    PositionChanged {
+        /// The stored position, if there is one.
+        #[n(0)]
+        current: Option<u64>,
+        /// The position that the write expected, if any.
+        #[n(1)]
+        expected: Option<u64>,
+    },
 }
 
 /// A limit on the transactional state of one shard.
@@ -193,6 +207,7 @@ impl TransactionRejection {
             Self::NotPrepared(_) => 314,
             Self::PreviousUnfinished(_) => 315,
             Self::FeatureLevelTooLow(_) => 316,
+            Self::PositionChanged { .. } => 317,
         }
     }
 }

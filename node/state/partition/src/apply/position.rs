@@ -27,7 +27,7 @@ pub(super) fn commit(
         let previous = overlay::get(view, batch, &row_key)?;
         let previous = previous.map(|row| Position::decode(space.shard, &row)).transpose()?;
         let generation = previous.map_or(0, |previous| previous.generation);
-        if commit.generation < generation {
+        if commit.generation < generation || previous.is_some_and(|it| it.pinned_by.is_some()) {
             continue;
         }
         // Treat a retried position reset as an ordinary commit, so that it cannot undo the
@@ -39,7 +39,8 @@ pub(super) fn commit(
             false => previous.offset < offset,
         };
         if previous.is_none_or(moves) {
-            let position = Position { offset, committed_ms: stamp.time_ms, generation };
+            let position =
+                Position { offset, committed_ms: stamp.time_ms, generation, pinned_by: None };
             batch.put(Family::State, row_key, position.encode());
             changed += 1;
         }
@@ -47,6 +48,7 @@ pub(super) fn commit(
     Ok(Reply::Positions { changed })
 }
 
+/// Deletes positions, except pinned ones: the deletion of a feed waits until those are finished.
 pub(super) fn delete(
     machine: &Partitions,
     context: Context<'_>,
@@ -57,7 +59,8 @@ pub(super) fn delete(
     let mut changed = 0;
     for PositionKey { partition, subscription } in positions {
         let row_key = key::position(machine.space, *partition, *subscription);
-        if overlay::get(view, batch, &row_key)?.is_some() {
+        let Some(row) = overlay::get(view, batch, &row_key)? else { continue };
+        if !Position::decode(machine.space.shard, &row).is_ok_and(|it| it.pinned_by.is_some()) {
             batch.delete(Family::State, row_key);
             changed += 1;
         }

@@ -89,7 +89,11 @@ impl Machine<'_> {
         let size = |write: &Write| match write {
             Write::Produce { append, .. } => u64::from(append.header.bytes),
             Write::Send(enqueue) => u64::from(enqueue.header.bytes),
-            Write::Settle(_) | Write::Offsets(_) | Write::Key(_) | Write::Open { .. } => 0,
+            Write::Settle(_)
+            | Write::Position(_)
+            | Write::Offsets(_)
+            | Write::Key(_)
+            | Write::Open { .. } => 0,
         };
         let bytes: u64 = writes.iter().map(size).sum();
         if bytes > 0 && self.totals()?.staged_bytes.saturating_add(bytes) > max {
@@ -181,6 +185,7 @@ impl Machine<'_> {
             | Write::Produce { .. }
             | Write::Send(_)
             | Write::Settle(_)
+            | Write::Position(_)
             | Write::Key(_) => {
                 let expected = "partitions, then the offsets of at most one group";
                 Err(Rejection::invalid("a Kafka transaction's write", "misplaced", expected).into())

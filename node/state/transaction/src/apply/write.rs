@@ -50,6 +50,10 @@ impl Machine<'_> {
                 self.queues.stage_settle(self.partitions, self.context.reborrow(), settle)?;
                 StagedWrite::Settle(settle.clone())
             }
+            Write::Position(advance) => {
+                partition::stage_position(self.partitions, self.context.reborrow(), id, advance)?;
+                StagedWrite::Position(*advance)
+            }
             Write::Offsets(stage) => {
                 kontiki_group::stage_offsets(self.space, self.context.reborrow(), id, stage)?;
                 let partitions = stage.offsets.iter().map(|(commit, _)| commit.topic_partition);
@@ -92,9 +96,10 @@ impl Machine<'_> {
             StagedWrite::Send { enqueue, slot, .. } => {
                 self.take_payload(enqueue.payload, &enqueue.header, *slot).map(Some)
             }
-            StagedWrite::Settle(_) | StagedWrite::Offsets { .. } | StagedWrite::Key { .. } => {
-                Ok(None)
-            }
+            StagedWrite::Settle(_)
+            | StagedWrite::Position(_)
+            | StagedWrite::Offsets { .. }
+            | StagedWrite::Key { .. } => Ok(None),
         }
     }
 
@@ -133,6 +138,10 @@ impl Machine<'_> {
             }
             StagedWrite::Settle(settle) => {
                 self.queues.abort_settle(self.partitions, self.context.reborrow(), settle)?;
+            }
+            StagedWrite::Position(advance) => {
+                let context = self.context.reborrow();
+                partition::finish_position(self.partitions, context, id, advance, decision)?;
             }
             StagedWrite::Offsets { group, partitions } => {
                 let context = self.context.reborrow();
