@@ -91,6 +91,9 @@ pub enum Request {
     /// A lookup by key, in the encoding of the lookup service. Earlier releases reject it.
     #[n(16)]
     Lookup(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    /// Get the reasons why a feed is paused in these partitions. Earlier releases reject it.
+    #[n(17)]
+    FeedPauses(#[n(0)] Positions),
 }
 
 impl Request {
@@ -108,6 +111,7 @@ impl Request {
             | Self::Queues(_)
             | Self::Positions(_)
             | Self::Attach(_)
+            | Self::FeedPauses(_)
             | Self::Redrives(_)
             | Self::Group { .. }
             | Self::Transaction(_)
@@ -131,6 +135,7 @@ impl Request {
             | Self::Queues(_)
             | Self::Positions(_)
             | Self::Attach(_)
+            | Self::FeedPauses(_)
             | Self::Redrives(_)
             | Self::Group { .. }
             | Self::Transaction(_)
@@ -412,6 +417,9 @@ pub enum Response {
     Events(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     #[n(16)]
     Lookup(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    /// The result of [`Request::FeedPauses`]; a reason is empty if the feed is not paused.
+    #[n(17)]
+    FeedPauses(#[n(0)] Vec<String>),
 }
 
 /// One partition's part of [`Response::Fetched`].

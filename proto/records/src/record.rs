@@ -67,6 +67,12 @@ impl Headers {
         })
     }
 
+    /// Returns a view of the headers that needs no reference counting.
+    #[must_use]
+    pub fn as_refs(&self) -> HeaderRefs<'_> {
+        HeaderRefs { count: self.count, encoded: &self.encoded }
+    }
+
     /// Returns the value of the last header called `name`; `None` if there is no such header or its
     /// value is null.
     #[must_use]

@@ -50,8 +50,9 @@ impl Converter {
     /// Whether a feed has copied the record from this topic before. Copying it again could repeat
     /// without end.
     pub(crate) fn has_returned(&self, record: &Record) -> bool {
-        record.headers.iter().any(|Header { name, value }| {
-            (name == TOPIC || name == EARLIER_TOPIC) && value.as_ref() == Some(&self.topic)
+        record.headers.as_refs().iter().any(|(name, value)| {
+            let is_source = name == TOPIC.as_bytes() || name == EARLIER_TOPIC.as_bytes();
+            is_source && value == Some(&self.topic[..])
         })
     }
 

@@ -10,7 +10,8 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::wire::Size;
 use kontiki_shards::{Code, Error, NameFilter, RetryOutcome, RetryPolicy};
 use kontiki_state::catalog::{
-    Command, CreateSubscription, NodeState, Reply, RequestId, Start, Subscription,
+    Command, CreateSubscription, FeatureLevel, Feed, NodeState, Reply, RequestId, Start,
+    Subscription,
 };
 use kontiki_state::filter::{FilterText, PatternSyntax};
 use kontiki_state::{Rejection, partition, shard};
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 
 use super::commit::{self, ByShard};
 use super::cursors::Cursors;
-use super::{OpenSubscription, compile_new_pattern, compile_pattern, filters, start};
+use super::{OpenSubscription, compile_new_pattern, feeds, filters, start};
 use crate::Log;
 
 /// Timeout for asking another node which subscriptions it is serving.
@@ -98,8 +99,25 @@ impl Log {
         self: &Arc<Self>,
         create: NewSubscription,
     ) -> Result<(), Error> {
+        self.create_subscription_with(create, None).await
+    }
+
+    /// Like [`create_subscription`](Self::create_subscription), but creates a feed if `feed` is
+    /// set. The caller must check the feature level then.
+    ///
+    /// # Errors
+    /// As [`create_subscription`](Self::create_subscription).
+    pub async fn create_subscription_with(
+        self: &Arc<Self>,
+        create: NewSubscription,
+        feed: Option<Box<Feed>>,
+    ) -> Result<(), Error> {
         let deadline = self.node.default_deadline();
-        let compiled = compile_new_pattern(&create.pattern, create.syntax)?;
+        if !feed.as_ref().is_some_and(|feed| feed.is_exact) {
+            compile_new_pattern(&create.pattern, create.syntax)?;
+        } else if create.pattern.is_empty() {
+            return Err(Error::invalid("topic", "empty", "the name of a topic"));
+        }
         if let Some(filter) = &create.filter {
             filters::compile(filter)?;
         }
@@ -111,6 +129,7 @@ impl Log {
             filter: filter.clone(),
             start,
             request: Some(RequestId(self.node.random())),
+            feed: feed.clone(),
         });
         let result = self
             .node
@@ -130,41 +149,51 @@ impl Log {
                 let known = self.node.catalog.read(|c| c.subscription_named(&name).cloned());
                 let is_same = |row: &Subscription| {
                     (&row.pattern, row.syntax, &row.filter) == (&pattern, syntax, &filter)
+                        && feeds::is_same_target(row.feed.as_deref(), feed.as_deref())
                 };
                 if !known.is_some_and(|row| is_same(&row)) {
                     return Err(error);
                 }
             }
         }
-        let initialized = async {
-            self.node.catalog_barrier(deadline).await?;
-            let mut parts = Cursors::new(compiled, NameFilter::all());
-            let (row, partitions) = self.node.catalog.read(|catalog| {
-                (catalog.subscription_named(&name).cloned(), parts.refresh(catalog).joined)
-            });
-            // The subscription may have been deleted already.
-            let Some(row) = row else { return Ok(()) };
-            start::durable_positions(self, &row, 0, &partitions, deadline).await.map(drop)
-        };
+        let initialized = self.commit_start(&name, deadline);
         let (initialized, ()) = tokio::join!(initialized, self.node.sync_catalog_all());
         initialized.map_err(|error| {
+            let remedy = if feed.is_some() { "wait for the feed" } else { "attach a consumer" };
             let detail = format!(
                 "subscription {name} was created, but its start offsets are not set in all \
-                 partitions; attach a consumer to set them, or delete the subscription and retry: \
-                 {}",
+                 partitions; {remedy} to set them, or delete the subscription and retry: {}",
                 error.detail
             );
             Error { detail, ..error }
         })
     }
 
-    /// Deletes a durable subscription. Its name can be reused once this returns.
+    /// Commits the start offsets of a new durable subscription.
+    async fn commit_start(self: &Arc<Self>, name: &str, deadline: Instant) -> Result<(), Error> {
+        self.node.catalog_barrier(deadline).await?;
+        let row = self.node.catalog.read(|catalog| catalog.subscription_named(name).cloned());
+        // The subscription may have been deleted already.
+        let Some(row) = row else { return Ok(()) };
+        let mut parts = Cursors::of(&row)?;
+        let partitions = self.node.catalog.read(|catalog| parts.refresh(catalog).joined);
+        start::durable_positions(self, &row, 0, &partitions, deadline).await.map(drop)
+    }
+
+    /// Deletes a durable subscription. Once this returns, its name can be reused, and a feed copies
+    /// no more records.
     ///
     /// # Errors
     /// The subscription does not exist, or the catalog is unavailable.
     pub async fn delete_subscription(self: &Arc<Self>, name: &str) -> Result<(), Error> {
         let command = Command::DeleteSubscription { name: name.to_owned() };
         let deadline = self.node.default_deadline();
+        if self.node.supports(FeatureLevel::EVENTS) {
+            self.node.ensure_current_catalog(deadline).await?;
+        }
+        let feed = self.node.catalog.read(|catalog| {
+            catalog.subscription_named(name).filter(|row| row.feed.is_some()).cloned()
+        });
         let RetryOutcome { outcome, maybe_applied: maybe_before } =
             self.node.propose_to_catalog(command, RetryPolicy::Always, deadline).await;
         let not_found = Code(Rejection::UnknownSubscription(String::new()).code().into());
@@ -175,7 +204,10 @@ impl Log {
             Err(error) => return Err(error),
         }
         self.node.sync_catalog_all().await;
-        Ok(())
+        match feed {
+            Some(row) => Box::pin(feeds::stop(self, &row, deadline)).await,
+            None => Ok(()),
+        }
     }
 
     /// Lists up to `limit` durable subscriptions whose names start with `prefix` and sort after
@@ -214,7 +246,8 @@ impl Log {
             open.partition(|open| open.name.is_empty());
         let mut durable = Vec::with_capacity(rows.len());
         for row in rows {
-            let lag = if with_lag { self.lag(&row, deadline).await } else { Vec::new() };
+            let lag =
+                if with_lag { self.subscription_lag(&row, deadline).await } else { Vec::new() };
             // Right after a takeover, both the old and the new consumer may be reported. Show the
             // new one.
             let consumers = attached.iter().filter(|open| open.name == row.name);
@@ -262,9 +295,12 @@ impl Log {
     }
 
     /// Returns a durable subscription's lag in every matching partition.
-    async fn lag(self: &Arc<Self>, row: &Subscription, deadline: Instant) -> Vec<Lag> {
-        let Ok(compiled) = compile_pattern(&row.pattern, row.syntax) else { return Vec::new() };
-        let mut parts = Cursors::new(compiled, NameFilter::all());
+    pub async fn subscription_lag(
+        self: &Arc<Self>,
+        row: &Subscription,
+        deadline: Instant,
+    ) -> Vec<Lag> {
+        let Ok(mut parts) = Cursors::of(row) else { return Vec::new() };
         let partitions = self.node.catalog.read(|catalog| parts.refresh(catalog).joined);
         let committed = commit::read_committed(self, row.id, &partitions, deadline).await;
         let sizes = self.sizes(&partitions, deadline).await;

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kontiki_routing::Pattern;
-use kontiki_shards::NameFilter;
-use kontiki_state::catalog::{Catalog, CatalogVersion, Topic};
+use kontiki_shards::{Error, NameFilter};
+use kontiki_state::catalog::{Catalog, CatalogVersion, Subscription, Topic};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 
-use super::PartitionPosition;
 use super::commit::ByShard;
+use super::{PartitionPosition, PatternSyntax, compile_pattern};
 
 /// A subscription's offsets in one partition.
 #[derive(Debug, Clone)]
@@ -88,6 +88,16 @@ impl Cursors {
             moved: BTreeSet::new(),
             uncommitted: BTreeSet::new(),
         }
+    }
+
+    /// Returns cursors for all topics of a durable subscription.
+    pub(super) fn of(row: &Subscription) -> Result<Self, Error> {
+        if !row.feed.as_ref().is_some_and(|feed| feed.is_exact) {
+            return Ok(Self::new(compile_pattern(&row.pattern, row.syntax)?, NameFilter::all()));
+        }
+        let topic = row.pattern.clone();
+        let only = NameFilter::matching(move |name| name == topic);
+        Ok(Self::new(compile_pattern("#", PatternSyntax::Amqp)?, only))
     }
 
     /// Whether `catalog` is older than one that this subscription has already seen, for example

@@ -12,12 +12,14 @@
 //!   that one
 //! * `admin`: create, delete, list; `sessions`: the subscriptions that are open on this node
 //! * `filters`: cache of compiled filters; `lags`: lag metrics
+//! * `feeds`: the positions of subscriptions that the cluster copies to a queue
 
 mod admin;
 mod attach;
 mod attachment;
 mod commit;
 mod cursors;
+mod feeds;
 mod filters;
 pub(crate) mod lags;
 pub(crate) mod maintenance;
@@ -30,7 +32,7 @@ mod stream;
 use std::sync::Arc;
 
 use kontiki_routing::Pattern;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, NameFilter};
 pub use kontiki_state::catalog::Start;
 pub use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
@@ -109,6 +111,15 @@ pub(crate) fn compile_pattern(text: &str, syntax: PatternSyntax) -> Result<Patte
     let to_error =
         |error| Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("pattern: {error}"));
     Pattern::compile(text, syntax).map_err(to_error)
+}
+
+/// Returns a filter for the topic names that match a pattern.
+///
+/// # Errors
+/// The pattern is empty or invalid.
+pub fn topic_filter(text: &str, syntax: PatternSyntax) -> Result<NameFilter, Error> {
+    let pattern = compile_pattern(text, syntax)?;
+    Ok(NameFilter::matching(move |name| pattern.matches(name)))
 }
 
 /// Compiles the topic pattern of a new subscription. Rejects a pattern that no valid topic name

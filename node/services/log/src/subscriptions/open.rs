@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_shards::{Error, NameFilter};
+use kontiki_shards::{Code, Error, Kind, NameFilter};
 use kontiki_state::catalog::Subscription;
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
@@ -117,6 +117,14 @@ fn validate(log: &Log, subscribe: &SubscribeParams) -> Result<Option<Subscriptio
     let name = &subscribe.name;
     let row = log.node.catalog.read(|catalog| catalog.subscription_named(name).cloned());
     let row = row.ok_or_else(|| unknown_subscription(name))?;
+    if let Some(feed) = &row.feed {
+        let detail = format!(
+            "subscription {name} is a feed, so no client can attach to it: receive its records \
+             from queue {:?}",
+            feed.queue
+        );
+        return Err(Error::new(Kind::Invalid, Code::UNSUPPORTED, detail));
+    }
     let other = !subscribe.pattern.is_empty() && subscribe.pattern != row.pattern;
     if other || (!subscribe.pattern.is_empty() && subscribe.syntax != row.syntax) {
         let expected =

@@ -94,10 +94,23 @@ pub(super) async fn durable_positions(
         return Ok(positions);
     }
     let committer = Committer { subscription: subscription.id, generation, reset: false };
-    let starts =
-        resolve_and_commit(log, committer, subscription.start, &uninitialized, deadline).await?;
+    let starts = resolve_for(log, subscription, &uninitialized, deadline).await?;
+    commit_starts(log, committer, &starts, &uninitialized, deadline).await?;
     positions.extend(starts);
     Ok(positions)
+}
+
+/// Like [`resolve`], for a durable subscription in partitions that existed before it.
+pub(super) async fn resolve_for(
+    log: &Arc<Log>,
+    subscription: &Subscription,
+    partitions: &ByShard<()>,
+    deadline: Instant,
+) -> Result<BTreeMap<PartitionId, u64>, Error> {
+    match subscription.feed.as_ref().and_then(|feed| feed.start_offset) {
+        Some(offset) => Ok(partitions.values().flatten().map(|(id, ())| (*id, offset)).collect()),
+        None => resolve(log, subscription.start, partitions, deadline).await,
+    }
 }
 
 /// Determines where a durable subscription starts in each partition, and commits those offsets.
@@ -112,13 +125,23 @@ pub(super) async fn resolve_and_commit(
     deadline: Instant,
 ) -> Result<BTreeMap<PartitionId, u64>, Error> {
     let starts = resolve(log, start, partitions, deadline).await?;
+    commit_starts(log, committer, &starts, partitions, deadline).await?;
+    Ok(starts)
+}
+
+async fn commit_starts(
+    log: &Arc<Log>,
+    committer: Committer,
+    starts: &BTreeMap<PartitionId, u64>,
+    partitions: &ByShard<()>,
+    deadline: Instant,
+) -> Result<(), Error> {
     let mut positions = ByShard::new();
     for (shard, ids) in partitions {
         let of_shard = ids.iter().map(|(id, ())| (*id, starts.get(id).copied().unwrap_or(0)));
         positions.insert(*shard, of_shard.collect());
     }
-    commit::commit(log, committer, positions, deadline).await?;
-    Ok(starts)
+    commit::commit(log, committer, positions, deadline).await
 }
 
 fn filter_partitions(

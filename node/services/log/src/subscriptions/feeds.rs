@@ -1,0 +1,99 @@
+//! Starts and stops feeds: durable subscriptions whose records the cluster copies to a queue, in
+//! units of work that advance their positions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_state::catalog::{Feed, Subscription};
+use kontiki_state::partition::{Command, POSITIONS_MAX, PositionKey};
+use kontiki_storage::id::SubscriptionId;
+use tokio::time::Instant;
+
+use super::commit::{self, ByShard};
+use super::cursors::Cursors;
+use super::start;
+use crate::Log;
+
+/// The first and the longest delay before the deletion of a pinned position is repeated.
+const RETRY_MIN: Duration = Duration::from_millis(5);
+const RETRY_MAX: Duration = Duration::from_millis(200);
+
+impl Log {
+    /// Returns the offset at which a durable subscription starts in a partition, if it has no
+    /// position there yet.
+    ///
+    /// # Errors
+    /// The partition's leader does not respond in time.
+    pub async fn subscription_start(
+        self: &Arc<Self>,
+        row: &Subscription,
+        location: PartitionLocation,
+        deadline: Instant,
+    ) -> Result<u64, Error> {
+        if location.partition >= row.next_partition {
+            return Ok(0);
+        }
+        let partitions = ByShard::from([(location.shard, vec![(location.partition, ())])]);
+        let starts = start::resolve_for(self, row, &partitions, deadline).await?;
+        Ok(starts.get(&location.partition).copied().unwrap_or(0))
+    }
+}
+
+/// Whether two subscriptions both have no queue, or copy the same events to the same one.
+pub(super) fn is_same_target(one: Option<&Feed>, other: Option<&Feed>) -> bool {
+    one.map(|feed| (&feed.queue, &feed.events)) == other.map(|feed| (&feed.queue, &feed.events))
+}
+
+/// Deletes the positions of a deleted feed, so that its delayed units of work are refused. A staged
+/// unit pins its position, so this also waits until those are finished.
+///
+/// # Errors
+/// A shard is unavailable, or a unit is still unfinished at the deadline.
+pub(super) async fn stop(
+    log: &Arc<Log>,
+    row: &Subscription,
+    deadline: Instant,
+) -> Result<(), Error> {
+    let mut cursors = Cursors::of(row)?;
+    let partitions = log.node.catalog.read(|catalog| cursors.refresh(catalog).joined);
+    delete_positions(log, row.id, partitions, deadline).await.map_err(|error| {
+        let detail = format!(
+            "feed {} is deleted, but records that it was copying may still reach its queue: {}",
+            row.name, error.detail
+        );
+        Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
+    })
+}
+
+async fn delete_positions(
+    log: &Arc<Log>,
+    subscription: SubscriptionId,
+    mut partitions: ByShard<()>,
+    deadline: Instant,
+) -> Result<(), Error> {
+    let mut delay = RETRY_MIN;
+    loop {
+        let mut deletions = Vec::new();
+        for (shard, all) in &partitions {
+            for chunk in all.chunks(POSITIONS_MAX) {
+                let keys =
+                    chunk.iter().map(|(id, ())| PositionKey { partition: *id, subscription });
+                let command = Command::DeletePositions(keys.collect());
+                deletions.push(log.node.propose_to_partition(*shard, command, deadline));
+            }
+        }
+        try_join_all(deletions).await?;
+        let pinned = commit::read_committed(log, subscription, &partitions, deadline).await?;
+        if pinned.is_empty() {
+            return Ok(());
+        }
+        if Instant::now() + delay >= deadline {
+            return Err(Error::leader_timeout("an unfinished unit of work"));
+        }
+        partitions.values_mut().for_each(|all| all.retain(|(id, ())| pinned.contains_key(id)));
+        tokio::time::sleep(delay).await;
+        delay = (delay * 2).min(RETRY_MAX);
+    }
+}
