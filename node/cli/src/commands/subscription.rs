@@ -26,6 +26,12 @@ pub enum SubscriptionCommand {
         #[arg(long)]
         lag: bool,
     },
+    /// Show the queue and progress of a subscription that was created with --queue, and why it is
+    /// paused
+    Describe {
+        /// Subscription name
+        subscription: String,
+    },
     /// Delete a durable subscription
     Delete {
         /// Subscription name
@@ -46,7 +52,13 @@ pub struct CreateArgs {
     /// by default), a duration ago (15m, 2h, 7d), or @MILLISECONDS since 1970 [default: latest]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<SubscriptionStart>,
-    /// Succeed if the subscription already exists with the same pattern and filter
+    /// Copy each matching record to this queue exactly once, instead of serving one consumer
+    #[arg(long)]
+    queue: Option<String>,
+    /// With --queue: start at this offset in each existing partition
+    #[arg(long, value_name = "OFFSET", requires = "queue", conflicts_with = "from")]
+    start_offset: Option<u64>,
+    /// Succeed if the subscription already exists with the same pattern, filter and queue
     #[arg(long)]
     if_not_exists: bool,
 }
@@ -61,6 +73,9 @@ pub(super) async fn run(
     match command {
         SubscriptionCommand::Create(args) => create(&admin, args, json).await,
         SubscriptionCommand::List { prefix, lag } => list(&admin, prefix, lag, json).await,
+        SubscriptionCommand::Describe { subscription } => {
+            describe(&admin, subscription, json).await
+        }
         SubscriptionCommand::Delete { subscription } => {
             let request = v1::DeleteSubscriptionRequest { subscription: subscription.clone() };
             admin.delete_subscription(request).await?;
@@ -71,7 +86,8 @@ pub(super) async fn run(
 }
 
 async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), CommandError> {
-    let CreateArgs { subscription, pattern, which, from, if_not_exists } = args;
+    let CreateArgs { subscription, pattern, which, from, queue, start_offset, if_not_exists } =
+        args;
     let request = v1::CreateSubscriptionRequest {
         subscription: subscription.clone(),
         pattern,
@@ -80,9 +96,51 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
         from: from.map(|from| v1::StartAt { at: Some(from.0) }),
         if_not_exists,
     };
-    admin.create_subscription(request).await?;
+    if let Some(queue) = queue {
+        let mut feed = v1::CreateFeedRequest::default();
+        (feed.subscription, feed.queue, feed.start_offset) = (Some(request), queue, start_offset);
+        admin.create_feed(feed).await?;
+    } else {
+        admin.create_subscription(request).await?;
+    }
     let text = format!("{} subscription {subscription}", create_verb(false, if_not_exists));
     print_result(json, &text, || json!({ "subscription": subscription }))
+}
+
+async fn describe(admin: &Admin, subscription: String, json: bool) -> Result<(), CommandError> {
+    let mut request = v1::DescribeFeedRequest::default();
+    request.subscription.clone_from(&subscription);
+    let feed = admin.describe_feed(request).await?;
+    let lag = |one: &v1::FeedPartition| one.end_offset.saturating_sub(one.offset);
+    if json {
+        let partitions = feed.partitions.iter().map(|one| {
+            json!({
+                "topic": one.topic,
+                "partition": one.partition,
+                "offset": one.offset,
+                "end_offset": one.end_offset,
+                "lag": lag(one),
+                "error": (!one.error.is_empty()).then_some(&one.error),
+            })
+        });
+        return output::json(&json!({
+            "subscription": subscription,
+            "pattern": feed.pattern,
+            "queue": feed.queue,
+            "partitions": partitions.collect::<Vec<_>>(),
+        }));
+    }
+    let (pattern, queue) = (&feed.pattern, &feed.queue);
+    output::line(&format!("Subscription {subscription} copies {pattern} to queue {queue}"))?;
+    let rows = feed.partitions.iter().map(|one| {
+        let numbers = [one.partition.into(), one.offset, one.end_offset, lag(one)];
+        let mut row = vec![one.topic.clone()];
+        row.extend(numbers.map(|number: u64| number.to_string()));
+        row.push(if one.error.is_empty() { "-".to_owned() } else { one.error.clone() });
+        row
+    });
+    let head = ["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "ERROR"];
+    output::table(&head, &rows.collect::<Vec<_>>())
 }
 
 async fn list(admin: &Admin, prefix: String, lag: bool, json: bool) -> Result<(), CommandError> {

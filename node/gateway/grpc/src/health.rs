@@ -12,6 +12,7 @@ use kontiki_proto::v1::backup_server::BackupServer;
 use kontiki_proto::v1::cluster_server::ClusterServer;
 use kontiki_proto::v1::events_server::EventsServer;
 use kontiki_proto::v1::exchanges_server::ExchangesServer;
+use kontiki_proto::v1::feeds_server::FeedsServer;
 use kontiki_proto::v1::log_server::LogServer;
 use kontiki_proto::v1::pub_sub_server::PubSubServer;
 use kontiki_proto::v1::queue_server::QueueServer;
@@ -33,6 +34,7 @@ const NAMES: &[&str] = &[
     <QueueServer<Service> as NamedService>::NAME,
     <ExchangesServer<Service> as NamedService>::NAME,
     <PubSubServer<Service> as NamedService>::NAME,
+    <FeedsServer<Service> as NamedService>::NAME,
     <RequestsServer<Service> as NamedService>::NAME,
     <TransactionsServer<Service> as NamedService>::NAME,
     <EventsServer<Service> as NamedService>::NAME,

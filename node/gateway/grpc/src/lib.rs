@@ -5,7 +5,7 @@
 //! | `log` | producing and fetching records, one file per method |
 //! | `queue` | queues and their messages |
 //! | `exchange` | exchanges, bindings and publishing |
-//! | `pubsub` | topic subscriptions |
+//! | `pubsub` | topic subscriptions and feeds |
 //! | `groups` | consumer groups |
 //! | `requests` | request/reply messaging |
 //! | `transactions` | units of work, and the administration of transactions |

@@ -217,6 +217,7 @@ mod tests {
                 "kontiki.v1.Cluster",
                 "kontiki.v1.Events",
                 "kontiki.v1.Exchanges",
+                "kontiki.v1.Feeds",
                 "kontiki.v1.Groups",
                 "kontiki.v1.Log",
                 "kontiki.v1.PubSub",

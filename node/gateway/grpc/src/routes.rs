@@ -9,6 +9,7 @@ use kontiki_proto::v1::backup_server::BackupServer;
 use kontiki_proto::v1::cluster_server::ClusterServer;
 use kontiki_proto::v1::events_server::EventsServer;
 use kontiki_proto::v1::exchanges_server::ExchangesServer;
+use kontiki_proto::v1::feeds_server::FeedsServer;
 use kontiki_proto::v1::groups_server::GroupsServer;
 use kontiki_proto::v1::log_server::LogServer;
 use kontiki_proto::v1::pub_sub_server::PubSubServer;
@@ -69,6 +70,7 @@ fn data_routes(layers: &Layers, options: &Options) -> Routes {
         .add_service(service!(layers, TransactionsServer, bytes_max))
         .add_service(service!(layers, EventsServer, bytes_max))
         .add_service(service!(layers, PubSubServer, options.admin_message_bytes_max))
+        .add_service(service!(layers, FeedsServer, options.admin_message_bytes_max))
 }
 
 /// Adds the gRPC health and reflection services.

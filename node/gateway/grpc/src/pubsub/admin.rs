@@ -17,15 +17,7 @@ impl Service {
         request: v1::CreateSubscriptionRequest,
         deadline: Deadline,
     ) -> Result<v1::CreateSubscriptionResponse, Error> {
-        fields::non_empty("subscription", &request.subscription)?;
-        let create = NewSubscription {
-            name: request.subscription,
-            pattern: request.pattern,
-            syntax: convert::syntax_from_wire(request.syntax)?,
-            filter: filters::from_wire("filter", request.filter)?,
-            start: convert::start_from_wire(request.from)?.unwrap_or_default(),
-            if_not_exists: request.if_not_exists,
-        };
+        let create = subscription_from_wire(request)?;
         deadline.within("CreateSubscription", self.session.create_subscription(create)).await?;
         Ok(v1::CreateSubscriptionResponse {})
     }
@@ -83,6 +75,20 @@ impl Service {
             }
         }
     }
+}
+
+pub(super) fn subscription_from_wire(
+    request: v1::CreateSubscriptionRequest,
+) -> Result<NewSubscription, Error> {
+    fields::non_empty("subscription", &request.subscription)?;
+    Ok(NewSubscription {
+        name: request.subscription,
+        pattern: request.pattern,
+        syntax: convert::syntax_from_wire(request.syntax)?,
+        filter: filters::from_wire("filter", request.filter)?,
+        start: convert::start_from_wire(request.from)?.unwrap_or_default(),
+        if_not_exists: request.if_not_exists,
+    })
 }
 
 fn open_to_wire(open: OpenSubscription) -> wire::Open {

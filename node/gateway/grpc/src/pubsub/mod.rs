@@ -2,10 +2,12 @@
 //!
 //! * `stream`: the `SubscribeParams` stream
 //! * `admin`: creating durable subscriptions, and listing subscriptions
+//! * `feeds`: `kontiki.v1.Feeds`, for subscriptions that copy their records to a queue
 //! * `convert`: protobuf conversions for pattern syntax, start points and positions
 
 mod admin;
 mod convert;
+mod feeds;
 mod stream;
 
 use kontiki_proto::v1;
