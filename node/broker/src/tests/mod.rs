@@ -28,6 +28,7 @@ mod events_read_polls;
 mod exchanges;
 mod failover;
 mod failures;
+mod feeds;
 mod full_disk;
 mod groups;
 mod health;

@@ -95,6 +95,49 @@ fn invalid_names_and_oversized_arguments_are_rejected() {
     }
 }
 
+fn feed(name: &str, change: impl FnOnce(&mut catalog::Feed)) -> CreateSubscription {
+    let mut feed = catalog::Feed { queue: "jobs".to_owned(), ..catalog::Feed::default() };
+    change(&mut feed);
+    CreateSubscription { feed: Some(Box::new(feed)), ..create(name, 1) }
+}
+
+#[test]
+fn a_feed_needs_its_feature_level_and_bounded_fields() {
+    let mut shard = bootstrapped();
+    let rejection = created(&mut shard, feed("a", |_| {})).unwrap_err();
+    assert!(rejection.to_string().contains("raise the feature level to 8"), "{rejection}");
+    let level = catalog::FeatureLevel::EVENTS;
+    shard.apply(catalog::Command::SetFeatureLevel { level }, &[]).unwrap();
+    for invalid in [
+        feed("a", |feed| feed.queue.clear()),
+        feed("a", |feed| feed.label = "x".repeat(catalog::FEED_LABEL_BYTES_MAX + 1)),
+        feed("a", |feed| feed.events.stream.values = vec!["x".repeat(100); 100]),
+    ] {
+        assert_eq!(created(&mut shard, invalid).unwrap_err().code(), 3);
+    }
+    created(&mut shard, feed("a", |_| {})).unwrap();
+}
+
+#[test]
+fn a_new_label_changes_nothing_else_and_survives_a_reload() {
+    let mut shard = bootstrapped();
+    let level = catalog::FeatureLevel::EVENTS;
+    shard.apply(catalog::Command::SetFeatureLevel { level }, &[]).unwrap();
+    let (id, _) = created(&mut shard, feed("a", |feed| feed.start_offset = Some(7))).unwrap();
+    created(&mut shard, create("plain", 2)).unwrap();
+    let mut set = |name: &str, label: String| {
+        let command = catalog::Command::SetFeedLabel { name: name.to_owned(), label };
+        shard.apply(command, &[]).err().map(|rejection| rejection.code())
+    };
+    assert_eq!(set("a", "new".to_owned()), None);
+    assert_eq!(set("a", "x".repeat(catalog::FEED_LABEL_BYTES_MAX + 1)), Some(3));
+    assert_eq!([set("plain", String::new()), set("b", String::new())], [Some(3), Some(268)]);
+    shard.reload();
+    let row = shard.machine.catalog().unwrap().subscription(SubscriptionId(id)).unwrap();
+    let expected = feed("a", |feed| (feed.start_offset, feed.label) = (Some(7), "new".to_owned()));
+    assert_eq!(row.feed, expected.feed);
+}
+
 /// Returns a shard with one partition of ten records.
 fn shard_with_records() -> Shard {
     let mut shard = Shard::new(1);

@@ -4,6 +4,7 @@ mod expiry;
 mod frozen;
 mod kafka;
 mod model;
+mod positions;
 mod restoring;
 mod units;
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::restore::{BackupId, RestoreCommand, RestoredRow};
 
 impl Fixture {
-    fn restored(&mut self, reload: bool) -> Self {
+    pub(super) fn restored(&mut self, reload: bool) -> Self {
         let mut new = Shard::new(1);
         (new.stamp.time_ms, new.stored) = (self.shard.stamp.time_ms, self.shard.stored);
         Self { shard: self.shard.restored_into(new, reload) }

@@ -1,0 +1,123 @@
+//! Creating, listing and deleting feeds, and their permissions.
+
+use kontiki_state::catalog::FeatureRange;
+use kontiki_state::partition::PositionKey;
+use kontiki_state::partition::transaction::AdvancePosition;
+use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
+use kontiki_storage::memory::Disk;
+
+use super::*;
+use crate::feeds::TextMatch;
+use crate::subscriptions::SubscribeParams;
+use crate::tests::node::node_of_release;
+use crate::tests::routes::{ann, rule};
+use crate::transactions::unit::{Unit, UnitWrite};
+use crate::{Code, FeatureLevel, Kind, Options};
+
+#[tokio::test(start_paused = true)]
+async fn invalid_feeds_are_refused() {
+    let node = node_with_feed(&[]).await;
+    let other = || NewFeed { name: "g".to_owned(), ..topic_feed() };
+    let stream = TextMatch { regex: "(".to_owned(), ..TextMatch::default() };
+    for (feed, kind) in [
+        (topic_feed(), Kind::Exists),
+        (NewFeed { queue: "missing".to_owned(), ..other() }, Kind::NotFound),
+        (NewFeed { queue: "t".to_owned(), ..other() }, Kind::Invalid),
+        (NewFeed { topic: "q".to_owned(), ..other() }, Kind::Invalid),
+        (NewFeed { topic: String::new(), ..other() }, Kind::Invalid),
+        (
+            NewFeed { events: EventFilter { stream, ..Default::default() }, ..other() },
+            Kind::Invalid,
+        ),
+    ] {
+        let error = node.session.create_topic_feed(feed).await.unwrap_err();
+        assert_eq!(error.kind, kind, "{error}");
+    }
+    assert_eq!(node.session.list_feeds("").await.unwrap().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn if_not_exists_compares_the_queue() {
+    let node = node_with_queue(&[]).await;
+    node.create_queue("other", &[]).await;
+    let mut feed = pattern_feed("t");
+    feed.subscription.if_not_exists = true;
+    node.session.create_feed(feed.clone()).await.unwrap();
+    node.session.create_feed(feed.clone()).await.unwrap();
+    let plain = node.session.create_subscription(feed.subscription.clone()).await;
+    let other = node.session.create_feed(CreateFeed { queue: "other".to_owned(), ..feed }).await;
+    assert_eq!([plain, other].map(|it| it.unwrap_err().kind), [Kind::Exists; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_is_listed_like_a_subscription_but_has_no_consumer() {
+    let node = node_with_feed(&[]).await;
+    node.create_subscription("f-plain", "t").await;
+    node.session.set_feed_label("f", "settings".to_owned()).await.unwrap();
+    let feeds = node.session.list_feeds("f").await.unwrap();
+    assert_eq!(feeds.iter().map(|it| it.label.as_str()).collect::<Vec<_>>(), ["settings"]);
+    assert_eq!(node.session.describe_feed("f-plain").await.unwrap_err().kind, Kind::Invalid);
+    produce(&node, "t", 0..2).await;
+    wait_for(&node, |it| it.offset == 2).await;
+    let page = node.session.list_subscriptions("", "", 0, true).await.unwrap();
+    assert_eq!(page.durable[0].lag[0].outcome, Ok((2, 2)));
+    let subscribe = SubscribeParams { name: "f".to_owned(), takeover: true, ..Default::default() };
+    let error = node.session.subscribe(subscribe).await.err().unwrap();
+    assert!(error.detail.contains(r#"from queue "q""#), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn feeds_need_their_feature_level() {
+    let newest = FeatureLevel(FeatureLevel::EVENTS.0 - 1);
+    let features = FeatureRange { oldest: FeatureLevel::OLDEST, newest };
+    let old = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
+    eventually("the node is ready", async || old.broker.is_ready().is_ok()).await;
+    let created = old.session.create_topic_feed(topic_feed()).await;
+    for error in [created, old.session.set_feed_label("f", String::new()).await] {
+        assert!(error.unwrap_err().detail.contains("raise-feature-level"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn creating_a_feed_needs_permissions_on_the_subscription_the_topic_and_the_queue() {
+    let all = ["allow create subscription f", "allow read topic t", "allow write queue q"];
+    for missing in all {
+        let node = node_with_queue(&[]).await;
+        let others: Vec<&str> = all.into_iter().filter(|it| *it != missing).collect();
+        let session = ann(&node, &others).await;
+        for result in [
+            session.create_topic_feed(topic_feed()).await,
+            session.create_feed(pattern_feed("t")).await,
+            session.create_feed(pattern_feed("*")).await,
+        ] {
+            assert_eq!(result.unwrap_err().code, Code::NOT_PERMITTED, "{missing}");
+        }
+        ann(&node, &[missing]).await.create_topic_feed(topic_feed()).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_topic_is_copied_only_once_the_creator_may_read_it() {
+    let node = node_with_queue(&[]).await;
+    let rules = ["allow create subscription f", "allow read topic t", "allow write queue q"];
+    ann(&node, &rules).await.create_feed(pattern_feed("*")).await.unwrap();
+    node.create("wages", 1, Overrides::default()).await;
+    produce(&node, "wages", 1..2).await;
+    produce(&node, "t", 0..1).await;
+    assert_eq!(take_bodies(&node, 1).await, ["0"]);
+    wait_for(&node, |it| it.topic == "wages" && it.error.contains("may not read")).await;
+    assert_nothing_follows(&node).await;
+    node.session.add_rule(rule("allow read topic wages")).await.unwrap();
+    assert_eq!(take_bodies(&node, 1).await, ["1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_cannot_see_other_feeds_or_advance_a_position() {
+    let node = node_with_feed(&[]).await;
+    assert_eq!(ann(&node, &[]).await.list_feeds("").await, Ok(Vec::new()));
+    let key = PositionKey { partition: PartitionId(1), subscription: SubscriptionId(1) };
+    let advance = AdvancePosition { key, expected: None, offset: 1 };
+    let writes = vec![UnitWrite::Position { shard: ShardId(1), advance }];
+    let error = node.session.commit_unit(Unit { writes, ..Unit::default() }).await.unwrap_err();
+    assert_eq!(error.kind, Kind::Denied);
+}
