@@ -25,6 +25,7 @@ mod events_rights;
 mod events_read;
 mod events_read_cleanup;
 mod events_read_polls;
+mod event_store_refusals;
 mod exchanges;
 mod failover;
 mod failures;

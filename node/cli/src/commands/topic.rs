@@ -18,12 +18,14 @@ Settings (durations in milliseconds or with a unit: 12h, 7d; sizes in bytes or w
   timestamp_type      create-time (default) | log-append-time
   cleanup_policy      delete (default) | compact (keep the newest record per key) | compact,delete
   producer_expiry_ms  expire an idempotent producer after this idle time (default 604800000)
+  event_store         true: an event store, see `kontiki event`; only at creation (default false)
 
 Settings of compacted topics:
   delete_retention_ms    keep tombstones (null values) this long (default 86400000, 1 day)
   compaction_lag_ms_min  do not compact records newer than this (default 0)
   compaction_lag_ms_max  compact once an uncompacted record is this old; -1: unlimited (default)
-  dirty_ratio_min        compact once this fraction of a partition is uncompacted (default 0.5)";
+  dirty_ratio_min        compact once this fraction of a partition is uncompacted (default 0.5)
+  lookups                true: index keys for `topic get` and `topic list-keys` (default false)";
 
 /// Subcommands of `kontiki topic`.
 #[derive(Debug, Subcommand)]

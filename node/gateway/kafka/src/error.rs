@@ -78,7 +78,7 @@ fn invalid(code: Code) -> ResponseError {
         Code::CORRUPT_BATCH => ResponseError::CorruptMessage,
         Code::INVALID_BATCH | rejection::INVALID_RECORD => ResponseError::InvalidRecord,
         rejection::OFFSET_OUT_OF_RANGE => ResponseError::OffsetOutOfRange,
-        rejection::POLICY => ResponseError::PolicyViolation,
+        Code::IS_AN_EVENT_STORE | rejection::POLICY => ResponseError::PolicyViolation,
         rejection::TRANSACTIONS => ResponseError::UnsupportedVersion,
         Code::NOT_A_TOPIC | rejection::IS_A_QUEUE | rejection::TOPIC_NAME => {
             ResponseError::InvalidTopicException
@@ -108,6 +108,7 @@ mod tests {
         assert_eq!(kafka_code(Kind::Invalid, Code::CORRUPT_BATCH), 2);
         assert_eq!(kafka_code(Kind::Invalid, Code::BATCH_TOO_LARGE), 10);
         assert_eq!(kafka_code(Kind::Invalid, rejection::IS_A_QUEUE), 17);
+        assert_eq!(kafka_code(Kind::Invalid, Code::IS_AN_EVENT_STORE), 44);
         assert_eq!(kafka_code(Kind::NotFound, Code::OFFSET_OUT_OF_RANGE), 1);
         assert_eq!(kafka_code(Kind::Conflict, rejection::UNKNOWN_PRODUCER), 59);
         assert_eq!(kafka_code(Kind::Denied, Code::NOT_AUTHENTICATED), 58);

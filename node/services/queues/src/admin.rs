@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use kontiki_shards::wire::{QueueCounts, Request, Response};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation};
-use kontiki_state::catalog::{AlterTopic, Topic};
+use kontiki_state::catalog::{AlterTopic, Catalog, Topic, host};
 use kontiki_state::queue::{Command, QueueSettings, Reply};
+use kontiki_state::rejection::{Rejection, StoreOperation};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use kontiki_topics::queue_settings as settings;
 
@@ -117,6 +118,7 @@ impl Queues {
         permit(&queue)?;
         check(&create.queue, &queue)?;
         if self.queue(&name).is_err() {
+            self.node.catalog.read(|catalog| check_event_store(catalog, &queue))?;
             self.check_dead_letter(queue.dead_letter.as_deref())?;
         }
         let create = kontiki_topics::NewTopic {
@@ -172,6 +174,9 @@ impl Queues {
         permit(&queue, &changed)?;
         check(name, &changed)?;
         changed.check_level(self.node.feature_level())?;
+        if dead_letter_target(&changed) != dead_letter_target(&queue) {
+            self.node.catalog.read(|catalog| check_event_store(catalog, &changed))?;
+        }
         if changed.dead_letter != queue.dead_letter {
             self.check_dead_letter(changed.dead_letter.as_deref())?;
         }
@@ -337,6 +342,25 @@ fn check(name: &str, queue: &QueueSettings) -> Result<(), Error> {
     if queue.dead_letter.as_deref() == Some(name) && !queue.rejected_may_return {
         let expected = "another queue (dead letters would loop)";
         return Err(Error::invalid("setting dead_letter", name, expected));
+    }
+    Ok(())
+}
+
+/// Returns the name that all dead letters go to: directly, or through the default exchange of an
+/// AMQP virtual host, which also reaches topics.
+fn dead_letter_target(queue: &QueueSettings) -> Option<String> {
+    queue.dead_letter.clone().or_else(|| {
+        let virtual_host = host::of_default_exchange(queue.dead_letter_exchange.as_deref()?)?;
+        Some(host::native(&virtual_host, queue.dead_letter_routing_key.as_deref()?).into_owned())
+    })
+}
+
+/// Fails if a queue's dead letters would go to an event store.
+fn check_event_store(catalog: &Catalog, queue: &QueueSettings) -> Result<(), Error> {
+    let Some(target) = dead_letter_target(queue) else { return Ok(()) };
+    if catalog.topic_named(&target).is_some_and(|topic| topic.settings().event_store) {
+        let refusal = Error::from(Rejection::IsAnEventStore(StoreOperation::Route));
+        return Err(refusal.about(format_args!("dead-letter target {target:?}")));
     }
     Ok(())
 }

@@ -28,7 +28,7 @@ impl Topics {
         validate_only: bool,
     ) -> Result<BTreeMap<String, String>, Error> {
         let deadline = self.node.default_deadline();
-        let set = settings::parse(&set)?;
+        let set = settings::parse_changes(&set)?;
         let mut reset = settings::parse_names(&reset)?;
         let inspect = |topic: &Topic| {
             let is_topic = require_topic(topic, "use AlterQueue (kontiki queue alter)");

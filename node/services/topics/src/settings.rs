@@ -37,6 +37,8 @@ const CLEANUP_POLICY: [(&str, CleanupPolicy); 3] = [
     ("compact,delete", CleanupPolicy::CompactAndDelete),
 ];
 
+const BOOLEAN: [(&str, bool); 2] = [("true", true), ("false", false)];
+
 /// A setting of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setting {
@@ -46,18 +48,18 @@ pub struct Setting {
     pub value: String,
     /// The default value.
     pub default: String,
-    /// Whether the value was set explicitly for this topic.
+    /// Whether the value was set explicitly for this topic, or follows from one that was.
     pub is_overridden: bool,
 }
 
 /// Returns all settings of a topic with the given overrides.
 pub(crate) fn all(overrides: &Overrides) -> Vec<Setting> {
     let (settings, defaults) = (overrides.effective(), Settings::default());
-    let one = |name: SettingName| Setting {
-        name: name.as_str(),
-        value: show_one(&settings, name),
-        default: show_one(&defaults, name),
-        is_overridden: overrides.is_set(name),
+    let one = |name: SettingName| {
+        let (value, default) = (show_one(&settings, name), show_one(&defaults, name));
+        // A tool that copies only the overrides must get an event store's unlimited retention.
+        let is_overridden = overrides.is_set(name) || value != default;
+        Setting { name: name.as_str(), value, default, is_overridden }
     };
     SettingName::ALL.into_iter().map(one).collect()
 }
@@ -75,12 +77,19 @@ pub fn resolve(overrides: &BTreeMap<String, String>) -> Result<Vec<Setting>, Err
 /// # Errors
 /// Fails on the first unknown name or invalid value. The error says what is accepted.
 pub fn parse(settings: &BTreeMap<String, String>) -> Result<Overrides, Error> {
+    let overrides = parse_changes(settings)?;
+    overrides.effective().validate()?;
+    Ok(overrides)
+}
+
+/// Parses changes to a topic's settings. Whether they fit together depends on its other settings,
+/// so the catalog checks that.
+pub(crate) fn parse_changes(settings: &BTreeMap<String, String>) -> Result<Overrides, Error> {
     check_count(settings.len())?;
     let mut overrides = Overrides::default();
     for (name, value) in settings {
         set(&mut overrides, parse_name(name)?, value)?;
     }
-    overrides.effective().validate()?;
     Ok(overrides)
 }
 
@@ -166,6 +175,10 @@ fn set(overrides: &mut Overrides, name: SettingName, text: &str) -> Result<(), E
             let invalid = || invalid_value(name, text, "a number from 0 to 1");
             overrides.dirty_ratio_min = Some(Ratio::parse(text).ok_or_else(invalid)?);
         }
+        SettingName::EventStore => {
+            overrides.event_store = Some(parse_keyword(name, text, &BOOLEAN)?);
+        }
+        SettingName::Lookups => overrides.lookups = Some(parse_keyword(name, text, &BOOLEAN)?),
     }
     Ok(())
 }
@@ -187,6 +200,8 @@ fn show_one(settings: &Settings, name: SettingName) -> String {
         SettingName::CompactionLagMsMin => settings.compaction_lag_ms_min.to_string(),
         SettingName::CompactionLagMsMax => settings.compaction_lag_ms_max.to_string(),
         SettingName::DirtyRatioMin => settings.dirty_ratio_min.to_string(),
+        SettingName::EventStore => settings.event_store.to_string(),
+        SettingName::Lookups => settings.lookups.to_string(),
     }
 }
 

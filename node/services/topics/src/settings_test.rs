@@ -9,7 +9,7 @@ fn one(name: &str, value: &str) -> Result<Settings, Error> {
 }
 
 /// For each setting: name, valid values, invalid values, and the expectation in the error message.
-const TABLE: [(&str, &[&str], &[&str], &str); 15] = [
+const TABLE: [(&str, &[&str], &[&str], &str); 17] = [
     (
         "retention_ms",
         &["-1", "0", "9223372036854775807"],
@@ -61,6 +61,8 @@ const TABLE: [(&str, &[&str], &[&str], &str); 15] = [
         "an integer of at least 0, or -1 for no limit",
     ),
     ("dirty_ratio_min", &["0", "0.01", "1"], &["-0.1", "1.1", "NaN", ""], "a number from 0 to 1"),
+    ("event_store", &["true", "false"], &["1", "True", ""], "true or false"),
+    ("lookups", &["false"], &["yes"], "true or false"),
     (
         "producer_expiry_ms",
         &["60000", "9223372036854775807"],
@@ -176,6 +178,8 @@ fn all_settings_round_trip_through_text() {
         compaction_lag_ms_min: Some(11),
         compaction_lag_ms_max: Some(12),
         dirty_ratio_min: Some(Ratio(13)),
+        event_store: Some(false),
+        lookups: Some(true),
     };
     for name in SettingName::ALL {
         assert!(overrides.is_set(name), "{name} is not overridden");

@@ -12,7 +12,7 @@ use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::Rejection;
 use kontiki_state::group::{Expected, StageOffsets, TopicPartition};
 use kontiki_state::partition::ProducerEpoch;
-use kontiki_state::rejection::TransactionRejection;
+use kontiki_state::rejection::{StoreOperation, TransactionRejection};
 use kontiki_state::transaction::{
     EPOCH_MAX, Origin, PARTITIONS_MAX, Participant, Phase, RETRY_WINDOW_MS, Refusal, Step,
     StepReply, Transaction, Write, read,
@@ -282,13 +282,17 @@ impl Transactions {
         Ok(ProducerId(id))
     }
 
-    /// Locates a partition that must belong to a topic, not to a queue.
+    /// Locates a partition that must belong to a topic, not to a queue or an event store.
     fn locate_topic(&self, topic: &str, partition: u32) -> Result<PartitionLocation, Error> {
         let catalog = &self.node.catalog;
         let at = catalog.locate(topic, partition)?;
         if catalog.read(|catalog| catalog.topic(at.topic).is_some_and(|it| it.queue.is_some())) {
             let detail = format!("{topic:?} is a queue, not a topic: send to it in a unit of work");
             return Err(Error::new(Kind::Invalid, Code::NOT_A_TOPIC, detail));
+        }
+        if catalog.settings_of(at.topic).event_store {
+            let refusal = Error::from(Rejection::IsAnEventStore(StoreOperation::Produce));
+            return Err(refusal.about(format_args!("{topic}/{partition}")));
         }
         Ok(at)
     }

@@ -58,6 +58,7 @@ fn kind(rejection: &Rejection) -> Kind {
         | Rejection::InvalidTopicName { .. }
         | Rejection::NotAQueue(_)
         | Rejection::IsAQueue(_)
+        | Rejection::IsAnEventStore(_)
         | Rejection::TopicNotAQueue(_)
         | Rejection::TopicPartitionsLimit { .. }
         | Rejection::PartitionCountDecrease { .. } => Kind::Invalid,

@@ -23,6 +23,9 @@ use crate::rejection::Rejection;
 /// The value that disables a limit, in settings that allow it.
 pub const UNLIMITED: i64 = -1;
 
+/// The name of the default event store. No new ordinary topic may have it.
+pub const DEFAULT_EVENT_STORE: &str = "_events";
+
 /// The effective settings of a topic and its partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Settings {
@@ -77,6 +80,12 @@ pub struct Settings {
     /// Compaction starts when this fraction of a partition's bytes has not been compacted yet.
     #[cbor(n(14), with = "crate::codec::unset", has_nil)]
     pub dirty_ratio_min: Ratio,
+    /// Whether the topic is an event store, which accepts only appends of events. It never changes.
+    #[cbor(n(15), with = "crate::codec::unset", has_nil)]
+    pub event_store: bool,
+    /// Whether the newest record of each key is indexed. Requires a policy that compacts.
+    #[cbor(n(16), with = "crate::codec::unset", has_nil)]
+    pub lookups: bool,
 }
 
 impl Default for Settings {
@@ -97,6 +106,8 @@ impl Default for Settings {
             compaction_lag_ms_min: 0,
             compaction_lag_ms_max: UNLIMITED,
             dirty_ratio_min: Ratio::default(),
+            event_store: false,
+            lookups: false,
         }
     }
 }
@@ -106,7 +117,7 @@ impl Settings {
     ///
     /// # Errors
     /// [`Rejection::InvalidSetting`] for the first setting out of range, or
-    /// [`Rejection::InvalidArgument`] if the maximum compaction lag is below the minimum.
+    /// [`Rejection::InvalidArgument`] if two settings contradict each other.
     pub fn validate(&self) -> Result<(), Rejection> {
         bounds::validate(self)
     }
@@ -160,6 +171,12 @@ pub struct Overrides {
     /// See [`Settings::dirty_ratio_min`].
     #[n(14)]
     pub dirty_ratio_min: Option<Ratio>,
+    /// See [`Settings::event_store`].
+    #[n(15)]
+    pub event_store: Option<bool>,
+    /// See [`Settings::lookups`].
+    #[n(16)]
+    pub lookups: Option<bool>,
 }
 
 /// Passes the list of all settings to the macro `$apply`, so that the list exists in only one
@@ -181,15 +198,21 @@ macro_rules! each_setting {
             (delete_retention_ms, DeleteRetentionMs),
             (compaction_lag_ms_min, CompactionLagMsMin),
             (compaction_lag_ms_max, CompactionLagMsMax),
-            (dirty_ratio_min, DirtyRatioMin)
+            (dirty_ratio_min, DirtyRatioMin),
+            (event_store, EventStore),
+            (lookups, Lookups)
         )
     };
 }
 
 impl Overrides {
-    /// Returns the effective settings: the overrides, with defaults for the rest.
+    /// Returns the effective settings: the overrides, with defaults for the rest. An event store's
+    /// default retention is unlimited.
     pub fn effective(&self) -> Settings {
-        let defaults = Settings::default();
+        let mut defaults = Settings::default();
+        if self.event_store == Some(true) {
+            defaults.retention_ms = UNLIMITED;
+        }
         macro_rules! build {
             ($(($field:ident, $name:ident)),+) => {
                 Settings { $($field: self.$field.unwrap_or(defaults.$field)),+ }

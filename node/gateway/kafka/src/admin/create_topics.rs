@@ -162,6 +162,7 @@ fn topic_result(
     }
     let config = |one: ConfigEntry| {
         CreatableTopicConfigs::default()
+            .with_read_only(one.is_role())
             .with_name(text(one.name))
             .with_value(Some(text(one.value)))
             .with_config_source(one.source as i8)

@@ -8,6 +8,7 @@ use kafka_protocol::messages::{
 };
 
 use super::admin::{config, create, new_topic};
+use super::basics::metadata_request;
 use super::node::{Client, TestNode};
 use crate::Options;
 use crate::groups::text;
@@ -208,4 +209,24 @@ async fn broker_configs_are_read_only() {
     assert!(
         client.call(0, &ListConfigResourcesRequest::default()).await.config_resources.is_empty()
     );
+}
+
+#[tokio::test]
+async fn the_default_event_store_is_created_as_a_store_whose_role_is_not_copied() {
+    let node = TestNode::start(Options { partitions: 3, ..Options::default() }).await;
+    let mut client = node.connect().await;
+    let found = client.call(12, &metadata_request("_events")).await.topics.remove(0);
+    assert_eq!((found.error_code, found.partitions.len()), (0, 1));
+    let resource = alter_configs_request::AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text("_events"));
+    let reset_all = AlterConfigsRequest::default().with_resources(vec![resource]);
+    assert_eq!(client.call(2, &reset_all).await.responses[0].error_code, 0);
+
+    let configs = describe(&mut client, 4, TOPIC, "_events").await;
+    assert_eq!(value(&configs, "kontiki.event_store").0, "true");
+    assert!(configs.iter().all(|one| *one.name != *"kontiki.lookups"));
+    let copied = configs.iter().filter(|one| one.config_source == 1 && !one.read_only);
+    let copied: Vec<_> = copied.map(|one| (one.name.as_str(), one.value.as_deref())).collect();
+    assert_eq!(copied, [("retention.ms", Some("-1"))]);
 }

@@ -9,6 +9,7 @@ use kontiki_records::{
 };
 use kontiki_shards::options::{ProduceOptions, bounds};
 use kontiki_shards::{Code, Error, Kind, batch};
+use kontiki_state::rejection::{Rejection, StoreOperation};
 use kontiki_state::settings::{self, CompressionPolicy, Settings};
 
 use super::{Data, Record, RecordSet};
@@ -23,6 +24,9 @@ impl Log {
         settings: &Settings,
         requires_keys: bool,
     ) -> Result<Batch, Error> {
+        if settings.event_store {
+            return Err(Rejection::IsAnEventStore(StoreOperation::Produce).into());
+        }
         let limits = batch::limits(&self.node.options.produce, settings);
         let batch = match data {
             Data::Batch(bytes) => validate_batch(bytes, settings, &limits, requires_keys),

@@ -25,6 +25,11 @@ pub(super) fn apply(
         overrides.reset(*name);
     }
     overrides.set(&alter.set);
+    let is_store = existing.settings().event_store;
+    if overrides.effective().event_store != is_store {
+        let expected = format!("{is_store}: it is fixed at creation; create another topic");
+        return Err(Rejection::invalid("setting event_store", !is_store, &expected));
+    }
     check_overrides(&overrides, existing.queue.is_some(), level)?;
     let queue = match (&existing.queue, &alter.queue) {
         (Some(current), Some(changed)) => {

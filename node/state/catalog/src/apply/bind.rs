@@ -8,7 +8,7 @@ use crate::cluster::BINDINGS_MAX;
 use crate::command::Bind;
 use crate::exchange::{check_labels, check_name_or_built_in};
 use crate::filter::{FILTER_BYTES_MAX, FilterText};
-use crate::rejection::{ExchangeRejection, Rejection};
+use crate::rejection::{ExchangeRejection, Rejection, StoreOperation};
 use crate::stamp::Stamp;
 use crate::{
     Binding, BindingId, Catalog, Destination, Exchange, FeatureLevel, Reply, Route,
@@ -28,8 +28,12 @@ pub(super) fn bind(
     let route = normalize_route(catalog, route)?;
     match &route.destination {
         Destination::Queue(topic) => {
-            if catalog.active_topic(*topic)?.queue.is_none() && level < FeatureLevel::SQS_AMQP {
+            let destination = catalog.active_topic(*topic)?;
+            if destination.queue.is_none() && level < FeatureLevel::SQS_AMQP {
                 return Err(Rejection::TopicNotAQueue(*topic));
+            }
+            if destination.settings().event_store {
+                return Err(Rejection::IsAnEventStore(StoreOperation::Route));
             }
         }
         Destination::Exchange(name) => {

@@ -9,8 +9,8 @@ use kontiki_storage::id::{Offset, PartitionId, ShardId, TopicId};
 
 use crate::command::CreateTopic;
 use crate::era::EraStarts;
-use crate::rejection::Rejection;
-use crate::settings::Overrides;
+use crate::rejection::{Rejection, StoreOperation};
+use crate::settings::{DEFAULT_EVENT_STORE, Overrides};
 use crate::stamp::Stamp;
 use crate::{
     Catalog, FeatureLevel, PartitionPlacement, Reply, Topic, TopicState, validate_name,
@@ -48,6 +48,7 @@ pub(super) fn create(
         return Err(Rejection::TopicNameCollision { name, other });
     }
     check_overrides(&create.overrides, create.queue.is_some(), level)?;
+    check_event_store(create, level)?;
     if create.partitions == 0 {
         return Err(Rejection::invalid("partitions", 0, "at least 1"));
     }
@@ -84,6 +85,24 @@ pub(super) fn create(
     Ok(reply)
 }
 
+/// Checks that a new event store has one partition, and that no ordinary topic takes the name of
+/// the default store.
+fn check_event_store(create: &CreateTopic, level: FeatureLevel) -> Result<(), Rejection> {
+    if create.overrides.effective().event_store {
+        if create.partitions > 1 {
+            return Err(Rejection::IsAnEventStore(StoreOperation::AddPartitions));
+        }
+    } else if create.name == DEFAULT_EVENT_STORE
+        && create.queue.is_none()
+        && level >= FeatureLevel::EVENTS
+    {
+        let expected = "another name, or the setting event_store=true: this name is reserved for \
+                        the default event store";
+        return Err(Rejection::invalid("the topic name", DEFAULT_EVENT_STORE, expected));
+    }
+    Ok(())
+}
+
 /// Checks the topic settings of a topic or queue against their bounds and the feature level.
 pub(super) fn check_overrides(
     overrides: &Overrides,
@@ -98,6 +117,10 @@ pub(super) fn check_overrides(
             settings.cleanup_policy,
             expected,
         ));
+    }
+    if is_queue && (settings.event_store || settings.lookups) {
+        let name = if settings.event_store { "setting event_store" } else { "setting lookups" };
+        return Err(Rejection::invalid(name, true, "false: it applies only to topics"));
     }
     overrides.check_level(level)?;
     settings.validate()
@@ -133,6 +156,9 @@ pub(super) fn add_partitions(
         if existing.queue.is_some() {
             let expected = "1: a queue has one partition";
             return Err(Rejection::invalid("partitions", total, expected));
+        }
+        if existing.settings().event_store {
+            return Err(Rejection::IsAnEventStore(StoreOperation::AddPartitions));
         }
         check_partitions(catalog, total, more)?;
     }

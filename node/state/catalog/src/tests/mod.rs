@@ -75,4 +75,4 @@ macro_rules! scripts {
     )+};
 }
 
-scripts!(found, nodes, topics, settings, compaction, placement, plans);
+scripts!(found, nodes, topics, settings, compaction, event_stores, placement, plans);

@@ -21,7 +21,7 @@ pub use self::access::AccessRejection;
 pub use self::cluster::{NodeState, PlacementVersion};
 pub use self::exchanges::ExchangeRejection;
 pub use self::queues::{QueueBytesExceeded, QueueFull, RedriveUnfinished, TransferOverlap};
-pub use self::reasons::{BatchFault, Policy, TopicNameFault};
+pub use self::reasons::{BatchFault, Policy, StoreOperation, TopicNameFault};
 pub use self::transactions::{TransactionLimit, TransactionRejection};
 pub use self::variants::Rejection;
 use crate::codec::{self, Undecodable};

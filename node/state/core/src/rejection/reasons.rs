@@ -197,3 +197,42 @@ impl fmt::Display for TopicNameFault {
         }
     }
 }
+
+/// An operation that an event store does not allow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum StoreOperation {
+    /// Appending records that are not events.
+    #[n(0)]
+    Produce,
+    /// Making the store the destination of a binding or of dead letters.
+    #[n(1)]
+    Route,
+    /// Moving the log start.
+    #[n(2)]
+    DeleteRecords,
+    /// Having more than one partition.
+    #[n(3)]
+    AddPartitions,
+}
+
+impl fmt::Display for StoreOperation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Produce => {
+                "accepts only events: append them with the Events API (`kontiki event append`), or \
+                 write to another topic"
+            }
+            Self::Route => {
+                "accepts no routed messages or dead letters: route them to a queue, or to another \
+                 topic"
+            }
+            Self::DeleteRecords => {
+                "does not delete records by offset: truncate or delete streams with the Events API"
+            }
+            Self::AddPartitions => {
+                "has exactly one partition: for more capacity, use several event stores"
+            }
+        })
+    }
+}

@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 use super::messages::{catalog, command, partition};
 use super::queues::{QueueBytesExceeded, QueueFull, RedriveUnfinished, TransferOverlap};
-use super::reasons::{BatchFault, Policy, TopicNameFault};
+use super::reasons::{BatchFault, Policy, StoreOperation, TopicNameFault};
 use super::{AccessRejection, ExchangeRejection, NodeState, PlacementVersion};
 use crate::header::{ProducerEpoch, Sequence};
 use crate::level::{FeatureLevel, FeatureRange};
@@ -237,6 +237,10 @@ pub enum Rejection {
     #[error(fmt = partition::transactions_unsupported)]
     #[n(111)]
     TransactionsUnsupported(#[cbor(n(0), with = "crate::codec::id")] PartitionId),
+    /// The topic is an event store. Services report the same condition, so it has their code.
+    #[error("the topic is an event store, which {0}")]
+    #[n(1135)]
+    IsAnEventStore(#[n(0)] StoreOperation),
 
     /// The partition is a log, not a queue.
     #[error(fmt = partition::not_a_queue)]

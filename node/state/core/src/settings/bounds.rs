@@ -1,6 +1,9 @@
-//! The bounds of each setting.
+//! The bounds of each setting, and the combinations that are refused.
 
-use super::{Ratio, SettingName, Settings, UNLIMITED};
+use super::{
+    Compression, CompressionPolicy, Durability, Ratio, SettingName, Settings, TimestampType,
+    UNLIMITED,
+};
 use crate::rejection::Rejection;
 
 /// Lower bound of `message_bytes_max`: a batch header plus a reasonably sized record.
@@ -53,7 +56,48 @@ pub(super) fn validate(settings: &Settings) -> Result<(), Rejection> {
         let expected = format!("at least the value of setting compaction_lag_ms_min ({lag_min})");
         return Err(Rejection::invalid("setting compaction_lag_ms_max", lag_max, &expected));
     }
+    if settings.event_store {
+        check_event_store(settings)?;
+    }
+    if settings.lookups && !settings.cleanup_policy.compacts() {
+        let expected = "compact or compact,delete while lookups is true: change either setting";
+        let policy = settings.cleanup_policy;
+        return Err(Rejection::invalid("setting cleanup_policy", policy, expected));
+    }
     Ok(())
+}
+
+/// Refuses the settings with which an event store would lose or alter events.
+fn check_event_store(settings: &Settings) -> Result<(), Rejection> {
+    let is_uncompressed = matches!(
+        settings.compression,
+        CompressionPolicy::Producer | CompressionPolicy::Only(Compression::None)
+    );
+    let unlimited = "-1: it keeps all events; limit or delete streams instead";
+    let rules = [
+        (SettingName::RetentionMs, settings.retention_ms == UNLIMITED, unlimited),
+        (SettingName::RetentionBytes, settings.retention_bytes == UNLIMITED, unlimited),
+        (SettingName::Lookups, !settings.lookups, "false: read its streams instead"),
+        (
+            SettingName::CleanupPolicy,
+            !settings.cleanup_policy.compacts(),
+            "delete: compaction would keep only the last event of each stream",
+        ),
+        (SettingName::Durability, settings.durability == Durability::QuorumFsync, "quorum-fsync"),
+        (SettingName::Compression, is_uncompressed, "producer or none"),
+        (
+            SettingName::TimestampType,
+            settings.timestamp_type == TimestampType::Create,
+            "create-time: it sets the time of each event itself",
+        ),
+    ];
+    match rules.into_iter().find(|(_, holds, _)| !holds) {
+        Some((name, _, expected)) => {
+            let value = "not supported by an event store";
+            Err(Rejection::invalid(&format!("setting {name}"), value, expected))
+        }
+        None => Ok(()),
+    }
 }
 
 fn check_range(name: SettingName, value: i64, min: i64, max: i64) -> Result<(), Rejection> {

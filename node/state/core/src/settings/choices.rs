@@ -143,11 +143,17 @@ pub enum SettingName {
     /// `dirty_ratio_min`
     #[n(14)]
     DirtyRatioMin,
+    /// `event_store`
+    #[n(15)]
+    EventStore,
+    /// `lookups`
+    #[n(16)]
+    Lookups,
 }
 
 impl SettingName {
     /// All setting names, in numeric order.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 17] = [
         Self::RetentionMs,
         Self::RetentionBytes,
         Self::MessageBytesMax,
@@ -163,12 +169,20 @@ impl SettingName {
         Self::CompactionLagMsMin,
         Self::CompactionLagMsMax,
         Self::DirtyRatioMin,
+        Self::EventStore,
+        Self::Lookups,
     ];
 
     /// Returns the feature level that introduces the setting. Releases that do not support that
     /// level cannot decode the name.
     pub fn level(self) -> FeatureLevel {
-        if self < Self::DeleteRetentionMs { FeatureLevel::OLDEST } else { FeatureLevel::COMPACTION }
+        if self < Self::DeleteRetentionMs {
+            FeatureLevel::OLDEST
+        } else if self < Self::EventStore {
+            FeatureLevel::COMPACTION
+        } else {
+            FeatureLevel::EVENTS
+        }
     }
 
     /// Returns the name used in configuration and messages.
@@ -189,6 +203,8 @@ impl SettingName {
             Self::CompactionLagMsMin => "compaction_lag_ms_min",
             Self::CompactionLagMsMax => "compaction_lag_ms_max",
             Self::DirtyRatioMin => "dirty_ratio_min",
+            Self::EventStore => "event_store",
+            Self::Lookups => "lookups",
         }
     }
 }

@@ -11,7 +11,7 @@ use super::{ApplyError, Context};
 use crate::effect::Effect;
 use crate::level::FeatureLevel;
 use crate::machine::live;
-use crate::rejection::{BatchFault, Policy, Rejection};
+use crate::rejection::{BatchFault, Policy, Rejection, StoreOperation};
 use crate::sequence::{self, ProducerBatch, ProducerState, SequenceCheck};
 use crate::settings::{CompressionPolicy, TRANSFER_BYTES_MAX, TimestampType, UNLIMITED};
 use crate::stamp::Stamp;
@@ -54,7 +54,8 @@ pub enum AppendSource {
     /// Like `Producer`, but with the wall-clock time of the append, in milliseconds since 1970.
     ProducerAt(i64),
     /// The batch holds messages moved from another queue. Their sender can no longer react to a
-    /// rejection, so only a fixed size limit applies, not the partition's settings.
+    /// rejection, so only a fixed size limit applies, not the partition's settings. Appends of
+    /// events use it too, and it is the only source that an event store accepts.
     Queue,
 }
 
@@ -103,6 +104,9 @@ pub fn check<'a>(
     let Append { partition, payload, header, leader_term } = append;
     let (partition, stamp) = (*partition, context.stamp);
     let state = live(&machine.rows, partition)?;
+    if state.settings.event_store && !matches!(source, AppendSource::Queue) {
+        return Err(Rejection::IsAnEventStore(StoreOperation::Produce).into());
+    }
     if let Some(expected) = leader_term.filter(|term| *term != stamp.term) {
         let current = stamp.term;
         return Err(Rejection::LeaderEpochChanged { partition, expected, current }.into());

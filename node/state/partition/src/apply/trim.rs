@@ -4,7 +4,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 
 use super::{ApplyError, Context, check_limit};
 use crate::effect::Effect;
-use crate::rejection::Rejection;
+use crate::rejection::{Rejection, StoreOperation};
 use crate::retention::{self, RemovalTotals};
 use crate::{Partitions, Reply, TrimReply};
 
@@ -40,6 +40,9 @@ pub(super) fn delete_records(
 ) -> Result<Reply, ApplyError> {
     check_limit(limit)?;
     let state = machine.live_log(partition)?;
+    if state.settings.event_store {
+        return Err(Rejection::IsAnEventStore(StoreOperation::DeleteRecords).into());
+    }
     let (start, end) = (state.log_start_offset, state.log_end_offset);
     let before = before.unwrap_or(end);
     if before > end {

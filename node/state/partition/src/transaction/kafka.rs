@@ -11,15 +11,17 @@ use super::{OPEN_MAX, OpenTransaction, marker};
 use crate::append::{self, ValidAppend};
 use crate::level::FeatureLevel;
 use crate::read::AbortedRow;
-use crate::rejection::{BatchFault, Rejection, TransactionLimit, TransactionRejection};
 use crate::{PartitionState, Partitions, ProducerStamp, Sequence};
+use crate::rejection::{
+    BatchFault, Rejection, StoreOperation, TransactionLimit, TransactionRejection,
+};
 
 /// Lets `producer` append transactional batches to a partition until [`close`]. Idempotent.
 /// With `is_new_epoch`, its first batch must have sequence 0.
 ///
 /// # Errors
-/// Rejects a missing partition, a queue, a producer id that has another open transaction in the
-/// partition, and more than [`OPEN_MAX`] open transactions.
+/// Rejects a missing partition, a queue, an event store, a producer id that has another open
+/// transaction in the partition, and more than [`OPEN_MAX`] open transactions.
 pub fn open(
     partitions: &mut Partitions,
     context: Context<'_>,
@@ -29,6 +31,9 @@ pub fn open(
     is_new_epoch: bool,
 ) -> Result<(), ApplyError> {
     let state = partitions.live_log(partition)?;
+    if state.settings.event_store {
+        return Err(Rejection::IsAnEventStore(StoreOperation::Produce).into());
+    }
     if partitions.level < FeatureLevel::TRANSACTIONS {
         return Err(Rejection::TransactionsUnsupported(partition).into());
     }

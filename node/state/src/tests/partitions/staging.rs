@@ -126,3 +126,8 @@ fn only_plain_batches_for_topics_can_be_staged() {
     }
     assert!(shard.batch.is_empty());
 }
+
+#[test]
+fn a_unit_cannot_produce_to_an_event_store() {
+    assert_eq!(check(&mut create("event_store=true"), append()), Some(1135));
+}

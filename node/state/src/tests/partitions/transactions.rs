@@ -364,3 +364,20 @@ fn transaction_rows_are_frozen() {
     }
     compare("transactions", &lines.concat(), include_str!("transactions_8.txt"));
 }
+
+#[test]
+fn an_event_store_refuses_producers_transactions_and_deletions() {
+    let mut shard = create("event_store=true");
+    let before = shard.hash();
+    for line in [
+        "append 1",
+        "append 1 by=5/0/0",
+        "append 1 by=5/0/3",
+        "append 1 transactional by=5/0/0",
+        "delete_records 1",
+    ] {
+        assert!(shard.line(line).starts_with("rejected 1135: "), "{line}");
+    }
+    assert_eq!(open_as(&mut shard, 5, ID, (5, 0)).map_err(|it| it.code()), Err(1135));
+    assert_eq!(shard.hash(), before);
+}

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use kafka_protocol::ResponseError;
 use kontiki_broker::{Code, Error, FeatureLevel, Kind};
 
-use super::table::{self, CLEANUP_POLICY, ConfigDefinition, ConfigMapping, ConfigType};
+use super::table::{
+    self, CLEANUP_POLICY, ConfigDefinition, ConfigMapping, ConfigType, ROLE_SETTINGS,
+};
 use crate::admin::AdminError;
 
 /// The items of `cleanup.policy`, in the order in which Kontiki's setting lists them.
@@ -72,10 +74,13 @@ impl SettingChanges {
         Ok(())
     }
 
-    /// Resets to its default every topic setting that the request does not set.
+    /// Resets to its default every topic setting that the request does not set, except the
+    /// [`ROLE_SETTINGS`].
     pub(super) fn reset_unlisted(&mut self) {
         let native_name = table::TOPIC.iter().filter_map(|row| match row.mapping {
-            ConfigMapping::Native(name, _) => Some(name.to_owned()),
+            ConfigMapping::Native(name, _) => {
+                (!ROLE_SETTINGS.contains(&name)).then(|| name.to_owned())
+            }
             ConfigMapping::Fixed(..) | ConfigMapping::Ignored(_) | ConfigMapping::Quorum => None,
         });
         self.reset = native_name.filter(|name| !self.set.contains_key(name)).collect();
@@ -192,6 +197,7 @@ fn translate_value(
     let word = value_map.iter().find(|(word, _)| *word == value);
     match word {
         Some((_, word)) => Ok((*word).to_owned()),
+        None if row.kind == ConfigType::Boolean => Ok(value.to_ascii_lowercase()),
         None if value_map.is_empty()
             || !matches!(row.kind, ConfigType::String | ConfigType::List) =>
         {
@@ -249,6 +255,7 @@ mod tests {
             ),
             ("message.timestamp.after.max.ms", "5", "timestamp_ahead_ms_max", "5"),
             ("kontiki.durability", "leader", "durability", "leader"),
+            ("kontiki.lookups", "True", "lookups", "true"),
             ("cleanup.policy", "delete, compact", "cleanup_policy", "compact,delete"),
             ("cleanup.policy", "compact,compact", "cleanup_policy", "compact"),
             ("max.compaction.lag.ms", "9223372036854775807", "compaction_lag_ms_max", "-1"),

@@ -36,8 +36,8 @@ impl Api for DescribeConfigs {
             if let Some(names) = &requested.configuration_keys {
                 found.retain(|one| names.iter().any(|name| **name == *one.name));
             }
-            let is_read_only = requested.resource_type != resource::TOPIC;
             let configs = found.into_iter().map(|one| {
+                let is_read_only = requested.resource_type != resource::TOPIC || one.is_role();
                 let documentation = documentation.then(|| text(one.documentation));
                 let shown = if synonyms { self::synonyms(&one) } else { Vec::new() };
                 DescribeConfigsResourceResult::default()

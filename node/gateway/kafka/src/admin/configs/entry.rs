@@ -2,7 +2,7 @@
 
 use kontiki_broker::topics::settings::Setting;
 
-use super::table::{self, ConfigMapping, ConfigType};
+use super::table::{self, ConfigMapping, ConfigType, ROLE_SETTINGS};
 
 /// Origin of a config value, as Kafka's `ConfigSource` code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,6 +25,13 @@ pub(in crate::admin) struct ConfigEntry {
     pub(super) default: (&'static str, String),
     pub(super) kind: ConfigType,
     pub(super) documentation: &'static str,
+}
+
+impl ConfigEntry {
+    /// Whether the config is one of the [`ROLE_SETTINGS`].
+    pub(in crate::admin) fn is_role(&self) -> bool {
+        self.name.strip_prefix("kontiki.").is_some_and(|name| ROLE_SETTINGS.contains(&name))
+    }
 }
 
 /// Returns all Kafka configs of a topic, given its Kontiki settings. `quorum` is the number of
@@ -58,5 +65,5 @@ pub(in crate::admin) fn of_topic(settings: &[Setting], quorum: u32) -> Vec<Confi
             documentation,
         }
     };
-    table::TOPIC.iter().map(entry).collect()
+    table::TOPIC.iter().map(entry).filter(|one| !one.is_role() || one.value == "true").collect()
 }

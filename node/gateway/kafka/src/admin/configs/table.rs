@@ -69,6 +69,12 @@ const fn row(
 /// The Kontiki name of `cleanup.policy`, the only setting whose value is a list.
 pub(super) const CLEANUP_POLICY: &str = "cleanup_policy";
 
+/// The Kontiki settings that give a topic a role that Kafka lacks. A copy of the topic must not get
+/// them: Kafka would refuse their names, and an event store would refuse the copied records. They
+/// are therefore described only while true, and as read-only, which tools such as MirrorMaker skip.
+/// Only a request that names them changes them.
+pub(super) const ROLE_SETTINGS: [&str; 2] = ["event_store", "lookups"];
+
 /// Kafka uses `Long.MAX_VALUE` for "unlimited".
 const NO_LIMIT: &str = "9223372036854775807";
 const LIMITS: &[ValueMapping] = &[(NO_LIMIT, "-1")];
@@ -271,6 +277,20 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         Int,
         Native("producers_max", &[]),
         "The maximum number of producers whose sequence numbers a partition retains.",
+    ),
+    row(
+        "kontiki.event_store",
+        "",
+        Boolean,
+        Native("event_store", &[]),
+        "Whether the topic is an event store, which refuses producers. Fixed at creation.",
+    ),
+    row(
+        "kontiki.lookups",
+        "",
+        Boolean,
+        Native("lookups", &[]),
+        "Whether the newest record of each key can be read over gRPC. Requires compaction.",
     ),
 ];
 
