@@ -69,6 +69,7 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
             let expires_ms = used_ms.saturating_add(groups.node.options.groups.retention_ms);
             let is_expired = head.members == 0
                 && expires_ms <= groups.node.time_ms()
+                && !committed.iter().any(|(_, offset)| offset.is_checkpoint)
                 && read::pending(view.as_ref(), space, &name, None)?.is_empty();
             let command = match is_expired {
                 true => Some(expire_command(groups, name.clone(), head.version, used_ms)),

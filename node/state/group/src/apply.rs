@@ -52,6 +52,7 @@ pub fn apply(
                     leader_epoch: *leader_epoch,
                     metadata: metadata.clone(),
                     committed_ms: stamp.time_ms,
+                    is_checkpoint: false,
                 };
                 let row_key = keys::committed(space, group, at.topic, at.partition);
                 batch.put(Family::State, row_key, committed.encode());
@@ -91,7 +92,7 @@ pub(crate) fn summary(
     Ok(row.map(|row| GroupSummary::decode(space.shard, &row)).transpose()?.unwrap_or_default())
 }
 
-/// Whether a group has pending offsets, or has committed an offset after `used_ms`.
+/// Whether a group has pending offsets or a checkpoint, or has committed after `used_ms`.
 fn is_used_after(
     view: &dyn View,
     batch: &WriteBatch,
@@ -108,7 +109,8 @@ fn is_used_after(
         let Some((last, _)) = rows.last() else { return Ok(false) };
         rest = rest.after(last);
         for (_, row) in &rows {
-            if CommittedOffset::decode(space.shard, row)?.committed_ms > used_ms {
+            let committed = CommittedOffset::decode(space.shard, row)?;
+            if committed.is_checkpoint || committed.committed_ms > used_ms {
                 return Ok(true);
             }
         }

@@ -50,8 +50,8 @@ pub enum Command {
         #[n(1)]
         version: u64,
     },
-    /// Deletes an unused group like [`Command::Delete`], unless it has pending offsets or has
-    /// committed since it was found unused. Needs feature level 8.
+    /// Deletes an unused group like [`Command::Delete`], unless it has pending offsets or a
+    /// checkpoint, or has committed since it was found unused. Needs feature level 8.
     #[n(4)]
     Expire {
         /// The group's name.

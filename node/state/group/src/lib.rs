@@ -100,6 +100,11 @@ pub struct CommittedOffset {
     /// Commit time, in milliseconds since 1970.
     #[n(3)]
     pub committed_ms: i64,
+    /// Whether the offset is a projector's checkpoint: a unit of work committed it with an expected
+    /// value and without a member. Its group never expires, because a replay would repeat the
+    /// projector's writes.
+    #[cbor(n(4), with = "crate::codec::unset", has_nil)]
+    pub is_checkpoint: bool,
 }
 
 impl CommittedOffset {

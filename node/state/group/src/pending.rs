@@ -71,6 +71,8 @@ struct PendingOffset {
     leader_epoch: Option<u32>,
     #[n(2)]
     metadata: String,
+    #[cbor(n(3), with = "crate::codec::unset", has_nil)]
+    is_checkpoint: bool,
 }
 
 impl PendingRow {
@@ -107,8 +109,9 @@ pub fn stage_offsets(
 ) -> Result<(), ApplyError> {
     let StageOffsets { group, version, offsets, exclusive } = stage;
     check_limits(group, offsets.len())?;
+    let current = summary(context.view, context.batch, space, group)?;
     // Version 0 means that the group does not exist, so nothing would ever delete its offsets.
-    if *version == 0 || summary(context.view, context.batch, space, group)?.version != *version {
+    if *version == 0 || current.version != *version {
         return Err(TransactionRejection::GroupChanged(group.clone()).into());
     }
     let transactions_max = if *exclusive { 1 } else { PENDING_MAX };
@@ -118,7 +121,9 @@ pub fn stage_offsets(
         let row_key = keys::pending(space, group, at.topic, at.partition);
         let mut row = PendingRow::load(space, &context, &row_key)?;
         let (offset, leader_epoch, metadata) = (*offset, *leader_epoch, metadata.clone());
-        row.offsets.insert(id, PendingOffset { offset, leader_epoch, metadata });
+        // A unit of work commits as a member exactly if the group has members.
+        let is_checkpoint = *expected != Expected::Any && current.members == 0;
+        row.offsets.insert(id, PendingOffset { offset, leader_epoch, metadata, is_checkpoint });
         // Contention comes first: the other transaction may be about to commit the expected offset.
         if row.offsets.len() > transactions_max {
             let subject = format!("the offset of group {group:?} in partition {}", at.partition);
@@ -183,7 +188,8 @@ pub fn finish_offsets(
             finished.push((at, row_key, row, pending));
         }
     }
-    for (at, row_key, row, PendingOffset { offset, leader_epoch, metadata }) in finished {
+    for (at, row_key, row, pending) in finished {
+        let PendingOffset { offset, leader_epoch, metadata, is_checkpoint } = pending;
         row.store(&mut context, row_key);
         if decision == Decision::Abort {
             continue;
@@ -193,7 +199,8 @@ pub fn finish_offsets(
             context.batch.delete(Family::State, row_key);
         } else {
             let committed_ms = context.stamp.time_ms;
-            let committed = CommittedOffset { offset, leader_epoch, metadata, committed_ms };
+            let committed =
+                CommittedOffset { offset, leader_epoch, metadata, committed_ms, is_checkpoint };
             context.batch.put(Family::State, row_key, committed.encode());
         }
     }

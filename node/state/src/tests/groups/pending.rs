@@ -95,6 +95,23 @@ fn a_staged_offset_is_pending_until_it_commits() {
 }
 
 #[test]
+fn only_an_expected_offset_without_a_member_keeps_its_group_from_expiring() {
+    for (members, expected, stays) in [
+        (0, Expected::Offset(10), true),
+        (0, Expected::Any, false),
+        (1, Expected::Offset(10), false),
+    ] {
+        let mut shard = shard();
+        shard.apply(save(1, 1, members), &[]).unwrap();
+        stage(&mut shard, 1, &StageOffsets { version: 2, ..unit(20, expected) }).unwrap();
+        finish(&mut shard, 1, Decision::Commit);
+        let expire = Command::Expire { group: "billing".to_owned(), version: 2, used_ms: i64::MAX };
+        shard.apply(expire, &[]).unwrap();
+        assert_eq!(committed(&mut shard), stays.then_some(20), "{members} {expected:?}");
+    }
+}
+
+#[test]
 fn an_abort_leaves_no_trace() {
     let mut shard = shard();
     let before = shard.hash();
