@@ -8,7 +8,6 @@ use kontiki_access::{Authenticator, Client};
 use kontiki_backup::Backups;
 use kontiki_cluster::{self as cluster, Cluster, ClusterDescription, Severity};
 use kontiki_cluster::{Identity, IdentityError};
-use kontiki_events::Events;
 use kontiki_feeds::Feeds;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
@@ -173,7 +172,7 @@ impl Broker {
         let queues = Queues::new(&node, &topics, &events);
         let backups = Backups::new(&node);
         let groups = Groups::new(&node, &log);
-        let stores = Events::new(&node, &topics);
+        let stores = kontiki_events::Events::new(&node, &topics);
         let lookups = Lookups::new(&node, &groups);
         let transactions = Transactions::new(&node, &log, &queues, &groups, &stores);
         let feeds = Feeds::new(&node, &log, &queues, &transactions);
