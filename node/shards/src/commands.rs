@@ -313,6 +313,7 @@ fn retry_safety(command: &partition::Command) -> Retries {
         | Command::Retain { .. }
         | Command::DeleteRecords { before: Some(_), .. }
         | Command::Expire { .. }
+        | Command::IndexLookups(_)
         | Command::DeletePositions(_)
         | Command::RemoveMarkers { .. }
         | Command::RemoveOrigins(_)

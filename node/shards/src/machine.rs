@@ -171,6 +171,7 @@ impl Machine for PartitionsReplica {
                 Effect::Appended { partition, .. }
                 | Effect::LogStartMoved { partition, .. }
                 | Effect::StreamChanged { watch_id: partition }
+                | Effect::LookupsChanged { partition }
                 | Effect::PartitionCreated { partition }
                 | Effect::PartitionDeleted { partition } => {
                     self.changed.insert(partition);

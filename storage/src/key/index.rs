@@ -9,7 +9,6 @@
 //!    5 cleanup    [time u64][stream]                           the stream may have hidden events
 //!    6 id expiry  [time u64][digest, 16 bytes]                 the id of a removed event expires
 //!    7 lookup     [key]                                        the offset of the newest record
-//!    8 progress   []                                           the offset up to which 7 is complete
 //! ```
 
 use bytes::{BufMut as _, Bytes};
@@ -26,7 +25,6 @@ const TAG: u8 = 4;
 const CLEANUP: u8 = 5;
 const ID_EXPIRY: u8 = 6;
 const LOOKUP: u8 = 7;
-const LOOKUP_PROGRESS: u8 = 8;
 
 /// Length of the part of a key that precedes its index's own fields.
 const PREFIX_BYTES: usize = SPACE_BYTES + 1 + 8 + 1;
@@ -93,12 +91,6 @@ impl IndexKeys {
     #[must_use]
     pub fn lookups(self) -> KeyRange {
         KeyRange::prefix(&self.build(LOOKUP, &[]))
-    }
-
-    /// Key of the row that stores how far the lookup index is complete.
-    #[must_use]
-    pub fn lookup_progress(self) -> Bytes {
-        self.build(LOOKUP_PROGRESS, &[])
     }
 
     fn build(self, index: u8, fields: &[&[u8]]) -> Bytes {
@@ -183,7 +175,7 @@ mod tests {
     fn the_layout_is_fixed() {
         let keys = IndexKeys { space: Space::first(ShardId(2)), partition: PartitionId(7) };
         let prefix = b"\0\0\0\x02\0\0\0\x01\x1d\0\0\0\0\0\0\0\x07";
-        let layouts: [(Bytes, &[u8]); 8] = [
+        let layouts: [(Bytes, &[u8]); 7] = [
             (keys.stream("a"), b"\x01a"),
             (keys.event("a", 5), b"\x02\0\x01a\0\0\0\0\0\0\0\x05"),
             (keys.event_id(b"0123456789abcdef"), b"\x030123456789abcdef"),
@@ -191,7 +183,6 @@ mod tests {
             (keys.cleanup(5, "a"), b"\x05\0\0\0\0\0\0\0\x05a"),
             (keys.id_expiry(5, b"0123456789abcdef"), b"\x06\0\0\0\0\0\0\0\x050123456789abcdef"),
             (keys.lookup(b"k"), b"\x07k"),
-            (keys.lookup_progress(), b"\x08"),
         ];
         for (key, rest) in layouts {
             assert_eq!(key, [prefix, rest].concat());

@@ -21,6 +21,11 @@ pub enum Effect {
         /// The oldest offset that can still be read.
         log_start_offset: Offset,
     },
+    /// The index for lookups advanced, or was enabled or disabled.
+    LookupsChanged {
+        /// The indexed partition.
+        partition: PartitionId,
+    },
     /// The partition was created.
     PartitionCreated {
         /// The new partition.

@@ -12,6 +12,7 @@ use minicbor::{Decode, Encode};
 use crate::compaction::BatchChange;
 use crate::events::{AppendEvents, CleanEvents};
 use crate::level::FeatureLevel;
+use crate::lookups::IndexLookups;
 use crate::queue_settings::QueueSettings;
 use crate::settings::Settings;
 
@@ -165,9 +166,10 @@ pub enum Command {
     RemoveOrigins(#[n(0)] Vec<OriginRow>),
     /// Removes batches of a compacted log, or replaces them with some of their records. Changes
     /// nothing unless the cleanup policy compacts, every batch still has the expected record count
-    /// and is below the last stable offset, and the log's last record stays. Removing an abort
-    /// marker removes its aborted range, so the proposer must remove the transaction's batches
-    /// first. Requires the feature level [`COMPACTION`](FeatureLevel::COMPACTION).
+    /// and is below the [compactable end](crate::PartitionState::compactable_end), and the log's
+    /// last record stays. Removing an abort marker removes its aborted range, so the proposer must
+    /// remove the transaction's batches first. Requires the feature level
+    /// [`COMPACTION`](FeatureLevel::COMPACTION).
     #[n(14)]
     Rewrite {
         /// The partition to compact.
@@ -196,6 +198,11 @@ pub enum Command {
         #[cbor(n(3), with = "crate::codec::id")]
         first_tombstone: Option<Offset>,
     },
+    /// Updates the index for lookups by key. Changes nothing unless the index has the expected
+    /// progress. Replies like [`Command::Rewrite`]. Requires the feature level
+    /// [`EVENTS`](FeatureLevel::EVENTS).
+    #[n(18)]
+    IndexLookups(#[n(0)] IndexLookups),
     /// Appends a batch to an event store, and indexes its events. Requires the feature level
     /// [`EVENTS`](FeatureLevel::EVENTS).
     #[n(16)]

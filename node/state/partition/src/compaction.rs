@@ -116,6 +116,13 @@ impl CompactionState {
 }
 
 impl PartitionState {
+    /// Returns the offset below which compaction may change batches: the last stable offset, or
+    /// the end of the index for lookups, which must see every tombstone.
+    pub fn compactable_end(&self) -> Offset {
+        let stable = self.last_stable_offset();
+        self.lookups.map_or(stable, |index| index.next.min(stable))
+    }
+
     /// Returns the offset from which no finished sweep has compacted the stored batches.
     pub fn dirty_from(&self) -> Offset {
         let swept = self.compaction.as_ref().map_or(Offset(0), |state| state.dirty_from);

@@ -4,7 +4,8 @@
 //! [`Partitions`] is the state machine. It holds every partition's metadata in memory, but no
 //! batches and only a bounded cache of producer sequences. Readers use [`read`], which works
 //! directly on rows and never waits for the state machine. The transaction state machine writes to
-//! partitions through [`transaction`]. [`events`] is the index of a partition that is an event store.
+//! partitions through [`transaction`]. [`events`] is the index of a partition that is an event
+//! store, and [`lookups`] that of the newest record of each key.
 
 mod apply;
 mod command;
@@ -12,6 +13,7 @@ mod compaction;
 pub mod events;
 mod hooks;
 mod kind;
+pub mod lookups;
 mod machine;
 mod position;
 mod producers;
@@ -38,7 +40,7 @@ pub use self::position::Position;
 pub use self::reply::{BatchAppendReply, Reply, TrimReply};
 pub use self::retention::decode as decode_batch;
 pub use self::sequence::{ProducerBatch, ProducerState, WINDOW_BATCHES};
-pub use self::state::{EPOCHS_KEPT, EpochEnd, EpochStart, PartitionState, Phase};
+pub use self::state::{EPOCHS_KEPT, EpochEnd, EpochStart, LookupProgress, PartitionState, Phase};
 pub use kontiki_state_core::header::{
     Attributes, BatchHeader, ProducerEpoch, ProducerStamp, Sequence,
 };

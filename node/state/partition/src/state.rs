@@ -69,6 +69,27 @@ pub struct EpochEnd {
     pub end_offset: Offset,
 }
 
+/// The progress of a partition's index for [lookups](crate::lookups).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct LookupProgress {
+    /// The settings version that enabled lookups. It fences commands for an earlier index.
+    #[n(0)]
+    pub generation: u64,
+    /// The index reflects exactly the committed records below this offset.
+    #[cbor(n(1), with = "crate::codec::id")]
+    pub next: Offset,
+    /// No row refers to a record below this offset.
+    #[cbor(n(2), with = "crate::codec::id")]
+    pub pruned_to: Offset,
+}
+
+impl LookupProgress {
+    /// Returns the progress of an empty index for a log that begins at `log_start`.
+    pub(crate) fn new(generation: u64, log_start: Offset) -> Self {
+        Self { generation, next: log_start, pruned_to: log_start }
+    }
+}
+
 /// The state of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PartitionState {
@@ -124,10 +145,14 @@ pub struct PartitionState {
     /// The [token](crate::events::AppendEvents::token) of an event store's last append.
     #[n(15)]
     pub event_token: Option<u64>,
+    /// The progress of the index for lookups; `None` unless the setting `lookups` is true.
+    #[n(16)]
+    pub lookups: Option<LookupProgress>,
 }
 
 impl PartitionState {
     pub(super) fn new(topic: TopicId, settings: Settings, version: u64, now_ms: i64) -> Self {
+        let lookups = settings.lookups.then(|| LookupProgress::new(version, Offset(0)));
         Self {
             topic,
             phase: Phase::Live,
@@ -145,6 +170,7 @@ impl PartitionState {
             compaction: None,
             transactions: None,
             event_token: None,
+            lookups,
         }
     }
 
@@ -247,6 +273,7 @@ impl PartitionState {
             && empty == (self.first_base_offset == self.log_end_offset)
             && (!empty || self.bytes == 0)
             && self.epochs.len() <= EPOCHS_KEPT
+            && self.lookups.is_none_or(|index| index.next <= self.log_end_offset)
             && self.epochs.is_sorted_by(|a, b| a.term < b.term && a.start <= b.start)
             && self.compaction.as_ref().is_none_or(|compaction| compaction.is_consistent(self))
             && self.transactions.as_ref().is_none_or(|all| all.is_consistent(self.log_end_offset))

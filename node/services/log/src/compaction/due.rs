@@ -13,6 +13,10 @@ pub(super) async fn due_state(
     now_ms: i64,
 ) -> Result<Option<PartitionState>, Error> {
     let Some(state) = replica.state().await? else { return Ok(None) };
+    // A sweep also rewrites the clean batches, which a new index for lookups must read first.
+    if state.lookups.is_some_and(|index| index.next < state.dirty_from()) {
+        return Ok(None);
+    }
     let is_due = has_expired(&state, now_ms) || is_dirty(replica, &state, now_ms).await?;
     Ok(is_due.then_some(state))
 }
@@ -24,11 +28,11 @@ fn has_expired(state: &PartitionState, now_ms: i64) -> bool {
         && first.is_some_and(|first| first.0 + 1 < state.last_stable_offset().0)
 }
 
-/// Whether a batch is below the last stable offset, and older than the minimum lag.
+/// Whether a batch is below the compactable end, and older than the minimum lag.
 pub(super) fn is_sweepable(batch: &read::Batch, state: &PartitionState, now_ms: i64) -> bool {
     let lag_ms_min = state.settings.compaction_lag_ms_min;
     // Without a minimum lag, ignore the time: an append time can be ahead of `now_ms`.
-    batch.next_offset() <= state.last_stable_offset()
+    batch.next_offset() <= state.compactable_end()
         && (lag_ms_min <= 0 || age_ms(batch, now_ms) >= lag_ms_min)
 }
 

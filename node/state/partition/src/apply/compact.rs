@@ -103,7 +103,7 @@ fn check_change(
     if old.row.record_count != change.record_count {
         return None;
     }
-    if old.next_offset() > state.last_stable_offset() {
+    if old.next_offset() > state.compactable_end() {
         return None;
     }
     let is_last = old.next_offset() == state.log_end_offset;

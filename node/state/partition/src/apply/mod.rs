@@ -17,6 +17,7 @@ use kontiki_storage::{Error, WriteBatch};
 
 use super::{Command, Partitions, QueueHooks, Reply};
 use crate::events;
+use crate::lookups;
 use crate::rejection::Rejection;
 
 impl Partitions {
@@ -80,7 +81,7 @@ impl Partitions {
             Command::UpdateSettings { partition, settings, settings_version, queue } => {
                 let version = *settings_version;
                 let queue = queue.as_ref();
-                Ok(settings::apply(self, queues, context, *partition, settings, version, queue)?)
+                settings::apply(self, queues, context, *partition, settings, version, queue)
             }
             Command::Retain { partition, limit } => trim::retain(self, context, *partition, *limit),
             Command::DeleteRecords { partition, before, limit } => {
@@ -94,6 +95,7 @@ impl Partitions {
             }
             Command::RemoveOrigins(rows) => Ok(cleanup::remove_origins(self, context, rows)),
             Command::RaiseLevel { level } => feature_level::apply(self, queues, context, *level),
+            Command::IndexLookups(command) => Ok(lookups::apply(self, context, command)?),
             Command::Rewrite { partition, changes } => {
                 compact::rewrite(self, context, *partition, changes)
             }

@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use kontiki_storage::id::PartitionId;
 
-use super::Context;
+use super::{ApplyError, Context};
 use crate::effect::Effect;
 use crate::level::FeatureLevel;
 use crate::queue_settings::QueueSettings;
 use crate::rejection::Rejection;
 use crate::settings::Settings;
-use crate::{PartitionKind, Partitions, QueueHooks, Reply};
+use crate::{PartitionKind, Partitions, QueueHooks, Reply, lookups};
 
 pub(super) fn apply(
     machine: &mut Partitions,
     queues: &mut dyn QueueHooks,
-    context: Context<'_>,
+    mut context: Context<'_>,
     partition: PartitionId,
     settings: &Settings,
     settings_version: u64,
     queue: Option<&QueueSettings>,
-) -> Result<Reply, Rejection> {
+) -> Result<Reply, ApplyError> {
     let current = machine.live(partition)?;
     if settings_version <= current.settings_version {
         // Updates can arrive out of order: ignore an older version.
@@ -29,7 +29,7 @@ pub(super) fn apply(
     settings.validate()?;
     match (current.kind.queue(), queue) {
         (Some(current), Some(queue)) => current.validate_change(queue)?,
-        (None, Some(_)) => return Err(Rejection::NotAQueue(partition)),
+        (None, Some(_)) => return Err(Rejection::NotAQueue(partition).into()),
         (_, None) => {}
     }
     let now_ms = context.stamp.time_ms;
@@ -47,6 +47,7 @@ pub(super) fn apply(
         state.kind = PartitionKind::Queue(Arc::new(queue.clone()));
     }
     state.settings_version = settings_version;
+    lookups::follow_settings(machine, queues, context.reborrow(), partition)?;
     machine.put(partition, context.batch);
     if queue.is_some() {
         // The new settings may affect stored messages, for example if the dead-letter queue was

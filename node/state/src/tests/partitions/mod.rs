@@ -6,6 +6,7 @@ mod compaction;
 mod compaction_model;
 mod events;
 mod events_cleanup;
+mod lookups;
 mod reads;
 mod staging;
 mod transactions;
