@@ -46,6 +46,8 @@ verbs! {
     Metadata "metadata" [],
     Produce "produce" [Write Topic],
     Fetch "fetch" [Read Topic],
+    GetRecords "get_records" [Read Topic],
+    ListRecords "list_records" [Read Topic],
     OpenReader "open_reader" [],
     ListOffsets "list_offsets" [Describe Topic],
     DeleteRecords "delete_records" [Delete Topic],

@@ -62,6 +62,7 @@ impl Verb {
             Self::AddRule | Self::DeleteRule => Some("rule"),
             Self::DescribeTopic | Self::ListTopics | Self::Metadata | Self::Produce
             | Self::Fetch | Self::OpenReader | Self::ListOffsets | Self::InitProducer
+            | Self::GetRecords | Self::ListRecords
             | Self::DescribeProducers | Self::Subscribe | Self::ListSubscriptions
             | Self::DescribeFeed | Self::ListFeeds
             | Self::JoinGroup | Self::CommitOffsets | Self::FetchOffsets

@@ -5,6 +5,7 @@
 //! | `topics` | topics and metadata |
 //! | `log` | records and subscriptions |
 //! | `feeds` | subscriptions that copy their records to a queue |
+//! | `lookups` | records by key |
 //! | `queues` | queues, their messages, requests and replies |
 //! | `replies` | reply addresses that accept many replies |
 //! | `groups` | consumer groups and their offsets |
@@ -33,6 +34,7 @@ mod feeds;
 mod groups;
 mod hosts;
 mod log;
+mod lookups;
 mod queues;
 mod replies;
 mod revocation;

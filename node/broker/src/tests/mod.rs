@@ -36,6 +36,7 @@ mod health;
 mod idle;
 mod isolation;
 mod logins;
+mod lookups;
 mod metrics;
 mod names;
 mod node;

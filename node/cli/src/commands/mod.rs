@@ -16,6 +16,7 @@ mod exchange;
 mod globals;
 mod group;
 mod lines;
+mod lookup;
 mod message;
 mod output;
 mod position;

@@ -7,7 +7,7 @@ use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
 use super::output::{self, counted, line};
-use super::{CommandError, Globals};
+use super::{CommandError, Globals, lookup};
 
 const SETTINGS: &str = "\
 Settings (durations in milliseconds or with a unit: 12h, 7d; sizes in bytes or with a unit: 64MiB):
@@ -62,6 +62,10 @@ pub enum TopicCommand {
     },
     /// Delete the oldest records of a partition
     DeleteRecords(DeleteRecordsArgs),
+    /// Print the newest value of a key, in a topic with lookups=true
+    Get(lookup::GetArgs),
+    /// List keys in order, with or without their newest values, in a topic with lookups=true
+    ListKeys(lookup::ListKeysArgs),
 }
 
 /// Arguments of `topic create`.
@@ -123,7 +127,8 @@ pub(super) fn setting(text: &str) -> Result<(String, String), String> {
 
 /// Runs a `kontiki topic` subcommand.
 pub(super) async fn run(command: TopicCommand, globals: &Globals) -> Result<(), CommandError> {
-    let admin = globals.client()?.admin();
+    let client = globals.client()?;
+    let admin = client.admin();
     let json = globals.is_json();
     match command {
         TopicCommand::Create(args) => create(&admin, args, json).await,
@@ -141,6 +146,8 @@ pub(super) async fn run(command: TopicCommand, globals: &Globals) -> Result<(), 
             print_result(json, &text, || json!({ "topic": topic, "partitions": partitions }))
         }
         TopicCommand::DeleteRecords(args) => delete_records(&admin, args, json).await,
+        TopicCommand::Get(args) => Box::pin(lookup::get(&client, args, json)).await,
+        TopicCommand::ListKeys(args) => Box::pin(lookup::list_keys(&client, args, json)).await,
     }
 }
 

@@ -14,6 +14,7 @@ use kontiki_proto::v1::events_server::EventsServer;
 use kontiki_proto::v1::exchanges_server::ExchangesServer;
 use kontiki_proto::v1::feeds_server::FeedsServer;
 use kontiki_proto::v1::log_server::LogServer;
+use kontiki_proto::v1::lookups_server::LookupsServer;
 use kontiki_proto::v1::pub_sub_server::PubSubServer;
 use kontiki_proto::v1::queue_server::QueueServer;
 use kontiki_proto::v1::requests_server::RequestsServer;
@@ -31,6 +32,7 @@ use super::Service;
 const NAMES: &[&str] = &[
     "",
     <LogServer<Service> as NamedService>::NAME,
+    <LookupsServer<Service> as NamedService>::NAME,
     <QueueServer<Service> as NamedService>::NAME,
     <ExchangesServer<Service> as NamedService>::NAME,
     <PubSubServer<Service> as NamedService>::NAME,

@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `log` | producing and fetching records, one file per method |
+//! | `lookups` | records by key |
 //! | `queue` | queues and their messages |
 //! | `exchange` | exchanges, bindings and publishing |
 //! | `pubsub` | topic subscriptions and feeds |
@@ -39,6 +40,7 @@ mod filters;
 mod groups;
 mod health;
 mod log;
+mod lookups;
 mod metering;
 pub mod options;
 mod pubsub;

@@ -220,6 +220,7 @@ mod tests {
                 "kontiki.v1.Feeds",
                 "kontiki.v1.Groups",
                 "kontiki.v1.Log",
+                "kontiki.v1.Lookups",
                 "kontiki.v1.PubSub",
                 "kontiki.v1.Queue",
                 "kontiki.v1.Requests",

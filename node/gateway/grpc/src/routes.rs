@@ -12,6 +12,7 @@ use kontiki_proto::v1::exchanges_server::ExchangesServer;
 use kontiki_proto::v1::feeds_server::FeedsServer;
 use kontiki_proto::v1::groups_server::GroupsServer;
 use kontiki_proto::v1::log_server::LogServer;
+use kontiki_proto::v1::lookups_server::LookupsServer;
 use kontiki_proto::v1::pub_sub_server::PubSubServer;
 use kontiki_proto::v1::queue_server::QueueServer;
 use kontiki_proto::v1::requests_server::RequestsServer;
@@ -64,6 +65,7 @@ pub fn routes(broker: Broker, options: &Options, listener: Option<&str>) -> Rout
 fn data_routes(layers: &Layers, options: &Options) -> Routes {
     let bytes_max = options.message_bytes_max;
     Routes::new(service!(layers, LogServer, bytes_max))
+        .add_service(service!(layers, LookupsServer, bytes_max))
         .add_service(service!(layers, QueueServer, bytes_max))
         .add_service(service!(layers, ExchangesServer, bytes_max))
         .add_service(service!(layers, RequestsServer, bytes_max))

@@ -1,0 +1,43 @@
+//! Reading compacted topics by key.
+
+use kontiki_access::{Client, Kind, Right};
+use kontiki_lookups::{After, Get, KeyedRecord, List, Page};
+use kontiki_shards::Error;
+
+use crate::counters::Verb;
+use crate::session::Session;
+
+impl Session {
+    /// Returns the newest record of each key; of only the first keys if they exceed `bytes_max`.
+    ///
+    /// # Errors
+    /// The request is invalid, the topic has no lookups, or its index or the projector is behind.
+    pub async fn get_records(&self, get: Get) -> Result<Vec<KeyedRecord>, Error> {
+        let (verb, topic) = (Verb::GetRecords, get.topic.clone());
+        let call = self.caller.start(verb, &topic)?;
+        let call = call.ensure(self.check_after(verb, get.after.as_ref()))?;
+        let permits = |client: &Client| client.allowed(Right::Read, Kind::Topic, &topic);
+        let mut read = Box::pin(self.services.lookups.get(get));
+        call.finish(self.while_permitted(permits, read.as_mut()).await)
+    }
+
+    /// Returns a page of the newest records in a range of keys.
+    ///
+    /// # Errors
+    /// The request is invalid, the topic has no lookups, or its index or the projector is behind.
+    pub async fn list_records(&self, list: List) -> Result<Page, Error> {
+        let (verb, topic) = (Verb::ListRecords, list.topic.clone());
+        let call = self.caller.start(verb, &topic)?;
+        let call = call.ensure(self.check_after(verb, list.after.as_ref()))?;
+        let permits = |client: &Client| client.allowed(Right::Read, Kind::Topic, &topic);
+        let mut read = Box::pin(self.services.lookups.list(list));
+        call.finish(self.while_permitted(permits, read.as_mut()).await)
+    }
+
+    /// Waiting for a projector reveals its offset, so it needs the rights to fetch that offset.
+    fn check_after(&self, verb: Verb, after: Option<&After>) -> Result<(), Error> {
+        let Some(after) = after else { return Ok(()) };
+        self.caller.authorize_for(verb, Right::Describe, Kind::Group, &after.group)?;
+        self.caller.authorize_for(verb, Right::Describe, Kind::Topic, after.topic())
+    }
+}
