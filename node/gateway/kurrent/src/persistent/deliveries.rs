@@ -1,0 +1,82 @@
+//! The unsettled events of one consumer. Clients settle events by id, and queues by receipt.
+
+use std::collections::BTreeMap;
+
+use uuid::Uuid;
+
+#[derive(Debug)]
+struct Lease {
+    receipt: String,
+    until_ms: i64,
+}
+
+/// The leases by event id and position; events of different streams can have the same id. Each
+/// receipt is returned once.
+#[derive(Debug, Default)]
+pub(super) struct Deliveries(BTreeMap<(Uuid, u64), Lease>);
+
+impl Deliveries {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds a delivery. Returns the receipt of an earlier one, whose lease must have expired.
+    pub(super) fn insert(
+        &mut self,
+        id: Uuid,
+        position: u64,
+        receipt: String,
+        until_ms: i64,
+    ) -> Option<String> {
+        self.0.insert((id, position), Lease { receipt, until_ms }).map(|lease| lease.receipt)
+    }
+
+    /// Removes the oldest event with this id, and returns its receipt.
+    pub(super) fn take(&mut self, id: Uuid) -> Option<String> {
+        let key = *self.0.range((id, 0)..=(id, u64::MAX)).next()?.0;
+        self.0.remove(&key).map(|lease| lease.receipt)
+    }
+
+    /// Removes the events whose leases have expired, and returns their receipts.
+    pub(super) fn take_expired(&mut self, now_ms: i64) -> Vec<String> {
+        let mut expired = Vec::new();
+        self.0.retain(|_, lease| {
+            if lease.until_ms <= now_ms {
+                expired.push(std::mem::take(&mut lease.receipt));
+            }
+            lease.until_ms > now_ms
+        });
+        expired
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: Uuid = Uuid::from_u128(1);
+    const B: Uuid = Uuid::from_u128(2);
+
+    #[test]
+    fn events_with_the_same_id_are_settled_one_at_a_time() {
+        let mut deliveries = Deliveries::default();
+        for (id, position, receipt) in [(A, 9, "later"), (B, 1, "other"), (A, 4, "earlier")] {
+            assert_eq!(deliveries.insert(id, position, receipt.to_owned(), 100), None);
+        }
+        assert_eq!(deliveries.take(A).as_deref(), Some("earlier"));
+        assert_eq!(deliveries.take(A).as_deref(), Some("later"));
+        assert_eq!(deliveries.take(A), None);
+        assert!(!deliveries.is_empty());
+    }
+
+    #[test]
+    fn a_redelivery_or_an_expiry_returns_the_receipt_once() {
+        let mut deliveries = Deliveries::default();
+        deliveries.insert(A, 1, "first".to_owned(), 100);
+        deliveries.insert(B, 2, "other".to_owned(), 100);
+        assert_eq!(deliveries.insert(A, 1, "second".to_owned(), 200).as_deref(), Some("first"));
+        assert_eq!(deliveries.take_expired(100), ["other"]);
+        assert_eq!(deliveries.take(B), None);
+        assert_eq!(deliveries.take(A).as_deref(), Some("second"));
+    }
+}

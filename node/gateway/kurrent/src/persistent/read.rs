@@ -1,0 +1,303 @@
+//! `Read`: delivers events to one consumer, and settles them.
+//!
+//! The consumer's buffer size is its credit. Every delivery ends with one settlement, by the client
+//! or after the timeout, whose result returns the credit. A retried event is therefore back in the
+//! queue before the next one is received.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future;
+use kontiki_broker::Session;
+use kontiki_broker::events::event::Event;
+use kontiki_broker::queues::{Action, FailureReason, Message, Settle};
+use kontiki_gateway::consumer::{CREDIT_MAX, Consumer, ConsumerConfig, ConsumerEvent};
+use tokio::sync::mpsc;
+use tokio::time::MissedTickBehavior;
+use tonic::{Status, Streaming};
+
+use super::deliveries::Deliveries;
+use super::dispatch::{Dispatch, Turns};
+use super::key::Key;
+use super::membership::Member;
+use super::{offsets, subscription};
+use crate::error::{missing, status};
+use crate::event::recorded;
+use crate::id::{self, UuidForm};
+use crate::link::{self, Resolved};
+use crate::wire::persistent::{
+    Ack, Confirmation, Delivery, Nack, NackAction, ReadOptions, ReadRequest, ReadResponse,
+    read_request, read_response,
+};
+
+/// The interval at which timed-out events are removed from the consumer's buffer.
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum length of the error text that a queue stores with a failed delivery.
+const REASON_BYTES_MAX: usize = 1_024;
+const RETRY: Action = Action::Release { delay_ms: None, failed: true };
+
+type ResponseSender = mpsc::Sender<Result<ReadResponse, Status>>;
+
+/// Serves one call until the client leaves, the subscription changes or the session ends.
+pub(super) async fn serve(
+    session: Session,
+    store: String,
+    turns: Arc<Turns>,
+    mut requests: Streaming<ReadRequest>,
+    responses: ResponseSender,
+) {
+    // The guard delays a shutdown until the unsettled events are released.
+    let shutdown_guard = session.shutdown_guard();
+    let joined = tokio::select! {
+        biased;
+        error = session.ended() => Err(status(error)),
+        joined = Box::pin(join(&session, &store, &mut requests)) => joined,
+    };
+    let (member, rank, options) = match joined {
+        Ok(joined) => joined,
+        Err(error) => return report(&responses, Err(error)).await,
+    };
+    let mut reader = Reader::new(&member, &store, &turns, rank, &options);
+    let result = tokio::select! {
+        biased;
+        error = session.ended() => Err(status(error)),
+        error = member.dropped() => Err(error),
+        never = member.renew() => match never {},
+        result = Box::pin(reader.run(options.buffer_size, &mut requests, &responses)) => result,
+    };
+    let leave = Box::pin(async {
+        reader.leave().await;
+        drop(shutdown_guard);
+    });
+    future::join(report(&responses, result), leave).await;
+}
+
+async fn report(responses: &ResponseSender, result: Result<(), Status>) {
+    if let Err(error) = result {
+        // The client may have disconnected.
+        let _ = responses.send(Err(error)).await;
+    }
+}
+
+/// Reads the first request, and registers the consumer. Also returns the number of consumers.
+async fn join(
+    session: &Session,
+    store: &str,
+    requests: &mut Streaming<ReadRequest>,
+) -> Result<(Member, i32, ReadOptions), Status> {
+    let first = requests.message().await?.and_then(|request| request.content);
+    let Some(read_request::Content::Options(options)) = first else {
+        return Err(missing("options"));
+    };
+    let key = Key::new(options.stream.as_ref(), options.all.is_some(), options.group.clone())?;
+    let subscription = subscription::find(session, store, &key).await?;
+    let member = Member { session: session.clone(), subscription, id: session.consumer_id() };
+    let rank = member.join().await?;
+    Ok((member, rank, options))
+}
+
+/// The state of one call.
+struct Reader<'a> {
+    member: &'a Member,
+    store: &'a str,
+    form: UuidForm,
+    consumer: Consumer<Dispatch>,
+    deliveries: Deliveries,
+    /// The events of the last receive that are not sent yet, with their retry counts.
+    unsent: VecDeque<(Event, u32)>,
+}
+
+impl<'a> Reader<'a> {
+    fn new(
+        member: &'a Member,
+        store: &'a str,
+        turns: &Turns,
+        rank: i32,
+        options: &ReadOptions,
+    ) -> Self {
+        let queue = member.subscription.queue.clone();
+        let strategy = member.subscription.definition.settings.strategy;
+        let dispatch = Dispatch::new(member.session.clone(), strategy, rank, turns, &queue);
+        let config = ConsumerConfig { queue, consumer: member.id.clone(), ..Default::default() };
+        Self {
+            member,
+            store,
+            form: UuidForm::requested(options.uuid_option),
+            consumer: Consumer::new(dispatch, config),
+            deliveries: Deliveries::default(),
+            unsent: VecDeque::new(),
+        }
+    }
+
+    async fn run(
+        &mut self,
+        buffer_size: i32,
+        requests: &mut Streaming<ReadRequest>,
+        responses: &ResponseSender,
+    ) -> Result<(), Status> {
+        let credit = u32::try_from(buffer_size).unwrap_or(0).clamp(1, CREDIT_MAX);
+        self.consumer.add_credit(credit).map_err(status)?;
+        let member = self.member;
+        let key = member.subscription.key();
+        let subscription = format!("{}::{}", key.source_name(), key.group);
+        let content = Some(read_response::Content::Confirmation(Confirmation { subscription }));
+        if responses.send(Ok(ReadResponse { content })).await.is_err() {
+            return Ok(());
+        }
+        let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
+        expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let (is_drained, may_settle) = (self.unsent.is_empty(), self.consumer.may_settle());
+            // Requests come first, so that the last acknowledgements of a closed call take effect.
+            tokio::select! {
+                biased;
+                request = requests.message(), if may_settle => match request? {
+                    Some(request) => self.on_request(request)?,
+                    None => return Ok(()),
+                },
+                () = responses.closed() => return Ok(()),
+                _ = expiry.tick(), if !self.deliveries.is_empty() => {
+                    let expired = self.deliveries.take_expired(member.session.time_ms());
+                    self.settle(expired, RETRY, None);
+                }
+                event = self.consumer.next(is_drained) => {
+                    self.on_event(event.map_err(|error| member.status(error))?)?;
+                }
+                permit = responses.reserve(), if !is_drained => {
+                    if let Ok(permit) = permit
+                        && let Some((event, retries)) = self.unsent.pop_front()
+                    {
+                        let resolves = member.subscription.definition.settings.resolve_links;
+                        let resolving = link::resolve(&member.session, self.store, event, resolves);
+                        let resolved = resolving.await.map_err(status)?;
+                        permit.send(Ok(response(resolved, retries, self.form)));
+                    }
+                }
+            }
+        }
+    }
+
+    fn on_event(&mut self, event: ConsumerEvent) -> Result<(), Status> {
+        match event {
+            ConsumerEvent::Received(messages) => {
+                self.on_received(messages);
+                Ok(())
+            }
+            // If a settlement has failed, its event returns when the lease expires.
+            ConsumerEvent::Settled(outcomes) => {
+                let count = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);
+                self.consumer.add_credit(count).map_err(status)
+            }
+        }
+    }
+
+    fn on_received(&mut self, messages: Vec<Message>) {
+        let (mut early, mut replaced) = (Vec::new(), Vec::new());
+        for message in messages {
+            let event = offsets::event(&message);
+            let Message { receipt, lease_until_ms, failed, .. } = message;
+            if event.revision < self.member.subscription.definition.revision_min {
+                early.push(receipt);
+                continue;
+            }
+            let id = id::of_event(&event.content.stream, &event.content.id);
+            replaced.extend(self.deliveries.insert(id, event.position, receipt, lease_until_ms));
+            self.unsent.push_back((event, failed));
+        }
+        self.settle(early, Action::Acknowledge, None);
+        // These leases have ended, so the settlement only returns their credit.
+        self.settle(replaced, RETRY, None);
+    }
+
+    fn on_request(&mut self, request: ReadRequest) -> Result<(), Status> {
+        let (ids, (action, cause)) = match request.content {
+            Some(read_request::Content::Ack(Ack { ids })) => (ids, (Action::Delete, None)),
+            Some(read_request::Content::Nack(nack)) => {
+                let stopped = || self.member.subscription.key().dropped();
+                let settlement = settlement(&nack).ok_or_else(stopped)?;
+                (nack.ids, settlement)
+            }
+            Some(read_request::Content::Options(_)) | None => return Err(missing("ack or nack")),
+        };
+        let mut receipts = Vec::new();
+        for id in &ids {
+            // An unknown id is not an error: its event may have timed out.
+            receipts.extend(self.deliveries.take(id::decode(Some(id))?));
+        }
+        self.settle(receipts, action, cause.as_ref());
+        Ok(())
+    }
+
+    fn settle(
+        &mut self,
+        receipts: Vec<String>,
+        action: Action,
+        cause: Option<&Arc<FailureReason>>,
+    ) {
+        let settle = |receipt| Settle { receipt, action, cause: cause.cloned() };
+        self.consumer.settle(receipts.into_iter().map(settle).collect());
+    }
+
+    /// Completes the pending settlements, and returns the other events without using up a retry.
+    async fn leave(mut self) {
+        // Otherwise this consumer's pending receive could lease the released events again.
+        self.member.detach().await;
+        while self.consumer.drain_settlement().await.is_some() {}
+        self.consumer.release_unsettled(false).await;
+        // A receive that was still on its way to the leader has registered the consumer again.
+        self.consumer.leave().await;
+    }
+}
+
+/// Converts a negative acknowledgement. Returns `None` if it stops the consumer.
+fn settlement(nack: &Nack) -> Option<(Action, Option<Arc<FailureReason>>)> {
+    let error = nack.reason[..nack.reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
+    let cause =
+        (!error.is_empty()).then(|| Arc::new(FailureReason { class: String::new(), error }));
+    match nack.action() {
+        NackAction::Unspecified | NackAction::Retry => Some((RETRY, cause)),
+        NackAction::Park => Some((Action::Reject, cause)),
+        NackAction::Skip => Some((Action::Delete, None)),
+        NackAction::Stop => None,
+    }
+}
+
+fn response(Resolved { event, link }: Resolved, retries: u32, form: UuidForm) -> ReadResponse {
+    let delivery = Delivery {
+        position: link.as_ref().or(event.as_ref()).map(|delivered| delivered.position),
+        retries: Some(i32::try_from(retries).unwrap_or(i32::MAX)),
+        event: event.map(|event| recorded(event, form)),
+        link: link.map(|link| recorded(link, form)),
+    };
+    ReadResponse { content: Some(read_response::Content::Delivery(delivery)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_failures_carry_a_reason_and_it_is_shortened() {
+        let convert = |action: NackAction| {
+            let nack = Nack { ids: Vec::new(), action: action.into(), reason: "€".repeat(500) };
+            settlement(&nack).map(|(action, cause)| (action, cause.map(|it| it.error.len())))
+        };
+        assert_eq!(convert(NackAction::Unspecified), Some((RETRY, Some(1_023))));
+        assert_eq!(convert(NackAction::Retry), Some((RETRY, Some(1_023))));
+        assert_eq!(convert(NackAction::Park), Some((Action::Reject, Some(1_023))));
+        assert_eq!(convert(NackAction::Skip), Some((Action::Delete, None)));
+        assert_eq!(convert(NackAction::Stop), None);
+    }
+
+    #[test]
+    fn a_resolved_link_is_delivered_at_the_position_of_the_link() {
+        let at = |position| Some(Event { position, ..Event::default() });
+        let response = response(Resolved { event: at(3), link: at(8) }, 0, UuidForm::Text);
+        let Some(read_response::Content::Delivery(delivery)) = response.content else {
+            panic!("not a delivery");
+        };
+        assert_eq!((delivery.position, delivery.retries), (Some(8), Some(0)));
+        assert_eq!(delivery.event.map(|event| event.commit_position), Some(3));
+    }
+}
