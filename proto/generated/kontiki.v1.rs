@@ -8841,8 +8841,8 @@ pub mod feeds_client {
     /// `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
     ///
     /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",
-    /// "kontiki.source.partition" and "kontiki.source.offset". In a FIFO queue, the record's key
-    /// determines the message group, so the events of a stream stay in order.
+    /// "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
+    /// queue, the record's key determines the message group, so the events of a stream stay in order.
     #[derive(Debug, Clone)]
     pub struct FeedsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -8999,8 +8999,8 @@ pub mod feeds_server {
     /// `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
     ///
     /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",
-    /// "kontiki.source.partition" and "kontiki.source.offset". In a FIFO queue, the record's key
-    /// determines the message group, so the events of a stream stay in order.
+    /// "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
+    /// queue, the record's key determines the message group, so the events of a stream stay in order.
     #[derive(Debug)]
     pub struct FeedsServer<T> {
         inner: Arc<T>,
@@ -9289,7 +9289,7 @@ pub struct ListRecordsResponse {
     /// The records, each with `record` set.
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<KeyedRecord>,
-    /// Empty on the last page.
+    /// Empty on the last page. Any other page can also have fewer records than requested, or none.
     #[prost(bytes = "bytes", tag = "2")]
     pub next_page_token: ::prost::bytes::Bytes,
 }
@@ -9399,6 +9399,7 @@ pub mod lookups_client {
             self.inner.unary(req, path, codec).await
         }
         /// Returns the newest records of a range of keys from all partitions, in byte order of the keys.
+        /// Keys that agree in their first 1,024 bytes are in no particular order among themselves.
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRecordsRequest>,
@@ -9444,6 +9445,7 @@ pub mod lookups_server {
             tonic::Status,
         >;
         /// Returns the newest records of a range of keys from all partitions, in byte order of the keys.
+        /// Keys that agree in their first 1,024 bytes are in no particular order among themselves.
         async fn list(
             &self,
             request: tonic::Request<super::ListRecordsRequest>,
@@ -11086,6 +11088,10 @@ pub mod requests_server {
 /// compaction_lag_ms_min, or -1: unlimited (the default).
 /// dirty_ratio_min     Compact once this fraction of a partition's bytes is uncompacted, 0 to 1.
 /// Default 0.5.
+/// lookups             true: index the newest record of each key for the `Lookups` service.
+/// Requires a cleanup_policy with compact. Default false.
+/// event_store         true: the topic is a store of the `Events` service, with one partition and
+/// unlimited retention. Can be set only at creation. Default false.
 /// producer_expiry_ms  Expire an idempotent producer's state after this long without a write; at
 /// least 60,000. Default 604,800,000.
 /// producers_max       Maximum number of idempotent producers tracked per partition, 1 to 50,000;
