@@ -54,6 +54,11 @@ impl Row {
         Self { ratio: None, ..Self::measured(figure, 0, &[counts.map(|count| count as f64)]) }
     }
 
+    /// Creates a row from the value of each round, for a metric that has no baseline.
+    pub(crate) fn without_baseline(figure: impl Into<String>, rounds: &[f64]) -> Self {
+        Self { compared: Spread::of(rounds.iter().copied()), ..Self::measured(figure, 0, &[]) }
+    }
+
     pub(crate) fn counted(figure: impl Into<String>, counts: [u64; 2], limit: u64) -> Self {
         Self { limit: Some(limit), met: Some(counts[1] <= limit), ..Self::observed(figure, counts) }
     }

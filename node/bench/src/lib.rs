@@ -12,6 +12,7 @@ mod comparison;
 mod consume;
 mod disk;
 mod e2e;
+mod events;
 mod failover;
 #[cfg(feature = "kafka-bench")]
 mod kafka;
@@ -153,6 +154,9 @@ enum Workload {
     Transactions(transactions::TransactionsArgs),
     /// Measure the effect of log compaction on throughput and memory. Not part of `all`.
     Compaction(compaction::CompactionArgs),
+    /// Measure the event store: appends, reads among many streams, and a projector. Not part of
+    /// `all`.
+    Events(events::EventsArgs),
     /// Run all standard workloads and print one table.
     All,
 }
@@ -188,6 +192,9 @@ pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Resul
     }
     if let Workload::Compaction(params) = &args.workload {
         return Box::pin(compaction::run(&args, params, environment)).await;
+    }
+    if let Workload::Events(params) = &args.workload {
+        return Box::pin(events::run(&args, params, environment)).await;
     }
     let repetitions = args.repetitions();
     let systems = args.systems();
@@ -225,7 +232,10 @@ async fn run_once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
         #[cfg(feature = "kafka-bench")]
         Workload::Kafka(params) => kafka::run(args, params).await?,
         Workload::Sqs(params) => Box::pin(sqs::run(args, params)).await?,
-        Workload::Aged(_) | Workload::Transactions(_) | Workload::Compaction(_) => {
+        Workload::Aged(_)
+        | Workload::Transactions(_)
+        | Workload::Compaction(_)
+        | Workload::Events(_) => {
             unreachable!("`run` handles the workloads that have their own baseline")
         }
         Workload::All => run_all(args).await?,

@@ -157,7 +157,8 @@ pub async fn run(args: &BenchArgs, params: &QueueArgs) -> anyhow::Result<Report>
     Ok(report)
 }
 
-async fn run_tasks<F>(count: usize, task: impl Fn(usize) -> F) -> anyhow::Result<()>
+/// Runs `count` tasks concurrently, until all have ended or one fails.
+pub async fn run_tasks<F>(count: usize, task: impl Fn(usize) -> F) -> anyhow::Result<()>
 where
     F: Future<Output = anyhow::Result<()>> + Send + 'static,
 {

@@ -206,6 +206,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
         "kontiki-bench",
         &[
             "kontiki-client",
+            "kontiki-cqrs",
             "kontiki-gateway",
             "kontiki-records",
             "kontiki-server",
