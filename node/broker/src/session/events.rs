@@ -58,7 +58,7 @@ impl Session {
             }
         }
         if count > 0 {
-            self.services.log.count_produced(store, count as u64, bytes);
+            self.services.log.count_stored(store, count as u64, bytes);
         }
         let _ = call.finish(match &results {
             Ok(each) => each.iter().try_for_each(outcome),

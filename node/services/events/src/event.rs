@@ -187,17 +187,17 @@ impl Event {
 mod cbor_bytes {
     use bytes::Bytes;
     use minicbor::encode::Write;
-    use minicbor::{Decoder, Encoder, decode, encode};
+    use minicbor::{Decoder, Encoder};
 
     pub(super) fn encode<C, W: Write>(
         bytes: &Bytes,
         encoder: &mut Encoder<W>,
         _: &mut C,
-    ) -> Result<(), encode::Error<W::Error>> {
+    ) -> Result<(), minicbor::encode::Error<W::Error>> {
         encoder.bytes(bytes).map(drop)
     }
 
-    pub(super) fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Bytes, decode::Error> {
+    pub(super) fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Bytes, minicbor::decode::Error> {
         decoder.bytes().map(Bytes::copy_from_slice)
     }
 }

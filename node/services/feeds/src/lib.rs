@@ -6,6 +6,9 @@
 //! * `copier`: commits the units of work; `source`: reads a partition; `pacing`: batches and delays
 //! * `message`: converts records to messages; `status`: the reasons why copiers are paused
 
+// Proving that the future of a unit of work is `Send` exceeds the default limit.
+#![recursion_limit = "256"]
+
 mod admin;
 mod copier;
 mod message;

@@ -100,7 +100,7 @@ impl Log {
     }
 
     /// Adds records that another service has stored to a topic's traffic counters.
-    pub fn count_produced(&self, topic: &str, records: u64, bytes: u64) {
+    pub fn count_stored(&self, topic: &str, records: u64, bytes: u64) {
         self.traffic.produced(topic, records, bytes);
     }
 
