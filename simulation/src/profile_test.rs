@@ -37,10 +37,10 @@ fn restore_and_every_scenario_add_the_restartable_suites_to_a_quarter_of_the_see
         let clients = SeedParams::new(10, profile, None, None).clients;
         assert_eq!(crate::workload::Topics::of(&clients).suites, Suite::RESTARTABLE);
     }
-    let seeds = (0..60).filter(|seed| has_restartable_clients(*seed, Profile::Liveness));
+    let seeds = (0..180).filter(|seed| has_restartable_clients(*seed, Profile::Liveness));
     let names: std::collections::BTreeSet<_> =
         seeds.map(|seed| Scenario::for_seed(seed).name()).collect();
-    assert_eq!(names, (0..60).map(|seed| Scenario::for_seed(seed).name()).collect());
+    assert_eq!(names, (0..180).map(|seed| Scenario::for_seed(seed).name()).collect());
 }
 
 #[test]
