@@ -3,9 +3,9 @@
 #
 #   docker compose -f deploy/compose.yaml up --build
 #
-# Ports are bound to localhost, and authentication is disabled. The `kontiki` CLI and Kafka, SQS and
-# AMQP clients can connect on their default ports. Grafana is at http://localhost:3000, Prometheus
-# at http://localhost:9090.
+# Ports are bound to localhost, and authentication is disabled. The `kontiki` CLI and Kafka, SQS, AMQP
+# and KurrentDB clients can connect on their default ports. Grafana is at http://localhost:3000,
+# Prometheus at http://localhost:9090.
 name: kontiki
 
 x-node: &node
@@ -47,6 +47,7 @@ services:
       - "127.0.0.1:9324:9324"
       - "127.0.0.1:5672:5672"
       - "127.0.0.1:15672:15672"
+      - "127.0.0.1:2113:2113"
     volumes: ["one:/var/lib/kontiki"]
   two:
     <<: *node
@@ -62,6 +63,7 @@ services:
       - "127.0.0.1:9325:9324"
       - "127.0.0.1:5673:5672"
       - "127.0.0.1:15673:15672"
+      - "127.0.0.1:2114:2113"
     volumes: ["two:/var/lib/kontiki"]
   three:
     <<: *node
@@ -77,6 +79,7 @@ services:
       - "127.0.0.1:9326:9324"
       - "127.0.0.1:5674:5672"
       - "127.0.0.1:15674:15672"
+      - "127.0.0.1:2115:2113"
     volumes: ["three:/var/lib/kontiki"]
 
   prometheus:

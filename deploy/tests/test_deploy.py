@@ -101,3 +101,16 @@ def test_the_compose_file_is_valid() -> None:
         }
         check = ["config", "check", "--skip-files"]
         assert run(os.environ["KONTIKI_BIN"], *check, **variables) == "valid\n"
+
+
+def test_the_image_and_the_compose_file_expose_every_protocol() -> None:
+    ports = {"9092", "9324", "5672", "15672", "2113", "9640", "9642"}
+    lines = (DEPLOY / "Containerfile").read_text().splitlines()
+    [exposed] = [line.split() for line in lines if line.startswith("EXPOSE ")]
+    assert ports <= set(exposed)
+    services = yaml.safe_load(COMPOSE.read_text())["services"]
+    assert {port.split(":")[1] for port in services["one"]["ports"]} == ports
+    published = [
+        port.split(":")[1] for one in services.values() for port in one.get("ports", [])
+    ]
+    assert len(set(published)) == len(published)

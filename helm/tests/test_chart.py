@@ -285,13 +285,36 @@ def test_each_port_of_a_service_leads_to_a_node(
     assert named["amqp"] == listening
     _, inside, outside = objects["NetworkPolicy/kontiki"]["spec"]["ingress"]
     for service, rule, others in [
-        ("kontiki", inside, {9640, 9642, 9092, 9324, 15672}),
+        ("kontiki", inside, {9640, 9642, 9092, 9324, 15672, 2113}),
         ("kontiki-0", outside, {9650, 9092}),
     ]:
         ports = objects[f"Service/{service}"]["spec"]["ports"]
         assert {each["port"] for each in ports} == others | offered
         allowed = {each["port"] for each in rule["ports"]}
         assert {named[each["targetPort"]] for each in ports} <= allowed
+
+
+@pytest.mark.parametrize("protocols", [[], ["sqs"], ["kurrentdb"]], ids=str)
+def test_kurrentdb_is_advertised_only_where_exposed(protocols: list[str]) -> None:
+    external = {"enabled": True, "domain": "example.com", "protocols": protocols}
+    objects = render({"external": external})
+    variables = {each["name"]: each.get("value") for each in objects.node["env"]}
+    advertised = variables.get("KONTIKI_LISTEN__OUTSIDE_KURRENTDB__ADVERTISE")
+    settings = objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]
+    ports = objects["Service/kontiki-0"]["spec"]["ports"]
+    targets = {each["port"]: each["targetPort"] for each in ports}
+    if "kurrentdb" not in protocols:
+        assert advertised is None and 2113 not in targets
+        assert "kurrentdb" not in settings
+        return
+    assert advertised == "$(POD_NAME).example.com:2113"
+    named = {each["name"]: each["containerPort"] for each in objects.node["ports"]}
+    port = named[targets[2113]]
+    assert f'listen.outside_kurrentdb.address = "0.0.0.0:{port}"' in settings
+    _, inside, outside = objects["NetworkPolicy/kontiki"]["spec"]["ingress"]
+    assert port in {each["port"] for each in outside["ports"]}
+    assert port not in {each["port"] for each in inside["ports"]}
+    assert 2113 not in {each["port"] for each in outside["ports"]}
 
 
 def test_guards_are_there_when_asked_for() -> None:

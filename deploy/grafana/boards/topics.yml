@@ -1,5 +1,7 @@
 title: Topics and subscriptions
-about: Topic throughput, and lag of subscriptions and consumer groups. Only the 100 busiest topics are reported.
+about: >-
+  Topic throughput, lag of subscriptions and consumer groups, event stores, lookups and feeds. Only the 100 busiest
+  topics are reported.
 panels:
   - title: Records written
     unit: recps
@@ -134,4 +136,53 @@ panels:
     queries:
       commit failures: 'sum(rate(kontiki_broker_subscription_commit_failures_total{@}[@]))'
       takeovers: 'sum(rate(kontiki_broker_subscription_taken_over_total{@}[@]))'
+    runbook: consumers-behind
+  - title: Events
+    unit: cps
+    about: >-
+      Events appended to event stores, read from them, and removed after a deletion or truncation. If appends
+      continue while reads drop to 0, subscribers and projectors have stopped.
+    queries:
+      appended: 'sum(rate(kontiki_broker_events_appended_total{@}[@]))'
+      read: 'sum(rate(kontiki_broker_events_read_total{@}[@]))'
+      removed: 'sum(rate(kontiki_broker_events_removed_total{@}[@]))'
+    runbook: consumers-behind
+  - title: Event conflicts and duplicates
+    unit: cps
+    about: >-
+      Appends that were refused because of a condition, or were already stored. Some are normal. Many conflicts
+      indicate that writers compete for one stream or tag.
+    queries:
+      conflicts: 'sum(rate(kontiki_broker_event_conflicts_total{@}[@]))'
+      duplicates: 'sum(rate(kontiki_broker_event_duplicates_total{@}[@]))'
+  - title: Lookups
+    unit: cps
+    about: >-
+      Keys that Get and List looked up, reads that waited for the index, and failed index updates. If failures
+      continue, see the leader's log.
+    queries:
+      keys: 'sum(rate(kontiki_broker_lookup_keys_total{@}[@]))'
+      waits: 'sum(rate(kontiki_broker_lookup_waits_total{@}[@]))'
+      index failures: 'sum(rate(kontiki_broker_lookup_index_failures_total{@}[@]))'
+  - title: Lookup index lag
+    unit: short
+    about: >-
+      Offsets that the index of keys has not reached. Should be close to 0, except just after lookups are enabled
+      on a large topic. Reads wait for the index.
+    queries: {"{{instance}}": 'kontiki_broker_lookup_index_lag{@}'}
+  - title: Feed records
+    unit: recps
+    about: >-
+      Records that feeds copied to queues, or omitted because they had returned to their source topic. If records
+      are omitted, check the dead-letter routes.
+    queries:
+      copied: 'sum(rate(kontiki_broker_feed_copied_total{@}[@]))'
+      omitted: 'sum(rate(kontiki_broker_feed_loops_total{@}[@]))'
+  - title: Paused feeds
+    unit: short
+    about: >-
+      Partitions in which a feed is paused, for example because its queue is full. Should be 0.
+      `kontiki subscription describe` shows the reason.
+    queries: {partitions: 'sum(kontiki_broker_feeds_paused{@})'}
+    red: 1
     runbook: consumers-behind

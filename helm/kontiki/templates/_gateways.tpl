@@ -1,15 +1,16 @@
-{{/* Container ports for SQS, AMQP and the management API. These protocols never advertise the
-addresses of other nodes, so one listener serves all clients. */}}
+{{/* Container ports for SQS, AMQP, the management API and KurrentDB. Only KurrentDB advertises the
+addresses of nodes, and only to a client that dialed one; they default to the pods' DNS names. */}}
 {{- define "kontiki.gateways" -}}
 sqs: 9324
 amqp: {{ ternary 5671 5672 (eq (include "kontiki.tls.plain" .) "refused") }}
 management: 15672
+kurrentdb: 2113
 {{- end }}
 
 {{/* Gateway ports for external clients. They are separate because the NetworkPolicy identifies
 external traffic by port. */}}
 {{- define "kontiki.gateways.outside" -}}
-{{- $ports := dict "sqs" 9325 "amqp" 5673 "management" 15673 }}
+{{- $ports := dict "sqs" 9325 "amqp" 5673 "management" 15673 "kurrentdb" 2114 }}
 {{- range .Values.external.protocols }}
 {{ . }}: {{ get $ports . }}
 {{- end }}

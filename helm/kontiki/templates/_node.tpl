@@ -88,6 +88,10 @@ env:
     value: $(POD_NAME).{{ .Values.external.domain }}:{{ int .Values.external.port }}
   - name: KONTIKI_LISTEN__OUTSIDE_KAFKA__ADVERTISE
     value: $(POD_NAME).{{ .Values.external.domain }}:{{ int .Values.external.kafkaPort }}
+  {{- if has "kurrentdb" .Values.external.protocols }}
+  - name: KONTIKI_LISTEN__OUTSIDE_KURRENTDB__ADVERTISE
+    value: $(POD_NAME).{{ .Values.external.domain }}:2113
+  {{- end }}
   {{- end }}
   {{- if not (and (eq (include "kontiki.tls.plain" .) "refused") .Values.access.enabled) }}
   - name: KONTIKI_INSECURE
