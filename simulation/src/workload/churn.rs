@@ -84,6 +84,7 @@ pub(super) async fn execute(client: &Client, call: Call) -> Result<OpResponse, E
         | Call::Ledger(_)
         | Call::Compaction(_)
         | Call::Unit(_)
+        | Call::Events(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => unreachable!("not a topic administration call"),
     }

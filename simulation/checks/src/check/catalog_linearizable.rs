@@ -88,6 +88,7 @@ fn topic_of(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
         | Call::Ledger(_)
         | Call::Compaction(_)
         | Call::Unit(_)
+        | Call::Events(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => None,
     }

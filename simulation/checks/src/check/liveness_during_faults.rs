@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Check, Evidence, Violation};
+use crate::history::events::EventsResponse;
 use crate::history::{Call, ClientId, Ms, Op, OpResponse, UnitResponse};
 
 /// Checks write availability and recovery time in a scripted scenario.
@@ -97,10 +98,20 @@ fn write_gap(evidence: &Evidence, scenario: &ScenarioRecord, node: u32) -> Optio
     })
 }
 
-/// Whether an operation has this name, and is not a duplicate, which writes nothing.
+/// Whether an operation has this name, and is not a duplicate or a conflict, which write nothing.
 fn is_progress(op: &Op, name: &str) -> bool {
     op.call.name() == name
-        && !matches!(op.response(), Some((_, OpResponse::Unit(UnitResponse::Duplicate(_)))))
+        && !matches!(
+            op.response(),
+            Some((
+                _,
+                OpResponse::Unit(UnitResponse::Duplicate(_))
+                    | OpResponse::Events(
+                        EventsResponse::Conflicts { .. }
+                            | EventsResponse::Appended { is_duplicate: true, .. }
+                    )
+            ))
+        )
 }
 
 /// Returns the first period that exceeds the time limit in which no selected operation succeeded.

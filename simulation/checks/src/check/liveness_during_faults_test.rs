@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::check::unit_sample::{committed, duplicate, unit, unknown};
+use crate::history::events::{AppendSpec, EventsCall};
 use crate::history::{OpId, Outcome, PartitionName, Producer, RecordName, UnitCall};
 
 const WRITER: u32 = 1;
@@ -90,6 +91,29 @@ fn steady_calls_must_succeed_as_often_as_writes() {
     for second in [(301, committed()), (300, unknown()), (300, duplicate(1))] {
         let text = with_commits(second).unwrap_err().text;
         assert!(text.contains("no unit-commit succeeded from 200 ms"), "{text}");
+    }
+}
+
+#[test]
+fn conflicts_and_repeated_appends_are_not_progress() {
+    let with_appends = |response: EventsResponse| {
+        let mut evidence = evidence(&[200, 300]);
+        evidence.scenario.as_mut().unwrap().steady_calls = vec!["events-append".to_owned()];
+        for at in [200, 300] {
+            let call = Call::Events(EventsCall::Append(AppendSpec::default()));
+            let returned = Some((at, Outcome::Ok(OpResponse::Events(response.clone()))));
+            let op = Op { call, returned, ..evidence.history.ops[0].clone() };
+            evidence.history.ops.push(op);
+        }
+        run(&evidence)
+    };
+    let appended =
+        |is_duplicate| EventsResponse::Appended { position: 1, revisions: [].into(), is_duplicate };
+    assert_eq!(with_appends(appended(false)), Ok(()));
+    let refused = EventsResponse::Conflicts { conflicts: Vec::new(), is_final: true };
+    for response in [appended(true), refused] {
+        let text = with_appends(response).unwrap_err().text;
+        assert!(text.contains("no events-append succeeded"), "{text}");
     }
 }
 

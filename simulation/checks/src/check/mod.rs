@@ -11,6 +11,7 @@ mod channels;
 mod compaction_keeps_latest;
 mod dead_lettered_everywhere;
 mod deleted_stay_deleted;
+mod events;
 mod full_disks;
 mod group_hands_over;
 mod group_keeps_members;

@@ -6,6 +6,7 @@
 
 mod amqp;
 mod compaction;
+pub mod events;
 mod group;
 pub mod kafka;
 mod ledger;
@@ -229,6 +230,8 @@ pub enum Call {
     },
     /// An operation of the Kafka transaction workload.
     Kafka(kafka::KafkaCall),
+    /// An operation of the event store's workload.
+    Events(events::EventsCall),
 }
 
 /// A binding of a queue to an exchange. A simulation run creates each one at most once.
@@ -332,6 +335,7 @@ impl Call {
             Self::Unit(call) => call.name(),
             Self::Group { call, .. } => call.name(),
             Self::Kafka(call) => call.name(),
+            Self::Events(call) => call.name(),
         }
     }
 }
@@ -432,6 +436,8 @@ pub enum OpResponse {
     Scanned(Scan),
     /// Response to [`Call::Unit`].
     Unit(UnitResponse),
+    /// Response to [`Call::Events`].
+    Events(events::EventsResponse),
 }
 
 /// The message counters of a queue.

@@ -113,6 +113,7 @@ impl<'a> TopicOp<'a> {
             | Call::Ledger(_)
             | Call::Compaction(_)
             | Call::Unit(_)
+            | Call::Events(_)
             | Call::Group { .. }
             | Call::DeleteRecords { .. } => None,
         }
