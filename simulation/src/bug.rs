@@ -74,6 +74,7 @@ impl Bug {
             Self::Raft(bug) if lease_mutants.contains(&bug) => Profile::Leases,
             Self::Queues(bug) if bug.name().starts_with("group-") => Profile::Groups,
             Self::Queues(bug) if bug.name().starts_with("amqp-") => Profile::Amqp,
+            Self::Queues(bug) if bug.name().starts_with("events-") => Profile::Events,
             Self::Raft(_) | Self::Queues(_) => Profile::Nemesis,
         }
     }

@@ -53,6 +53,8 @@ pub enum Profile {
     Transactions,
     /// Kafka transactions only, with the faults of another profile that the seed selects.
     KafkaTransactions,
+    /// An event store only, with the faults of another profile that the seed selects.
+    Events,
 }
 
 /// The profiles that lend their faults and settings to a profile that runs only one suite.
@@ -88,6 +90,7 @@ impl Profile {
             Self::Compaction => "compaction",
             Self::Transactions => "transactions",
             Self::KafkaTransactions => "kafka-transactions",
+            Self::Events => "events",
         }
     }
 
@@ -113,11 +116,12 @@ impl Profile {
             Self::Compaction => "compacted topics only, with every kind of fault but wrong clocks",
             Self::Transactions => "units of work only, with the faults of each profile in turn",
             Self::KafkaTransactions => "Kafka transactions only, with the faults of each profile",
+            Self::Events => "an event store only, with the faults of each profile in turn",
         }
     }
 
     /// All profiles.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -134,6 +138,7 @@ impl Profile {
         Self::Compaction,
         Self::Transactions,
         Self::KafkaTransactions,
+        Self::Events,
     ];
 
     /// Returns the profile to run for a seed. This is `self`, except that `swarm` runs a
@@ -145,7 +150,7 @@ impl Profile {
             (Self::Swarm, 7 | 17) => Self::Identity,
             (Self::Swarm, 8) => Self::Restore,
             (Self::Swarm, 5 | 15) => Self::Liveness,
-            (Self::Transactions | Self::KafkaTransactions, _) => {
+            (Self::Transactions | Self::KafkaTransactions | Self::Events, _) => {
                 FAULT_PROFILES[seed as usize % FAULT_PROFILES.len()]
             }
             _ => self,
@@ -154,9 +159,13 @@ impl Profile {
 
     /// Returns the suite that replaces all clients of the profile that the seed selects.
     fn only_suite(self) -> Option<Suite> {
-        [(Self::Transactions, Suite::Units), (Self::KafkaTransactions, Suite::KafkaTransactions)]
-            .into_iter()
-            .find_map(|(profile, suite)| (profile == self).then_some(suite))
+        [
+            (Self::Transactions, Suite::Units),
+            (Self::KafkaTransactions, Suite::KafkaTransactions),
+            (Self::Events, Suite::Events),
+        ]
+        .into_iter()
+        .find_map(|(profile, suite)| (profile == self).then_some(suite))
     }
 
     /// Whether a seed adds the suites of [`Suite::ADDED`]. The remainders are ones that no older
@@ -263,7 +272,8 @@ impl SeedParams {
             | Profile::Membership
             | Profile::Swarm
             | Profile::Transactions
-            | Profile::KafkaTransactions => params,
+            | Profile::KafkaTransactions
+            | Profile::Events => params,
         }
     }
 
@@ -288,7 +298,8 @@ impl SeedParams {
             | Profile::Identity
             | Profile::Compaction
             | Profile::Transactions
-            | Profile::KafkaTransactions => 2_000,
+            | Profile::KafkaTransactions
+            | Profile::Events => 2_000,
             Profile::Swarm => rng.random_range(1_500..8_000),
         };
         let clients = clients(seed, &mut rng);
@@ -436,7 +447,8 @@ impl SeedParams {
             | Profile::Liveness
             | Profile::Compaction
             | Profile::Transactions
-            | Profile::KafkaTransactions => 1,
+            | Profile::KafkaTransactions
+            | Profile::Events => 1,
         }
     }
 }
@@ -458,9 +470,11 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
         ],
         Profile::Liveness => vec![SCENARIO.name],
         Profile::Restore => vec!["partition", "restart", "power-loss"],
-        Profile::Default | Profile::Amqp | Profile::Transactions | Profile::KafkaTransactions => {
-            all.collect()
-        }
+        Profile::Default
+        | Profile::Amqp
+        | Profile::Transactions
+        | Profile::KafkaTransactions
+        | Profile::Events => all.collect(),
         Profile::Compaction => all.filter(|name| suits_compaction(name)).collect(),
         Profile::Nemesis | Profile::Groups => KINDS
             .iter()

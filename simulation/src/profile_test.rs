@@ -71,6 +71,33 @@ fn kafka_transactions_runs_under_every_fault_profile() {
 }
 
 #[test]
+fn events_runs_under_every_fault_profile() {
+    for (seed, profile) in (0..).zip(FAULT_PROFILES) {
+        let params = SeedParams::new(seed, Profile::Events, None, None);
+        assert_eq!(params.profile, profile, "seed {seed}");
+        assert_eq!(params.clients, [Workload::Events], "seed {seed}");
+    }
+}
+
+#[test]
+fn regression_and_mutant_seeds_get_the_events_suite_only_in_its_profile() {
+    let mut runs = Vec::new();
+    for line in include_str!("../seeds.txt").lines().filter(|line| !line.starts_with('#')) {
+        let [seed, name, ..] = line.split(' ').collect::<Vec<_>>()[..] else { continue };
+        runs.push((seed, Profile::ALL.into_iter().find(|it| it.name() == name).unwrap()));
+    }
+    for line in include_str!("../mutant-seeds.txt").lines().filter(|line| !line.starts_with('#')) {
+        let (name, seed) = line.split_once(' ').unwrap();
+        runs.push((seed, crate::bug::Bug::all().find(|it| it.name() == name).unwrap().profile()));
+    }
+    for (seed, profile) in runs {
+        let clients = SeedParams::new(seed.parse().unwrap(), profile, None, None).clients;
+        let has_suite = clients.contains(&Workload::Events);
+        assert_eq!(has_suite, profile == Profile::Events, "seed {seed} of {profile:?}");
+    }
+}
+
+#[test]
 fn swarm_reaches_every_scenario() {
     let all_params = (0..100).map(|seed| SeedParams::new(seed, Profile::Swarm, None, None));
     let names: std::collections::BTreeSet<_> =

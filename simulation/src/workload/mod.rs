@@ -8,6 +8,7 @@ mod churn;
 mod compaction;
 mod delete_records;
 mod direct;
+mod events;
 mod exchanges;
 mod groups;
 mod kafka;
@@ -149,6 +150,8 @@ pub enum Workload {
     KafkaTransactions,
     /// Runs transactional Kafka producers that are not restarted after a restore.
     OutlivingProducer,
+    /// Runs the writers, readers, subscribers and projectors of an event store, all on one host.
+    Events,
 }
 
 impl Workload {
@@ -335,6 +338,7 @@ pub async fn run(kind: Workload, context: Context) -> Result<(), String> {
         Workload::BallastWriter => Box::pin(load::store_ballast(context)).await,
         Workload::KafkaTransactions => Box::pin(kafka::run(context)).await?,
         Workload::OutlivingProducer => Box::pin(kafka::outlive_restore(context)).await,
+        Workload::Events => Box::pin(events::run(context)).await,
     }
     Ok(())
 }

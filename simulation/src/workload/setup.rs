@@ -73,6 +73,11 @@ pub async fn set_up(
             .await
             .map_err(|error| format!("failed to create the targets of units of work: {error}"))?;
     }
+    if topics.suites.contains(&Suite::Events) {
+        with_retries(|| Box::pin(kontiki_events_workload::set_up(client)))
+            .await
+            .map_err(|error| format!("failed to set up the event store: {error}"))?;
+    }
     Ok(())
 }
 

@@ -29,6 +29,8 @@ pub enum Suite {
     Units,
     /// Kafka transactions, through the Kafka gateway.
     KafkaTransactions,
+    /// An event store, with a feed and a read model.
+    Events,
 }
 
 /// The deduplication window: longer than a run, even with clock faults.
@@ -48,19 +50,24 @@ impl Suite {
 
     /// The suites that the fault profiles add to fixed seeds, so that a new suite does not change
     /// the runs of the regression seeds.
-    pub const ADDED: &[Self] = &[Self::Compaction, Self::Units, Self::KafkaTransactions];
+    pub const ADDED: &[Self] =
+        &[Self::Compaction, Self::Units, Self::KafkaTransactions, Self::Events];
 
     /// The suites that `restore` and `liveness` add to fixed seeds. A restore kills their clients
     /// and starts new ones, which must continue with the same topics and queues.
-    pub const RESTARTABLE: &[Self] = &[Self::Units, Self::KafkaTransactions];
+    pub const RESTARTABLE: &[Self] = &[Self::Units, Self::KafkaTransactions, Self::Events];
 
     /// Returns the [name](crate::history::Call::name) of the operation that must keep succeeding
     /// during a scripted fault.
     #[must_use]
     pub fn steady_call(self) -> Option<&'static str> {
-        [(Self::Units, "unit-commit"), (Self::KafkaTransactions, "kafka-commit")]
-            .into_iter()
-            .find_map(|(suite, name)| (suite == self).then_some(name))
+        [
+            (Self::Units, "unit-commit"),
+            (Self::KafkaTransactions, "kafka-commit"),
+            (Self::Events, "events-append"),
+        ]
+        .into_iter()
+        .find_map(|(suite, name)| (suite == self).then_some(name))
     }
 
     /// Returns the workloads of the suite's clients.
@@ -99,6 +106,7 @@ impl Suite {
             ],
             Self::Compaction => &[Workload::KeyedWriter],
             Self::KafkaTransactions => &[Workload::KafkaTransactions],
+            Self::Events => &[Workload::Events],
             Self::Units => &[
                 Workload::UnitWriter,
                 Workload::UnitWriter,
@@ -154,7 +162,8 @@ impl Suite {
             | Self::Amqp
             | Self::Compaction
             | Self::Units
-            | Self::KafkaTransactions => Vec::new(),
+            | Self::KafkaTransactions
+            | Self::Events => Vec::new(),
             Self::Streams => {
                 let attempts = BULKY_ATTEMPTS_MAX.to_string();
                 let settings = [("attempts_max", attempts.as_str()), ("dead_letter", BULKY_DEAD)];
@@ -213,6 +222,7 @@ impl Workload {
             | Self::KeyedWriter
             | Self::KafkaTransactions
             | Self::OutlivingProducer
+            | Self::Events
             | Self::QueueProcessor
             | Self::TopicProcessor
             | Self::AllNodesWriter

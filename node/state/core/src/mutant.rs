@@ -1,7 +1,7 @@
-//! Mutants: deliberate bugs in queues, exchanges, subscriptions, groups, log compaction and
-//! transactions, which prove that the simulation's checks can fail. They are compiled only with the
-//! feature `mutants`, which no release build has, and each is inactive until enabled. All replicas
-//! have the same bug, so only client-visible behavior can reveal it.
+//! Mutants: deliberate bugs in queues, exchanges, subscriptions, groups, log compaction,
+//! transactions and event stores, which prove that the simulation's checks can fail. They are
+//! compiled only with the feature `mutants`, which no release build has, and each is inactive until
+//! enabled. All replicas have the same bug, so only client-visible behavior can reveal it.
 
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,6 +80,14 @@ pub enum Mutant {
     PendingOffsetsIgnored,
     /// An overdue transaction is never aborted.
     TimeoutNeverAborts,
+    /// An event store's appender reads a stream's state without its appends in flight.
+    PendingStreamsIgnored,
+    /// A tag condition does not see the events that are in flight.
+    PendingTagsIgnored,
+    /// Event ids are not looked up, so a repeated append is stored again.
+    EventIdsIgnored,
+    /// After returning events, a subscription to an event store skips the next cursor.
+    EventSubscriptionSkips,
 }
 
 /// Whether this deliberate bug is enabled in this process.
@@ -95,7 +103,7 @@ pub use self::armed::{arm, is};
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 40] = [
         Self::DeliverEarly,
         Self::AcknowledgedComesBack,
         Self::LeaseEndsEarly,
@@ -132,6 +140,10 @@ impl Mutant {
         Self::StableOffsetIgnoresOpen,
         Self::PendingOffsetsIgnored,
         Self::TimeoutNeverAborts,
+        Self::PendingStreamsIgnored,
+        Self::PendingTagsIgnored,
+        Self::EventIdsIgnored,
+        Self::EventSubscriptionSkips,
     ];
 
     /// Returns the mutant's command-line name.
@@ -174,6 +186,10 @@ impl Mutant {
             Self::StableOffsetIgnoresOpen => "transaction-stable-offset-ignores-open",
             Self::PendingOffsetsIgnored => "transaction-pending-offsets-ignored",
             Self::TimeoutNeverAborts => "transaction-timeout-never-aborts",
+            Self::PendingStreamsIgnored => "events-pending-streams-ignored",
+            Self::PendingTagsIgnored => "events-pending-tags-ignored",
+            Self::EventIdsIgnored => "events-ids-ignored",
+            Self::EventSubscriptionSkips => "events-subscription-skips",
         }
     }
 }
