@@ -34,8 +34,11 @@ pub use kontiki_access as access;
 pub use kontiki_access::{Client, Principal};
 pub use kontiki_backup as backup;
 pub use kontiki_cluster as cluster;
+pub use kontiki_events as events;
+pub use kontiki_feeds as feeds;
 pub use kontiki_groups as groups;
 pub use kontiki_log::{ProducerInfo, fetch, offsets, produce, records, subscriptions};
+pub use kontiki_lookups as lookups;
 pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, requests};
 pub use kontiki_shards::{
@@ -45,9 +48,6 @@ pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKe
 pub use kontiki_state::partition::ProducerEpoch;
 pub use kontiki_topics as topics;
 pub use kontiki_topics::metadata;
-pub use kontiki_events as events;
-pub use kontiki_feeds as feeds;
-pub use kontiki_lookups as lookups;
 pub use kontiki_transactions as transactions;
 
 pub use self::broker::{Broker, BrokerConfig, StartError};

@@ -87,7 +87,8 @@ impl Caller {
     pub(super) fn admit(&self) -> Result<(), Error> {
         // A gRPC call is authenticated when it starts, but its requests may arrive much later.
         // Check that the login is still valid.
-        if matches!(self.protocol, Protocol::Grpc | Protocol::Kurrent) && !self.client.is_current() {
+        if matches!(self.protocol, Protocol::Grpc | Protocol::Kurrent) && !self.client.is_current()
+        {
             return Err(Error::permissions_changed());
         }
         match self.protocol {

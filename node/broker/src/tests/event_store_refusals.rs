@@ -26,7 +26,7 @@ async fn node_with_store() -> TestNode {
 #[track_caller]
 fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, remedy: &str) {
     let error = result.unwrap_err();
-    assert_eq!((error.kind, error.code), (Kind::Invalid, Code::IS_AN_EVENT_STORE), "{error}");
+    assert_eq!((error.kind, error.code), (Kind::Invalid, Code(112)), "{error}");
     assert!(error.detail.contains(remedy), "{error}");
 }
 

@@ -13,6 +13,7 @@ mod rejection {
     pub(super) const UNKNOWN_PRODUCER: Code = Code(107);
     pub(super) const LEADER_CHANGED: Code = Code(108);
     pub(super) const POLICY: Code = Code(109);
+    pub(super) const IS_AN_EVENT_STORE: Code = Code(112);
     pub(super) const OFFSET_OUT_OF_RANGE: Code = Code(110);
     pub(super) const TRANSACTIONS: Code = Code(111);
     pub(super) const IS_A_QUEUE: Code = Code(151);
@@ -78,7 +79,7 @@ fn invalid(code: Code) -> ResponseError {
         Code::CORRUPT_BATCH => ResponseError::CorruptMessage,
         Code::INVALID_BATCH | rejection::INVALID_RECORD => ResponseError::InvalidRecord,
         rejection::OFFSET_OUT_OF_RANGE => ResponseError::OffsetOutOfRange,
-        Code::IS_AN_EVENT_STORE | rejection::POLICY => ResponseError::PolicyViolation,
+        rejection::IS_AN_EVENT_STORE | rejection::POLICY => ResponseError::PolicyViolation,
         rejection::TRANSACTIONS => ResponseError::UnsupportedVersion,
         Code::NOT_A_TOPIC | rejection::IS_A_QUEUE | rejection::TOPIC_NAME => {
             ResponseError::InvalidTopicException
@@ -108,7 +109,7 @@ mod tests {
         assert_eq!(kafka_code(Kind::Invalid, Code::CORRUPT_BATCH), 2);
         assert_eq!(kafka_code(Kind::Invalid, Code::BATCH_TOO_LARGE), 10);
         assert_eq!(kafka_code(Kind::Invalid, rejection::IS_A_QUEUE), 17);
-        assert_eq!(kafka_code(Kind::Invalid, Code::IS_AN_EVENT_STORE), 44);
+        assert_eq!(kafka_code(Kind::Invalid, rejection::IS_AN_EVENT_STORE), 44);
         assert_eq!(kafka_code(Kind::NotFound, Code::OFFSET_OUT_OF_RANGE), 1);
         assert_eq!(kafka_code(Kind::Conflict, rejection::UNKNOWN_PRODUCER), 59);
         assert_eq!(kafka_code(Kind::Denied, Code::NOT_AUTHENTICATED), 58);

@@ -197,7 +197,10 @@ mod cbor_bytes {
         encoder.bytes(bytes).map(drop)
     }
 
-    pub(super) fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Bytes, minicbor::decode::Error> {
+    pub(super) fn decode<C>(
+        decoder: &mut Decoder<'_>,
+        _: &mut C,
+    ) -> Result<Bytes, minicbor::decode::Error> {
         decoder.bytes().map(Bytes::copy_from_slice)
     }
 }

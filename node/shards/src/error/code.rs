@@ -171,8 +171,6 @@ impl Code {
     pub const TRANSACTION_TIMEOUT: Self = Self(1120);
     /// The unit of work is too large.
     pub const UNIT_TOO_LARGE: Self = Self(1121);
-    /// A command was proposed for another term or state of its partition.
-    pub const LEADER_EPOCH_CHANGED: Self = Self(108);
     /// A condition of an append of events does not hold.
     pub const APPEND_CONFLICT: Self = Self(1130);
     /// A projector has not reached the position that a read waits for.
@@ -183,8 +181,6 @@ impl Code {
     pub const EVENT_ID_REUSED: Self = Self(1133);
     /// The topic is not an event store.
     pub const NOT_AN_EVENT_STORE: Self = Self(1134);
-    /// The operation is not allowed on an event store.
-    pub const IS_AN_EVENT_STORE: Self = Self(1135);
     /// The topic has no index for lookups by key.
     pub const LOOKUPS_DISABLED: Self = Self(1136);
     /// Too many events would have to be checked for a tag condition.

@@ -42,6 +42,9 @@ const ROUND_REQUESTS_MAX: usize = 256;
 /// The time without requests after which the task ends.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The rejection of a command that was decided in another term, or for another state.
+const STALE: Code = Code(108);
+
 /// One result for each append of a request.
 pub(crate) type Results = Vec<Decision>;
 
@@ -318,7 +321,7 @@ impl<'a> Appender<'a> {
     /// Answers all requests after the oldest command, or a confirmation, has failed.
     fn fail(&mut self, error: &Error) {
         let is_unknown = matches!(error.kind, Kind::Unknown | Kind::Internal);
-        let is_stale = error.code == Code::LEADER_EPOCH_CHANGED;
+        let is_stale = error.code == STALE;
         // The refusal of a unit of work concerns only that unit.
         let is_own = self.proposals.front().is_some_and(|it| it.is_unit) && !is_unknown;
         let shared = if is_stale || is_own { interrupted() } else { error.clone() };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kontiki_shards::leader_read::StorageResult;
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::events::{IdDigest, IdRow};
 
@@ -78,7 +79,7 @@ impl Decider<'_> {
         append: &Append,
         ids: &[IdDigest],
     ) -> StorageResult<Option<Result<Appended, Error>>> {
-        if append.ids == IdCheck::None {
+        if append.ids == IdCheck::None || mutant::is(Mutant::EventIdsIgnored) {
             return Ok(None);
         }
         let mut stored: Vec<(&NewEvent, IdRow)> = Vec::new();

@@ -10,6 +10,7 @@ use hashbrown::HashMap;
 use kontiki_records::{BatchBuilder, Compression};
 use kontiki_shards::leader_read::StorageResult;
 use kontiki_shards::{Error, batch};
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::events::{
     AppendEvents, EventEntry, EventTags, IdDigest, IdRow, StreamRow, StreamUpdate, TagRow,
@@ -71,7 +72,10 @@ impl Pending {
     }
 
     pub(super) fn stream(&self, index: EventIndex<'_>, name: &str) -> StorageResult<StreamRow> {
-        self.streams.get(name).map_or_else(|| index.stream(name), |pending| Ok(pending.row))
+        self.streams
+            .get(name)
+            .filter(|_| !mutant::is(Mutant::PendingStreamsIgnored))
+            .map_or_else(|| index.stream(name), |pending| Ok(pending.row))
     }
 
     pub(super) fn id(&self, index: EventIndex<'_>, id: &IdDigest) -> StorageResult<Option<IdRow>> {

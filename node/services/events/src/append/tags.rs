@@ -1,6 +1,7 @@
 //! Checks tag conditions: no visible event after a position may match a query.
 
 use kontiki_shards::leader_read::StorageResult;
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::events::TagRow;
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_storage::engine::Order;
@@ -34,7 +35,10 @@ impl TagScan<'_> {
         for item in query {
             for event in self.pending.tagged.iter().rev().take_while(|it| it.offset >= after) {
                 let has_tags = item.tags.iter().all(|tag| event.tags.contains(tag));
-                if has_tags && self.counts(item, &event.row)? {
+                if has_tags
+                    && !mutant::is(Mutant::PendingTagsIgnored)
+                    && self.counts(item, &event.row)?
+                {
                     return Ok(TagCheck::Matched(event.offset + 1));
                 }
             }

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use kontiki_shards::wire::{Request, Response};
 use kontiki_shards::{Error, Kind, Node};
+use kontiki_state::mutant::{self, Mutant};
 use tokio::time::Instant;
 
 use self::query::{LIMIT_MAX, Query, end_cursor};
@@ -59,6 +60,8 @@ impl Events {
         let Page { events, next, head, stream } = page;
         let is_caught_up = next.is_none();
         let next = next.unwrap_or_else(|| end_cursor(head, stream)).max(start.unwrap_or(0));
+        let next =
+            next + u64::from(mutant::is(Mutant::EventSubscriptionSkips) && !events.is_empty());
         Ok(Polled { events, next, is_caught_up, stream })
     }
 

@@ -24,7 +24,7 @@ impl Rejection {
             Self::PolicyViolation { .. } => 109,
             Self::OffsetOutOfRange { .. } => 110,
             Self::TransactionsUnsupported { .. } => 111,
-            Self::IsAnEventStore(_) => 1135,
+            Self::IsAnEventStore(_) => 112,
             Self::NotAQueue(_) => 150,
             Self::IsAQueue(_) => 151,
             Self::QueueFull(_) => 152,

@@ -14,7 +14,7 @@ fn samples() -> Vec<(u16, Rejection)> {
         (100, Rejection::UnknownPartition { partition }),
         (104, Rejection::InvalidRecord { partition, fault: BatchFault::Empty }),
         (111, Rejection::TransactionsUnsupported(partition)),
-        (1135, Rejection::IsAnEventStore(StoreOperation::Produce)),
+        (112, Rejection::IsAnEventStore(StoreOperation::Produce)),
         (200, Rejection::NotBootstrapped),
         (
             203,

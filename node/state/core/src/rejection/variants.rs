@@ -239,7 +239,7 @@ pub enum Rejection {
     TransactionsUnsupported(#[cbor(n(0), with = "crate::codec::id")] PartitionId),
     /// The topic is an event store. Services report the same condition, so it has their code.
     #[error("the topic is an event store, which {0}")]
-    #[n(1135)]
+    #[n(112)]
     IsAnEventStore(#[n(0)] StoreOperation),
 
     /// The partition is a log, not a queue.

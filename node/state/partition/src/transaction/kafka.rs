@@ -11,10 +11,10 @@ use super::{OPEN_MAX, OpenTransaction, marker};
 use crate::append::{self, ValidAppend};
 use crate::level::FeatureLevel;
 use crate::read::AbortedRow;
-use crate::{PartitionState, Partitions, ProducerStamp, Sequence};
 use crate::rejection::{
     BatchFault, Rejection, StoreOperation, TransactionLimit, TransactionRejection,
 };
+use crate::{PartitionState, Partitions, ProducerStamp, Sequence};
 
 /// Lets `producer` append transactional batches to a partition until [`close`]. Idempotent.
 /// With `is_new_epoch`, its first batch must have sequence 0.

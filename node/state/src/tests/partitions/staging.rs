@@ -129,5 +129,5 @@ fn only_plain_batches_for_topics_can_be_staged() {
 
 #[test]
 fn a_unit_cannot_produce_to_an_event_store() {
-    assert_eq!(check(&mut create("event_store=true"), append()), Some(1135));
+    assert_eq!(check(&mut create("event_store=true"), append()), Some(112));
 }

@@ -376,8 +376,8 @@ fn an_event_store_refuses_producers_transactions_and_deletions() {
         "append 1 transactional by=5/0/0",
         "delete_records 1",
     ] {
-        assert!(shard.line(line).starts_with("rejected 1135: "), "{line}");
+        assert!(shard.line(line).starts_with("rejected 112: "), "{line}");
     }
-    assert_eq!(open_as(&mut shard, 5, ID, (5, 0)).map_err(|it| it.code()), Err(1135));
+    assert_eq!(open_as(&mut shard, 5, ID, (5, 0)).map_err(|it| it.code()), Err(112));
     assert_eq!(shard.hash(), before);
 }
