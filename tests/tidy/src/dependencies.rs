@@ -106,8 +106,31 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "kontiki-events",
+        &[
+            "kontiki-raft",
+            "kontiki-records",
+            "kontiki-shards",
+            "kontiki-state",
+            "kontiki-storage",
+            "kontiki-topics",
+        ],
+    ),
+    (
+        "kontiki-lookups",
+        &[
+            "kontiki-groups",
+            "kontiki-raft",
+            "kontiki-records",
+            "kontiki-shards",
+            "kontiki-state",
+            "kontiki-storage",
+        ],
+    ),
+    (
         "kontiki-transactions",
         &[
+            "kontiki-events",
             "kontiki-groups",
             "kontiki-log",
             "kontiki-queues",
@@ -115,6 +138,21 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-shards",
             "kontiki-state",
             "kontiki-storage",
+        ],
+    ),
+    (
+        "kontiki-feeds",
+        &[
+            "kontiki-access",
+            "kontiki-events",
+            "kontiki-log",
+            "kontiki-queues",
+            "kontiki-raft",
+            "kontiki-records",
+            "kontiki-shards",
+            "kontiki-state",
+            "kontiki-storage",
+            "kontiki-transactions",
         ],
     ),
     ("kontiki-access", &["kontiki-state", "kontiki-shards", "kontiki-text"]),
@@ -128,14 +166,17 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-access",
             "kontiki-backup",
             "kontiki-cluster",
-            "kontiki-state",
+            "kontiki-events",
+            "kontiki-feeds",
             "kontiki-groups",
             "kontiki-log",
+            "kontiki-lookups",
             "kontiki-proto",
             "kontiki-queues",
             "kontiki-raft",
             "kontiki-records",
             "kontiki-shards",
+            "kontiki-state",
             "kontiki-storage",
             "kontiki-topics",
             "kontiki-transactions",
@@ -160,14 +201,17 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
         "kontiki-management",
         &["kontiki-amqp", "kontiki-broker", "kontiki-gateway", "kontiki-storage"],
     ),
+    ("kontiki-kurrent", &["kontiki-broker", "kontiki-gateway", "kontiki-grpc", "kontiki-proto"]),
     ("kontiki-console", &["kontiki-broker", "kontiki-gateway"]),
     ("kontiki-client", &["kontiki-proto", "kontiki-records"]),
+    ("kontiki-cqrs", &["kontiki-client"]),
     ("kontiki-archive", &["kontiki-client", "kontiki-proto"]),
     ("kontiki-heap", &[]),
     ("kontiki-text", &[]),
     (
         "kontiki-config",
         &[
+            "kontiki-kurrent",
             "kontiki-amqp",
             "kontiki-broker",
             "kontiki-state",
@@ -185,6 +229,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     (
         "kontiki-server",
         &[
+            "kontiki-kurrent",
             "kontiki-amqp",
             "kontiki-broker",
             "kontiki-config",
@@ -228,6 +273,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-text",
         ],
     ),
+    ("kontiki-events-workload", &["kontiki-checks", "kontiki-client", "kontiki-report"]),
     (
         "kontiki-kafka-workload",
         &["kontiki-checks", "kontiki-client", "kontiki-records", "kontiki-report"],
@@ -236,6 +282,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     (
         "kontiki-simulation",
         &[
+            "kontiki-events-workload",
             "kontiki-amqp",
             "kontiki-broker",
             "kontiki-checks",
@@ -268,7 +315,7 @@ pub const FOR_TESTS: &[(&str, &[&str])] = &[
     ("kontiki-state", &["kontiki-state-fixtures"]),
     ("kontiki-kafka", &["kontiki-state"]),
     ("kontiki-sqs", &["kontiki-state"]),
-    ("kontiki-it", &["kontiki-storage", "kontiki-storage-rocks"]),
+    ("kontiki-it", &["kontiki-cqrs", "kontiki-storage", "kontiki-storage-rocks"]),
 ];
 
 /// Third-party crates, each with the only workspace crates that may depend on it.
