@@ -164,6 +164,14 @@ async fn the_cost_of_a_tag_condition_is_limited_and_depends_on_its_rarest_tag() 
     assert_eq!(try_append(&node, costly).await.unwrap_err().code, Code::CONDITION_SCAN_LIMIT);
     let cheap = unless(events(&["b/1"]), 0, &["common", "rare"], &[]);
     assert_eq!(append(&node, cheap).await.position, 11_001);
+
+    // A request with several costly conditions lets a later request pass.
+    let costly = |id: &str| unless(events(&[id]), 5_000, &["common"], &["Other"]);
+    let slow = node.session.append_events("", ["c/1", "c/2", "c/3"].map(costly).into());
+    let (slow, quick) = tokio::join!(biased; slow, append(&node, events(&["d/1"])));
+    assert_eq!(quick.position, 11_004);
+    assert!(slow.unwrap().iter().all(Result::is_ok));
+    assert_eq!(stream(&node, "c").await, ["1@0", "2@1", "3@2"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -213,4 +221,20 @@ async fn an_invalid_append_is_refused_without_affecting_its_neighbors() {
         assert!(error.detail.contains(reason), "{error}");
         assert_eq!(next.position, number);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_with_the_largest_metadata_can_be_deleted() {
+    let node = node().await;
+    append(&node, events(&["a/1"])).await;
+    let metadata = |bytes: usize| {
+        let mut append = Append { allows_reserved: true, ..events(&["$$a/1"]) };
+        append.events[0].event_type = "$metadata".into();
+        append.events[0].data = format!(r#"{{"a":"{}"}}"#, "x".repeat(bytes - 8)).into();
+        append
+    };
+    assert_eq!(try_append(&node, metadata(65_537)).await.unwrap_err().code, Code::INVALID_FIELD);
+    append(&node, metadata(65_536)).await;
+    node.session.delete_stream("", "a", Expected::Exists, false).await.unwrap();
+    assert!(stream(&node, "a").await.is_empty());
 }

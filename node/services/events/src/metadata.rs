@@ -12,18 +12,12 @@ pub const SOFT_DELETED: u64 = i64::MAX.cast_unsigned();
 const COUNT_MAX: &str = "$maxCount";
 const AGE_SECONDS_MAX: &str = "$maxAge";
 const TRUNCATE_BEFORE: &str = "$tb";
-/// The store's leader parses metadata between other appends.
-const BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Metadata(Map<String, Value>);
 
 impl Metadata {
     pub(crate) fn parse(data: &[u8]) -> Result<Self, Error> {
-        if data.len() > BYTES_MAX {
-            let expected = format!("at most {BYTES_MAX} bytes");
-            return Err(Error::invalid("the size of the stream metadata", data.len(), &expected));
-        }
         let malformed = |_| Error::invalid("the stream metadata", "malformed", "a JSON object");
         let members: Map<String, Value> = serde_json::from_slice(data).map_err(malformed)?;
         for name in [COUNT_MAX, AGE_SECONDS_MAX, TRUNCATE_BEFORE] {

@@ -15,6 +15,8 @@ const EVENTS_MAX: usize = 10_000;
 const CONDITIONS_MAX: usize = 1_000;
 const QUERY_ITEMS_MAX: usize = 16;
 const QUERY_TYPES_MAX: usize = 64;
+/// The store's leader parses metadata between other appends.
+const METADATA_BYTES_MAX: usize = 64 << 10;
 /// Number of characters of an invalid text that an error shows.
 const SHOWN_CHARS: usize = 64;
 
@@ -97,6 +99,7 @@ fn event(event: &NewEvent, allows_reserved: bool) -> Result<(), Error> {
         let expected = format!("{METADATA_TYPE:?} in a metadata stream");
         return Err(Error::invalid("the event type", shown(event_type), &expected));
     }
+    count("the size of the stream metadata in bytes", data.len(), 0, METADATA_BYTES_MAX)?;
     Metadata::parse(data).map(drop)
 }
 

@@ -10,6 +10,7 @@ use std::mem::take;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::{BoxFuture, OptionFuture};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
@@ -39,8 +40,11 @@ const QUEUED_MAX: usize = 1_024;
 const IN_FLIGHT_MAX: usize = 512;
 /// Maximum number of requests that are decided before the task handles replies again.
 const ROUND_REQUESTS_MAX: usize = 256;
+/// Number of tag rows after which a round ends. The rest of a request is then repeated later, so
+/// that costly conditions do not delay other requests and tasks for long.
+const ROUND_ROWS_MAX: usize = 10_000;
 /// The time without requests after which the task ends.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The rejection of a command that was decided in another term, or for another state.
 const STALE: Code = Code(108);
@@ -118,6 +122,12 @@ struct Target {
 }
 
 impl Target {
+    fn propose(&self, command: Bytes, payloads: Vec<Bytes>) -> Reply {
+        let options = ProposeOptions::applied_by(self.node.default_deadline()).fail_fast();
+        let options = ProposeOptions { routing: Routing::LeaderOnly, ..options };
+        Box::pin(self.node.call(self.replica.id(), command, payloads, options))
+    }
+
     fn reading(&self) -> ReadContext<'_> {
         let (deadline, started) = (self.node.default_deadline(), Instant::now());
         ReadContext { node: &self.node, replica: &self.replica, deadline, started }
@@ -137,20 +147,20 @@ async fn run(target: Target, mut jobs: mpsc::Receiver<Job>) {
     }
 }
 
+type Reply = BoxFuture<'static, Result<shard::Reply, Error>>;
+
 /// A proposed command.
 struct Proposal {
     command: AppendEvents,
     /// The offset after its events.
     end: u64,
-    is_unit: bool,
-    reply: BoxFuture<'static, Result<shard::Reply, Error>>,
+    reply: Reply,
 }
 
 /// The decided appends of a request.
 struct Answer {
     /// Each decision, with the number of commands that were proposed before it.
     decisions: Vec<(u64, Decision)>,
-    is_unit: bool,
     sender: oneshot::Sender<Results>,
 }
 
@@ -170,6 +180,11 @@ struct Appender<'a> {
 impl<'a> Appender<'a> {
     async fn start(target: &'a Target) -> Result<Self, Error> {
         let term = target.replica.role().term;
+        // Commands of an earlier appender may still be applied after their timeout. They precede
+        // this one, so no conflict is reported for an append that is stored afterwards.
+        let barrier = partition::Command::RaiseLevel { level: target.node.feature_level() };
+        let barrier = target.propose(shard::Command::from(barrier).encode(), Vec::new()).await;
+        barrier.map_err(|error| if error.kind == Kind::Unknown { interrupted() } else { error })?;
         let state = target.reading().states(&[target.partition.0]).await?.pop();
         let state = state.unwrap_or_else(|| Err(interrupted()))?;
         let [first_token @ .., _, _, _, _, _, _, _, _] = target.node.random();
@@ -217,9 +232,14 @@ impl<'a> Appender<'a> {
     ) -> Result<(), Error> {
         let more = std::iter::from_fn(|| jobs.try_recv().ok()).take(ROUND_REQUESTS_MAX);
         let (mut round, mut decided) = (std::iter::once(first).chain(more), Ok(()));
-        while decided.is_ok() && self.proposals.len() < IN_FLIGHT_MAX {
+        let mut rows = 0;
+        // The first request is always decided, because the caller has checked for room.
+        while decided.is_ok() && self.proposals.len() < IN_FLIGHT_MAX && rows < ROUND_ROWS_MAX {
             let Some(job) = round.next() else { break };
-            decided = self.decide(job);
+            decided = self.decide(job, &mut rows);
+        }
+        if rows >= ROUND_ROWS_MAX {
+            tokio::task::yield_now().await;
         }
         match decided.and_then(|()| Ok(self.propose(None)?)) {
             Ok(()) => Ok(()),
@@ -236,7 +256,7 @@ impl<'a> Appender<'a> {
         }
     }
 
-    fn decide(&mut self, Job { appends, answer }: Job) -> Result<(), Failure> {
+    fn decide(&mut self, Job { appends, answer }: Job, rows: &mut usize) -> Result<(), Failure> {
         if answer.is_closed() {
             return Ok(());
         }
@@ -245,21 +265,22 @@ impl<'a> Appender<'a> {
         let (index, now_ms) = (EventIndex { view: &*view, keys }, self.target.node.time_ms());
         let mut decisions = Vec::with_capacity(appends.list.len());
         for append in &*appends.list {
+            if *rows >= ROUND_ROWS_MAX {
+                decisions.push((self.proposed, Err(postponed())));
+                continue;
+            }
             let bytes: usize = append.events.iter().map(NewEvent::record_bytes).sum();
             if appends.unit.is_some() || self.pending.open_bytes() + bytes > BATCH_BYTES {
                 self.propose(None)?;
             }
-            let decision = Decider { pending: &mut self.pending, index, now_ms }.decide(append)?;
+            let decision =
+                Decider { pending: &mut self.pending, index, now_ms, rows }.decide(append)?;
             decisions.push((self.proposed, decision));
             if appends.unit.is_some() {
                 self.propose(appends.unit)?;
             }
         }
-        self.answers.push_back(Answer {
-            decisions,
-            is_unit: appends.unit.is_some(),
-            sender: answer,
-        });
+        self.answers.push_back(Answer { decisions, sender: answer });
         Ok(())
     }
 
@@ -270,12 +291,8 @@ impl<'a> Appender<'a> {
         }
         let (command, payload) = self.pending.finish(self.term)?;
         let (encoded, command) = encode(command, unit);
-        let Target { node, replica, .. } = self.target;
-        let options = ProposeOptions::applied_by(node.default_deadline()).fail_fast();
-        let options = ProposeOptions { routing: Routing::LeaderOnly, ..options };
-        let reply = Box::pin(node.call(replica.id(), encoded, vec![payload], options));
-        let (end, is_unit) = (self.pending.end, unit.is_some());
-        self.proposals.push_back(Proposal { command, end, is_unit, reply });
+        let reply = self.target.propose(encoded, vec![payload]);
+        self.proposals.push_back(Proposal { command, end: self.pending.end, reply });
         self.proposed += 1;
         Ok(())
     }
@@ -322,18 +339,16 @@ impl<'a> Appender<'a> {
     fn fail(&mut self, error: &Error) {
         let is_unknown = matches!(error.kind, Kind::Unknown | Kind::Internal);
         let is_stale = error.code == STALE;
-        // The refusal of a unit of work concerns only that unit.
-        let is_own = self.proposals.front().is_some_and(|it| it.is_unit) && !is_unknown;
-        let shared = if is_stale || is_own { interrupted() } else { error.clone() };
-        let mut own = (is_own && !is_stale).then(|| error.clone());
-        for Answer { decisions, is_unit, sender } in take(&mut self.answers) {
+        for Answer { decisions, sender } in take(&mut self.answers) {
             let result = |(before, decision): (u64, Decision)| {
                 if before < self.applied {
                     return decision;
                 }
-                let is_proposer = is_unit
+                // A permanent refusal concerns only the appends of the refused command.
+                let is_own = before == self.applied
                     && matches!(&decision, Ok(AppendOutcome::Appended(it)) if !it.is_duplicate);
-                Err(own.take_if(|_| is_proposer).unwrap_or_else(|| shared.clone()))
+                let applies = is_unknown || error.is_retryable() || (is_own && !is_stale);
+                Err(if applies { error.clone() } else { interrupted() })
             };
             let results = decisions.into_iter().map(result).collect();
             self.send(sender, results);
@@ -362,7 +377,7 @@ impl<'a> Appender<'a> {
 }
 
 /// Encodes a command without copying it.
-fn encode(events: AppendEvents, unit: Option<TransactionId>) -> (bytes::Bytes, AppendEvents) {
+fn encode(events: AppendEvents, unit: Option<TransactionId>) -> (Bytes, AppendEvents) {
     if let Some(id) = unit {
         let steps = vec![Step::CommitWithEvents { id, events: events.clone() }];
         return (shard::Command::from(transaction::Command { steps }).encode(), events);
@@ -378,5 +393,10 @@ fn encode(events: AppendEvents, unit: Option<TransactionId>) -> (bytes::Bytes, A
 /// Returns the error for an append that was not stored, and that the next appender can decide.
 fn interrupted() -> Error {
     let detail = "the append was not stored, because the store's leader is changing: retry";
+    Error::new(Kind::Unavailable, Code::NOT_READY, detail)
+}
+
+fn postponed() -> Error {
+    let detail = "the append was not stored, because the store is busy with tag conditions: retry";
     Error::new(Kind::Unavailable, Code::NOT_READY, detail)
 }

@@ -42,6 +42,8 @@ pub(super) struct Decider<'a> {
     pub(super) pending: &'a mut Pending,
     pub(super) index: EventIndex<'a>,
     pub(super) now_ms: i64,
+    /// Counts the rows that tag conditions read.
+    pub(super) rows: &'a mut usize,
 }
 
 impl Decider<'_> {
@@ -54,7 +56,7 @@ impl Decider<'_> {
         let mut conflicts = self.check_streams(append, &mut rows)?;
         if let Some((after, query)) = &append.tag_condition {
             let scan = TagScan { pending: self.pending, index: self.index, now_ms: self.now_ms };
-            match scan.check(*after, query)? {
+            match scan.check(*after, query, self.rows)? {
                 TagCheck::Holds => {}
                 TagCheck::Matched(position) => {
                     conflicts.push(Conflict::Tags { after: *after, position });

@@ -12,9 +12,12 @@ use tokio::time::Instant;
 
 use super::appender::{Appends, Results};
 use crate::Events;
+use crate::event::NewEvent;
 use crate::request::{Append, AppendOutcome};
 
 const VERSION: u8 = 1;
+/// The size from which a request to another node gets no further append.
+const MESSAGE_BYTES: usize = 8 << 20;
 
 #[derive(Encode, Decode)]
 enum Answer {
@@ -59,24 +62,31 @@ impl Events {
         if let Some(replica) = self.node.raft.shard(shard).filter(is_ready_leader) {
             return self.appenders.submit(self, &replica, appends, deadline).await;
         }
-        let forwarded = Box::pin(self.forward(shard, &appends, deadline)).await;
-        forwarded.unwrap_or_else(|error| vec![Err(error); appends.list.len()])
+        let (mut results, mut rest) = (Vec::new(), &*appends.list);
+        while !rest.is_empty() {
+            let (list, later) = rest.split_at(message_length(rest));
+            let request = (appends.partition.0, appends.unit, list);
+            let forwarded = Box::pin(self.forward(shard, request, deadline)).await;
+            results.extend(forwarded.unwrap_or_else(|error| vec![Err(error); list.len()]));
+            rest = later;
+        }
+        results
     }
 
     async fn forward(
         &self,
         shard: ShardId,
-        appends: &Appends,
+        request: (u64, Option<TransactionId>, &[Append]),
         deadline: Instant,
     ) -> Result<Results, Error> {
-        let request = codec::encode(VERSION, &(appends.partition.0, appends.unit, &*appends.list));
-        let request = Request::AppendEvents(request.into());
+        let count = request.2.len();
+        let request = Request::AppendEvents(codec::encode(VERSION, &request).into());
         let (response, _) = self.node.read_shard(shard, request, deadline).await?;
         let Response::Events(bytes) = response else {
             return Err(Node::unexpected_response(shard));
         };
         let answers: Vec<Answer> = codec::decode(VERSION, &bytes)?;
-        if answers.len() != appends.list.len() {
+        if answers.len() != count {
             return Err(Node::unexpected_response(shard));
         }
         let result = |answer| match answer {
@@ -84,5 +94,29 @@ impl Events {
             Answer::Failed(failure) => Err(failure.into()),
         };
         Ok(answers.into_iter().map(result).collect())
+    }
+}
+
+/// Returns the number of leading appends to forward in one request: at least one.
+fn message_length(appends: &[Append]) -> usize {
+    let mut bytes = 0;
+    let is_full = |append: &Append| {
+        bytes += append.events.iter().map(NewEvent::record_bytes).sum::<usize>();
+        bytes += append.conditions.iter().map(|(stream, _)| stream.len()).sum::<usize>();
+        bytes >= MESSAGE_BYTES
+    };
+    appends.iter().position(is_full).map_or(appends.len(), |last| last + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_appends_are_forwarded_in_several_requests() {
+        let event = NewEvent { data: vec![0; MESSAGE_BYTES / 2].into(), ..NewEvent::default() };
+        let large = Append { events: vec![event], ..Append::default() };
+        assert_eq!(message_length(&vec![large; 5]), 2);
+        assert_eq!(message_length(&vec![Append::default(); 5]), 5);
     }
 }

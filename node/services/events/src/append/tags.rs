@@ -30,8 +30,14 @@ pub(super) struct TagScan<'a> {
 }
 
 impl TagScan<'_> {
-    pub(super) fn check(&self, after: u64, query: &TagQuery) -> StorageResult<TagCheck> {
-        let mut rows_left = SCAN_ROWS_MAX;
+    /// Adds the number of rows that it reads to `rows_read`.
+    pub(super) fn check(
+        &self,
+        after: u64,
+        query: &TagQuery,
+        rows_read: &mut usize,
+    ) -> StorageResult<TagCheck> {
+        let limit = *rows_read + SCAN_ROWS_MAX;
         for item in query {
             for event in self.pending.tagged.iter().rev().take_while(|it| it.offset >= after) {
                 let has_tags = item.tags.iter().all(|tag| event.tags.contains(tag));
@@ -42,7 +48,7 @@ impl TagScan<'_> {
                     return Ok(TagCheck::Matched(event.offset + 1));
                 }
             }
-            let stored = self.check_stored(item, after, &mut rows_left)?;
+            let stored = self.check_stored(item, after, rows_read, limit)?;
             if stored != TagCheck::Holds {
                 return Ok(stored);
             }
@@ -56,20 +62,22 @@ impl TagScan<'_> {
         &self,
         item: &TagItem,
         mut from: u64,
-        rows_left: &mut usize,
+        rows_read: &mut usize,
+        limit: usize,
     ) -> StorageResult<TagCheck> {
         for tag in item.tags.iter().cycle() {
             let rows = self.index.tagged(tag, from..self.pending.end, Order::Forward, STEP_ROWS)?;
+            *rows_read += rows.len();
             for (offset, row) in &rows {
                 if self.has_others(item, tag, Offset(*offset))? && self.counts(item, row)? {
                     return Ok(TagCheck::Matched(offset + 1));
                 }
             }
             let Some((last, _)) = rows.last().filter(|_| rows.len() == STEP_ROWS) else { break };
-            let Some(left) = rows_left.checked_sub(STEP_ROWS) else {
+            if *rows_read > limit {
                 return Ok(TagCheck::LimitReached);
-            };
-            (from, *rows_left) = (last + 1, left);
+            }
+            from = last + 1;
         }
         Ok(TagCheck::Holds)
     }
