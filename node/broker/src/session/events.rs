@@ -1,19 +1,24 @@
 //! Event stores. A store's permissions are those of its topic; an empty name means the default
-//! store.
+//! store. A call that can remove events needs `alter`, so that a writer cannot destroy history.
 
 use std::pin::pin;
 
 use kontiki_access::{Client, Kind, Right};
-use kontiki_events::event::{Event, NewEvent};
+use kontiki_events::event::{Event, METADATA_PREFIX, NewEvent};
 use kontiki_events::request::{
     Append, AppendOutcome, Expected, LimitChanges, Page, Poll, Polled, Read, StreamRow,
 };
-use kontiki_events::{conflict_error, store_name};
+use kontiki_events::{conflict_error, limits_in, store_name};
 use kontiki_shards::Error;
 use kontiki_storage::id::NodeId;
 
 use crate::counters::Verb;
 use crate::session::Session;
+use crate::session::audit::Call;
+
+/// The prefix of the streams that writers may alter and delete. A repository limits the length of
+/// its snapshot streams, and can rebuild their content.
+const SNAPSHOT_PREFIX: &str = "snapshot-";
 
 impl Session {
     /// Creates an event store. Succeeds if it exists.
@@ -36,21 +41,33 @@ impl Session {
         call.finish(located.map(|location| self.services.node.router.leader(location.shard)))
     }
 
-    /// Performs independent appends in order, as one request. Returns a result for each.
+    /// Performs independent appends in order, as one request. Returns a result for each. An append
+    /// to a metadata stream is also authorized, counted and audited as a change of its stream.
     ///
     /// # Errors
     /// The store does not exist or is unavailable.
     pub async fn append_events(
         &self,
         store: &str,
-        appends: Vec<Append>,
+        mut appends: Vec<Append>,
     ) -> Result<Vec<Result<AppendOutcome, Error>>, Error> {
         let store = store_name(store);
         let call = self.caller.start(Verb::AppendEvents, store)?;
+        let (mut changes, mut denials, mut next) = (Vec::new(), Vec::new(), 0_usize);
+        appends.retain(|append| {
+            let (index, started) = (next, self.start_metadata_change(store, append));
+            next += 1;
+            let is_permitted = started.is_ok();
+            match started {
+                Ok(change) => changes.extend(change.map(|change| (index, change))),
+                Err(error) => denials.push((index, error)),
+            }
+            is_permitted
+        });
         let size =
             |it: &Append| (it.events.len(), it.events.iter().map(traffic_bytes).sum::<u64>());
         let sizes: Vec<_> = appends.iter().map(size).collect();
-        let results = Box::pin(self.services.events.append(store, appends)).await;
+        let mut results = Box::pin(self.services.events.append(store, appends)).await;
         let (mut count, mut bytes) = (0_usize, 0_u64);
         for (result, size) in results.iter().flatten().zip(sizes) {
             if matches!(result, Ok(AppendOutcome::Appended(it)) if !it.is_duplicate) {
@@ -59,6 +76,15 @@ impl Session {
         }
         if count > 0 {
             self.services.log.count_stored(store, count as u64, bytes);
+        }
+        if let Ok(each) = &mut results {
+            for (index, error) in denials {
+                each.insert(index, Err(error));
+            }
+        }
+        for (index, change) in changes {
+            let each = results.as_ref().map_err(Error::clone);
+            let _ = change.finish(each.and_then(|each| outcome(&each[index])));
         }
         let _ = call.finish(match &results {
             Ok(each) => each.iter().try_for_each(outcome),
@@ -79,7 +105,7 @@ impl Session {
         changes: LimitChanges,
     ) -> Result<(), Error> {
         let detail = || alter_detail(stream, changes);
-        let call = self.caller.start_with(Verb::AlterStream, store_name(store), detail)?;
+        let call = self.start_change(Verb::AlterStream, store_name(store), stream, detail)?;
         let result = Box::pin(self.services.events.alter_stream(store, stream, changes)).await;
         call.finish(result)
     }
@@ -96,7 +122,7 @@ impl Session {
         is_permanent: bool,
     ) -> Result<AppendOutcome, Error> {
         let detail = || format!("stream={stream:?} tombstone={is_permanent}");
-        let call = self.caller.start_with(Verb::DeleteStream, store_name(store), detail)?;
+        let call = self.start_change(Verb::DeleteStream, store_name(store), stream, detail)?;
         let deleted = self.services.events.delete_stream(store, stream, expected, is_permanent);
         let result = Box::pin(deleted).await;
         let _ = call.finish(outcome(&result));
@@ -143,6 +169,46 @@ impl Session {
         call.finish(result)
     }
 
+    /// Starts a call that alters or deletes a stream.
+    fn start_change(
+        &self,
+        verb: Verb,
+        store: &str,
+        stream: &str,
+        detail: impl FnOnce() -> String,
+    ) -> Result<Call<'_>, Error> {
+        let checked = self.caller.admit().and_then(|()| self.authorize_change(verb, store, stream));
+        Call::new(&self.caller, verb, store, detail).ensure(checked)
+    }
+
+    /// Starts a call for the metadata events of an append, if it has any.
+    fn start_metadata_change(
+        &self,
+        store: &str,
+        append: &Append,
+    ) -> Result<Option<Call<'_>>, Error> {
+        // Without `allows_reserved`, the event service refuses such events as invalid.
+        if !append.allows_reserved || metadata_events(append).next().is_none() {
+            return Ok(None);
+        }
+        let verb = Verb::AlterStream;
+        let checked = metadata_events(append)
+            .try_for_each(|(stream, _)| self.authorize_change(verb, store, stream));
+        let entries = metadata_events(append)
+            .map(|(stream, data)| (store, alter_detail(stream, limits_in(data))));
+        Call::for_objects(&self.caller, verb, entries).ensure(checked).map(Some)
+    }
+
+    fn authorize_change(&self, verb: Verb, store: &str, stream: &str) -> Result<(), Error> {
+        let caller = &self.caller;
+        if stream.starts_with(SNAPSHOT_PREFIX)
+            && !caller.client.allowed(Right::Alter, Kind::Topic, store)
+        {
+            return caller.authorize_for(verb, Right::Write, Kind::Topic, store);
+        }
+        caller.authorize_verb(verb, store)
+    }
+
     async fn poll_while_permitted(&self, store: &str, poll: Poll) -> Result<Polled, Error> {
         self.caller.authorize_verb(Verb::PollEvents, store)?;
         let permits = |client: &Client| client.allowed(Right::Read, Kind::Topic, store);
@@ -159,6 +225,12 @@ impl Session {
             self.services.log.count_fetched(store, events.len() as u64, bytes);
         }
     }
+}
+
+/// Returns the described stream and the data of each event that goes to a metadata stream.
+fn metadata_events(append: &Append) -> impl Iterator<Item = (&str, &[u8])> {
+    let events = append.events.iter();
+    events.filter_map(|event| Some((event.stream.strip_prefix(METADATA_PREFIX)?, &event.data[..])))
 }
 
 /// Returns the size of an event in its topic's traffic counters.

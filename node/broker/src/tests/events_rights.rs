@@ -19,6 +19,13 @@ fn append(expected: Expected) -> Append {
     Append { events, conditions, ..Append::default() }
 }
 
+fn set_metadata(stream: &str) -> Append {
+    let (stream, event_type) = (format!("$${stream}"), "$metadata".to_owned());
+    let data = r#"{"$maxAge":2,"$tb":3,"owner":"ann"}"#.into();
+    let events = vec![NewEvent { stream, event_type, data, ..NewEvent::default() }];
+    Append { events, allows_reserved: true, ..Append::default() }
+}
+
 fn poll(start: u64) -> Poll {
     Poll { start: Some(start), wait: Duration::from_secs(5), ..Poll::default() }
 }
@@ -55,13 +62,47 @@ async fn reads(session: &Session) -> [bool; 4] {
 
 #[tokio::test(start_paused = true)]
 async fn each_call_needs_only_its_own_right_on_the_default_store() {
-    for (right, may_write) in [("write", true), ("read", false)] {
+    for right in ["write", "alter", "read"] {
+        let (may_write, may_alter) = (right == "write", right == "alter");
         let node = node().await;
         let ann = ann(&node, &[&format!("allow {right} topic _events")]).await;
-        assert_eq!(Box::pin(writes(&ann)).await, [may_write; 4]);
-        assert_eq!(Box::pin(reads(&ann)).await, [!may_write; 4]);
+        assert_eq!(Box::pin(writes(&ann)).await, [may_write, may_write, may_alter, may_alter]);
+        assert_eq!(Box::pin(reads(&ann)).await, [right == "read"; 4]);
         assert!(!is_permitted(ann.create_event_store("").await));
         assert_eq!(ann.event_store_leader("").await, Ok(Some(ann.node())));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_or_alter_suffices_to_change_a_snapshot_stream() {
+    for (right, expected) in [("write", true), ("alter", true), ("read", false)] {
+        let node = node().await;
+        let ann = ann(&node, &[&format!("allow {right} topic _events")]).await;
+        let changes = LimitChanges { count_max: Some(1), ..LimitChanges::default() };
+        assert_eq!(is_permitted(ann.alter_stream("", "snapshot-s", changes).await), expected);
+        let deleted = ann.delete_stream("", "snapshot-s", Expected::Any, false).await;
+        assert_eq!(is_permitted(deleted), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_append_to_a_metadata_stream_needs_alter_and_is_denied_alone() {
+    let rules = ["allow write topic _events", "allow alter topic _events"];
+    for (rules, may_alter) in [(&rules[..1], false), (&rules[..], true)] {
+        let node = node().await;
+        let ann = ann(&node, rules).await;
+        let mut mixed = set_metadata("snapshot-t");
+        mixed.events.extend(set_metadata("t").events);
+        let appends =
+            vec![set_metadata("s"), append(Expected::Any), mixed, set_metadata("snapshot-s")];
+        let results = ann.append_events("", appends).await.unwrap();
+        let permitted: Vec<bool> = results.into_iter().map(is_permitted).collect();
+        assert_eq!(permitted, [may_alter, true, may_alter, true]);
+        let row = node.session.describe_stream("", "s").await.unwrap();
+        assert_eq!(row.age_ms_max, if may_alter { 2_000 } else { 0 });
+        let write = UnitWrite::Append { store: String::new(), append: set_metadata("s") };
+        let unit = Unit { writes: vec![write], ..Unit::default() };
+        assert_eq!(Box::pin(ann.commit_unit(unit)).await.unwrap_err().kind, Kind::Denied);
     }
 }
 
@@ -114,9 +155,14 @@ async fn a_change_of_a_stream_is_audited_with_its_name_and_outcome() {
     session.alter_stream("", "s", changes).await.unwrap();
     let refused = session.delete_stream("", "s", Expected::Revision(7), true).await;
     assert!(matches!(refused, Ok(AppendOutcome::Conflict(_))), "{refused:?}");
+    session.append_events("", vec![append(Expected::Any), set_metadata("t")]).await.unwrap();
     let expected = [
         r#"anonymous grpc alter_stream topic _events ok: stream="s" count_max=1"#,
         r#"anonymous grpc delete_stream topic _events conflict: stream="s" tombstone=true"#,
+        concat!(
+            "anonymous grpc alter_stream topic _events ok: ",
+            r#"stream="t" age_ms_max=2000 truncate_before=3"#,
+        ),
     ];
     assert_eq!(file.take(&node.broker), expected);
 }

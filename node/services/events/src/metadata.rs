@@ -75,6 +75,18 @@ impl Metadata {
     }
 }
 
+/// Returns the limits that the data of a metadata event sets; none if it is invalid.
+#[must_use]
+pub fn limits_in(data: &[u8]) -> LimitChanges {
+    let metadata = Metadata::parse(data).unwrap_or_default();
+    let get = |name| Some(metadata.get(name)).filter(|value| *value > 0);
+    LimitChanges {
+        count_max: get(COUNT_MAX),
+        age_ms_max: get(AGE_SECONDS_MAX).map(|seconds| seconds.saturating_mul(1_000)),
+        truncate_before: get(TRUNCATE_BEFORE),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -73,6 +73,10 @@ impl Session {
                 caller.authorize_verb(Verb::CommitOffsets, group)?;
                 offsets.iter().try_for_each(|it| caller.authorize_verb(Verb::Fetch, &it.0.topic))
             }
+            // Only `append_events` authorizes and audits changes of a stream's metadata.
+            UnitWrite::Append { append, .. } if append.allows_reserved => {
+                Err(self.denied(format_args!("append to reserved streams in a unit of work")))
+            }
             UnitWrite::Append { store, .. } => {
                 caller.authorize_verb(Verb::AppendEvents, kontiki_events::store_name(store))
             }

@@ -32,7 +32,7 @@ pub(super) async fn serve(
     }
 }
 
-/// Asks with an append without events, which needs the same right as the deletion.
+/// Asks with an append without events, so that a deletion does not need the right to read.
 async fn never_existed(session: &Session, store: &str, stream: &str) -> Result<bool, Status> {
     let conditions = vec![(stream.to_owned(), Expected::Count(0))];
     let check = Append { conditions, ..Append::default() };
