@@ -3,12 +3,14 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use kontiki_events::event::Event;
+use kontiki_events::event::{Event, type_of};
 use kontiki_queues::{ID_BYTES_MAX, NewMessage, QueueSettings};
 use kontiki_records::{Header, Record};
 use sha2::{Digest as _, Sha256};
 
-const TOPIC: &str = "kontiki.source.topic";
+/// The header that marks a message as copied by a feed.
+pub const SOURCE_TOPIC_HEADER: &str = "kontiki.source.topic";
+const TOPIC: &str = SOURCE_TOPIC_HEADER;
 const PARTITION: &str = "kontiki.source.partition";
 const OFFSET: &str = "kontiki.source.offset";
 const TIMESTAMP: &str = "kontiki.source.timestamp";
@@ -99,15 +101,62 @@ fn group(key: &[u8]) -> String {
 /// does not come from a feed.
 #[must_use]
 pub fn event_of(key: Option<&[u8]>, body: Bytes, headers: &[Header]) -> Event {
-    let text = |name: &str| {
-        let header = headers.iter().rfind(|header| header.name == name.as_bytes())?;
-        std::str::from_utf8(header.value.as_deref()?).ok()
-    };
+    let text = |name: &str| header_text(headers, name);
     let offset = text(OFFSET).and_then(|text| text.parse::<u64>().ok());
     let position = offset.map_or(0, |offset| offset.saturating_add(1));
     let time_ms = text(TIMESTAMP).and_then(|text| text.parse().ok()).unwrap_or(0);
     let parts = headers.iter().map(|header| (header.name.clone(), header.value.clone()));
     Event { position, time_ms, ..Event::from_parts(key, Some(body), parts) }
+}
+
+fn header_text<'a>(headers: &'a [Header], name: &str) -> Option<&'a str> {
+    let header = headers.iter().rfind(|header| header.name == name.as_bytes())?;
+    std::str::from_utf8(header.value.as_deref()?).ok()
+}
+
+/// The source of a copied message, for protocols that hide reserved headers.
+#[derive(Debug, Default)]
+pub struct Origin {
+    /// The event without its data, if the record is one.
+    pub event: Option<Event>,
+    /// Headers to deliver, the most useful first. Their names are not reserved, so a consumer can
+    /// publish them again.
+    pub headers: Vec<(&'static str, String)>,
+}
+
+impl Origin {
+    /// Returns the origin of a message, which is empty unless a feed has copied it.
+    #[must_use]
+    pub fn of(key: Option<&[u8]>, stored: &[Header]) -> Self {
+        if header_text(stored, TOPIC).is_none() {
+            return Self::default();
+        }
+        let parts = stored.iter().map(|header| (&header.name[..], header.value.as_deref()));
+        let event = (!type_of(parts).is_empty()).then(|| event_of(key, Bytes::new(), stored));
+        let mut headers = Vec::new();
+        if let Some(Event { content, revision, position, .. }) = &event {
+            headers.extend([
+                ("kontiki-event-type", content.event_type.clone()),
+                ("kontiki-event-stream", content.stream.clone()),
+                ("kontiki-event-id", content.id.clone()),
+                ("kontiki-event-revision", revision.to_string()),
+                ("kontiki-event-content-type", content.content_type.clone()),
+            ]);
+            // After a second copy, the offset is not the one in the store.
+            if header_text(stored, EARLIER_TOPIC).is_none() {
+                headers.push(("kontiki-event-position", position.to_string()));
+            }
+        }
+        for (name, source) in [
+            ("kontiki-source-topic", TOPIC),
+            ("kontiki-source-partition", PARTITION),
+            ("kontiki-source-offset", OFFSET),
+        ] {
+            headers.extend(header_text(stored, source).map(|value| (name, value.to_owned())));
+        }
+        headers.retain(|(_, value)| !value.is_empty());
+        Self { event, headers }
+    }
 }
 
 #[cfg(test)]
@@ -135,6 +184,23 @@ mod tests {
         let event = event_of(message.key.as_deref(), message.body, &message.headers);
         assert_eq!((event.position, event.time_ms, event.revision), (42, 1_234, 3));
         assert_eq!(event.content, Event::from_record(record).content);
+    }
+
+    #[test]
+    fn the_origin_has_a_position_only_for_an_event_copied_from_its_store() {
+        let copy = |topic: &str, headers: &[Header]| {
+            let original = record(Some(b"order-1"), headers);
+            Converter::new(topic, 0).message(41, &original, &QueueSettings::default()).headers
+        };
+        let position = |stored: &[Header]| {
+            let mut headers = Origin::of(Some(b"order-1"), stored).headers.into_iter();
+            headers.find(|(name, _)| *name == "kontiki-event-position").map(|(_, value)| value)
+        };
+        let event = [Header::new("kontiki.event.type", "Shipped")];
+        assert_eq!(position(&copy("store", &event)).as_deref(), Some("42"));
+        assert_eq!(position(&copy("dead", &copy("store", &event))), None);
+        assert_eq!(position(&copy("plain", &[])), None);
+        assert!(Origin::of(None, &event).headers.is_empty());
     }
 
     #[test]

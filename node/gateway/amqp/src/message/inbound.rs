@@ -97,6 +97,11 @@ fn table(
         match (name, value.string()) {
             ("BCC", _) => *bcc = keys(name, value)?,
             (KEY, Some(key)) => message.key = Some(encoded.slice_ref(key)),
+            // Some clients return a received key that is not UTF-8 as a byte array, whose content
+            // follows its type and length.
+            (KEY, None) if value.0.starts_with(b"x") => {
+                message.key = value.0.get(5..).map(|key| encoded.slice_ref(key));
+            }
             (GROUP, Some(group)) => message.group = text(group),
             (DEDUPLICATION_ID, Some(id)) => message.deduplication_id = text(id),
             _ if name.starts_with(RESERVED_PREFIX) => {

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use amq_protocol::types::AMQPValue;
 use bytes::Bytes;
+use kontiki_broker::feeds::{Origin, SOURCE_TOPIC_HEADER};
 use kontiki_broker::options::bounds::RESERVED_PREFIX;
 use kontiki_broker::queues::Message;
 use kontiki_broker::requests;
@@ -15,8 +16,8 @@ use super::{GROUP, KEY, PROPERTY_HEADERS, deaths, header_text, reply_name};
 use crate::topology;
 use crate::wire::fields::{self, put_entry, put_short, put_sized};
 use crate::wire::properties::{
-    self, CORRELATION_ID, DELIVERY_MODE, EXPIRATION, HEADERS, PRIORITY, Properties, REPLY_TO,
-    TIMESTAMP,
+    self, CONTENT_TYPE, CORRELATION_ID, DELIVERY_MODE, EXPIRATION, HEADERS, MESSAGE_ID, PRIORITY,
+    Properties, REPLY_TO, TIMESTAMP, TYPE,
 };
 
 /// A message to deliver: a queue message, a stream record or a direct reply.
@@ -52,6 +53,8 @@ pub(crate) struct MessageView<'a> {
     requester: Option<&'a str>,
     is_dead_letter: bool,
     has_cc: bool,
+    /// Whether a feed has copied the message from a topic.
+    is_copied: bool,
 }
 
 impl OutboundMessage {
@@ -64,6 +67,7 @@ impl OutboundMessage {
             requester: None,
             is_dead_letter: false,
             has_cc: false,
+            is_copied: false,
         };
         for header in self.headers.iter().filter(|header| is_reserved(header)) {
             let value = header.value.as_deref();
@@ -74,6 +78,7 @@ impl OutboundMessage {
                 "kontiki.cc" => view.has_cc = true,
                 "kontiki.dlq.source" => view.is_dead_letter = true,
                 "kontiki.priority" => view.texts[PRIORITY] = view.texts[PRIORITY].or(value),
+                SOURCE_TOPIC_HEADER => view.is_copied = true,
                 requests::REPLY_TO => view.requester = text(),
                 requests::CORRELATION_ID => view.texts[CORRELATION_ID] = value,
                 name => {
@@ -93,7 +98,9 @@ fn is_reserved(header: &Header) -> bool {
 
 impl MessageView<'_> {
     pub(crate) fn write_properties(&self, out: &mut Vec<u8>) {
-        let table = self.table();
+        let OutboundMessage { key, headers, .. } = self.message;
+        let origin = self.is_copied.then(|| Origin::of(key.as_deref(), headers));
+        let table = self.table(origin.as_ref());
         let (mode, priority) = (self.number::<u8>(DELIVERY_MODE), self.number::<u8>(PRIORITY));
         let timestamp = self.number(TIMESTAMP).map(u64::to_be_bytes);
         let requester = self.requester.map(reply_name);
@@ -104,6 +111,11 @@ impl MessageView<'_> {
         all[TIMESTAMP] = timestamp.as_ref().map(|bytes| &bytes[..]);
         all[REPLY_TO] = all[REPLY_TO].or(requester.as_deref().map(str::as_bytes));
         all[EXPIRATION] = all[EXPIRATION].filter(|_| !self.is_dead_letter);
+        if let Some(event) = origin.as_ref().and_then(|origin| origin.event.as_ref()) {
+            all[TYPE] = Some(event.content.event_type.as_bytes());
+            all[MESSAGE_ID] = Some(event.content.id.as_bytes());
+            all[CONTENT_TYPE] = Some(event.content.content_type.as_bytes());
+        }
         properties::write(&all, out);
     }
 
@@ -113,7 +125,7 @@ impl MessageView<'_> {
 
     /// Returns the AMQP headers that the broker adds on delivery, such as `x-death`. They replace
     /// the message's own headers of the same name.
-    fn broker_headers(&self) -> Vec<(&'static str, AMQPValue)> {
+    fn broker_headers(&self, origin: Option<&Origin>) -> Vec<(&'static str, AMQPValue)> {
         let OutboundMessage { key, headers, counters, .. } = self.message;
         let mut added = Vec::new();
         if self.is_dead_letter {
@@ -121,17 +133,20 @@ impl MessageView<'_> {
         }
         added.extend(counters.iter().flatten().map(|&(name, count)| (name, count.into())));
         added.extend(key.as_deref().map(|key| (KEY, AMQPValue::LongString(key.into()))));
+        for (name, value) in origin.into_iter().flat_map(|origin| &origin.headers) {
+            added.push((*name, AMQPValue::LongString(value.as_bytes().into())));
+        }
         added
     }
 
-    fn table(&self) -> Vec<u8> {
+    fn table(&self, origin: Option<&Origin>) -> Vec<u8> {
         let types = self.texts[HEADERS].filter(|types| fields::check(b'F', types, 1).is_ok());
         // Headers are stored as text, with their original AMQP types kept separately. A header that
         // was modified since is delivered as a string.
         let typed: BTreeMap<_, _> = fields::entries(types.unwrap_or_default())
             .map(|(name, value)| ((name.as_bytes(), header_text(&value.decode())), value))
             .collect();
-        let added = self.broker_headers();
+        let added = self.broker_headers(origin);
         let mut table = Vec::new();
         for header in &self.message.headers {
             let Header { name, value } = header;

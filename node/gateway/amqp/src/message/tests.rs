@@ -73,6 +73,45 @@ fn text_form_of_headers_is_stable() {
 }
 
 #[test]
+fn a_copied_event_has_its_fields_and_can_be_published_again() {
+    let stored = [
+        ("kontiki.event.type", "Paid"),
+        ("kontiki.event.id", "e1"),
+        ("kontiki.event.revision", "3"),
+        ("kontiki.source.topic", "store"),
+        ("kontiki.source.partition", "0"),
+        ("kontiki.source.offset", "41"),
+    ];
+    let headers = stored.map(|(name, value)| Header::new(name, value)).to_vec();
+    let key = Some(Bytes::from_static(b"order-1"));
+    let mut encoded = Vec::new();
+    let message = OutboundMessage { key, headers, ..OutboundMessage::default() };
+    message.view().write_properties(&mut encoded);
+    let expected = [
+        ("kontiki.amqp.content-type", "application/json"),
+        ("kontiki-event-type", "Paid"),
+        ("kontiki-event-stream", "order-1"),
+        ("kontiki-event-id", "e1"),
+        ("kontiki-event-revision", "3"),
+        ("kontiki-event-content-type", "application/json"),
+        ("kontiki-event-position", "42"),
+        ("kontiki-source-topic", "store"),
+        ("kontiki-source-partition", "0"),
+        ("kontiki-source-offset", "41"),
+        ("kontiki.amqp.message-id", "e1"),
+        ("kontiki.amqp.type", "Paid"),
+    ];
+    assert_eq!(store(&encoded).unwrap(), expected.map(|(name, value)| Header::new(name, value)));
+}
+
+#[test]
+fn a_key_can_be_a_byte_array() {
+    let encoded = Bytes::from_static(b"\x20\0\0\0\0\x12\x0bkontiki.keyx\0\0\0\x01\xff");
+    let converted = convert("", &encoded, Bytes::new(), &PublisherInfo::default());
+    assert_eq!(converted.unwrap().message.key, Some(Bytes::from_static(b"\xff")));
+}
+
+#[test]
 fn modified_header_or_corrupt_types_yield_a_string() {
     for types in [&b"\x01nb\x07"[..], b"\x01nF\xff"] {
         let headers = vec![Header::new("n", "8"), Header::new("kontiki.amqp.types", types)];

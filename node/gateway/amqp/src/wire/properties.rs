@@ -7,13 +7,16 @@ use crate::topology::AmqpError;
 use crate::wire::fields::{Cursor, malformed, put_short, put_sized};
 
 pub(crate) const COUNT: usize = 14;
+pub(crate) const CONTENT_TYPE: usize = 0;
 pub(crate) const HEADERS: usize = 2;
 pub(crate) const DELIVERY_MODE: usize = 3;
 pub(crate) const PRIORITY: usize = 4;
 pub(crate) const CORRELATION_ID: usize = 5;
 pub(crate) const REPLY_TO: usize = 6;
 pub(crate) const EXPIRATION: usize = 7;
+pub(crate) const MESSAGE_ID: usize = 8;
 pub(crate) const TIMESTAMP: usize = 9;
+pub(crate) const TYPE: usize = 10;
 pub(crate) const USER_ID: usize = 11;
 
 /// The bytes of each property, without its length prefix.

@@ -18,6 +18,14 @@ pub(crate) const MEMBER: Member = Member::new("MessageAttributes", "MessageAttri
 /// Prefix of the header that stores an attribute's data type; the attribute's name follows it. If
 /// the stored type is empty, the header of that name is not an attribute.
 const TYPE_HEADER_PREFIX: &str = "kontiki.sqs.type.";
+/// The attribute that marks a body as base64.
+pub(crate) const ENCODING: &str = "kontiki.encoding";
+/// Stores [`ENCODING`] if a client sends a received message again, with its body still encoded.
+const ENCODING_HEADER: &str = "kontiki.sqs.encoding";
+/// The attribute that counts omitted headers.
+const DROPPED: &str = "kontiki.attributes-dropped";
+/// The reserved attributes that a receive adds. A client may send them back, beyond the limit.
+const ADDED: [&str; 2] = [ENCODING, DROPPED];
 const COUNT_MAX: usize = 10;
 const NAME_BYTES_MAX: usize = 256;
 
@@ -37,7 +45,9 @@ impl<'a> Attribute<'a> {
         let invalid = |problem: &str| {
             Fault::invalid(format!("Message (user) attribute '{}' {problem}.", truncated(name)))
         };
-        check_name(name).map_err(invalid)?;
+        if !ADDED.contains(&name) {
+            check_name(name).map_err(invalid)?;
+        }
         let data_type = input.text("DataType")?.unwrap_or_default();
         let base = data_type.split('.').next().unwrap_or_default();
         let is_valid =
@@ -87,7 +97,8 @@ impl<'a> Attributes<'a> {
     /// Parses and validates the attributes of a request.
     pub(crate) fn read(input: Input<'a>, member: Member) -> Result<Self, Fault> {
         let entries = input.map(member)?;
-        if entries.len() > COUNT_MAX {
+        let added = ADDED.into_iter().filter(|name| entries.contains_key(name));
+        if entries.len() > COUNT_MAX + added.count() {
             return Err(Fault::invalid(format!(
                 "Number of message attributes [{}] exceeds the allowed maximum [{COUNT_MAX}].",
                 entries.len()
@@ -130,9 +141,20 @@ impl<'a> Attributes<'a> {
             all.add(name, data_type, value);
         }
         if dropped > 0 {
-            all.add("kontiki.attributes-dropped", "Number", dropped.to_string());
+            all.add(DROPPED, "Number", dropped.to_string());
+        }
+        if headers.iter().any(|header| header.name == ENCODING_HEADER) {
+            all.add(ENCODING, "String", "base64");
         }
         all
+    }
+
+    /// Adds or replaces an attribute, unless that would exceed the count limit.
+    pub(crate) fn add_if_room(&mut self, name: &'a str, value: String) {
+        if self.0.len() < COUNT_MAX || self.0.contains_key(name) {
+            let is_text = as_xml_text(value.as_bytes()).is_some();
+            self.add(name, if is_text { "String" } else { "Binary" }, value);
+        }
     }
 
     pub(crate) fn add(&mut self, name: &'a str, data_type: &'a str, value: impl Into<Bytes>) {
@@ -160,6 +182,12 @@ impl<'a> Attributes<'a> {
     pub(crate) fn headers(&self) -> Vec<Header> {
         let mut headers = Vec::with_capacity(self.0.len());
         for (name, Attribute { data_type, value }) in &self.0 {
+            if *name == ENCODING && *value == "base64" {
+                headers.push(Header::new(ENCODING_HEADER, "base64"));
+            }
+            if ADDED.contains(name) {
+                continue;
+            }
             let value = Some(value.clone());
             headers.push(Header { name: Bytes::copy_from_slice(name.as_bytes()), value });
             if *data_type != "String" {

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kontiki_broker::Code;
+use kontiki_broker::feeds::Origin;
 use kontiki_broker::queues::{Action, Message, Receive, Settle};
 use md5::{Digest as _, Md5};
 
@@ -12,7 +13,7 @@ use super::{VISIBILITY_S_MAX, WAIT_S_MAX, attributes, offset, sequence_number};
 use crate::action::Sqs;
 use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::Fault;
-use crate::message::attributes::Attributes;
+use crate::message::attributes::{Attributes, ENCODING};
 use crate::message::handle::ReceiptHandle;
 use crate::message::{self, SENDER, header, notification, trace};
 use crate::wire::text::{as_xml_text, hex};
@@ -109,7 +110,7 @@ impl MessageWriter<'_> {
             ReceiptHandle { receipt, offset: offset(message_id), received_s: self.received_s };
         out.unescaped("ReceiptHandle", handle);
         let requested = || Attributes::from_headers(headers, |name| self.is_requested(name));
-        let (body, attributes): (Cow<'_, str>, _) = match as_xml_text(&message.body) {
+        let (body, mut attributes): (Cow<'_, str>, _) = match as_xml_text(&message.body) {
             Some(text) => match notification::body(headers, text) {
                 Some(notification) => (notification.into(), Attributes::default()),
                 None => (text.into(), requested()),
@@ -118,10 +119,15 @@ impl MessageWriter<'_> {
                 // Add the encoding attribute even if it was not requested: the client needs it to
                 // decode the body.
                 let mut attributes = requested();
-                attributes.add("kontiki.encoding", "String", "base64");
+                attributes.add(ENCODING, "String", "base64");
                 (BASE64_STANDARD.encode(&message.body).into(), attributes)
             }
         };
+        for (name, value) in Origin::of(message.key.as_deref(), headers).headers {
+            if self.is_requested(name) {
+                attributes.add_if_room(name, value);
+            }
+        }
         out.unescaped("MD5OfBody", hex(Md5::digest(body.as_bytes())));
         out.text("Body", &body);
         if !self.system_names.is_empty() {

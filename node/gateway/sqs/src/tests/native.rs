@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_broker::events::event::NewEvent;
+use kontiki_broker::events::request::{Append, EventFilter};
+use kontiki_broker::feeds::NewFeed;
 use kontiki_broker::queues::{Create, Header, NewMessage, Receive, Send};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -9,6 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::node::{TestNode, post, wait_until};
 use crate::Options;
 use crate::call::TIMEOUT;
+use crate::message::attributes::Attributes;
 use crate::message::handle::ReceiptHandle;
 use crate::message::header;
 
@@ -52,6 +56,54 @@ async fn names_bodies_and_headers_that_sqs_forbids_are_still_received() {
     assert_eq!(attributes["kontiki.encoding"]["StringValue"], "base64");
     assert_eq!(attributes["raw"], json!({"DataType": "Binary", "BinaryValue": "/w=="}));
     assert_eq!(attributes["kontiki.attributes-dropped"]["StringValue"], "2");
+    let again = json!({"MessageBody": message["Body"], "MessageAttributes": attributes});
+    let sent = node.call("SendMessage", again).await.json();
+    assert_eq!(sent["MD5OfMessageAttributes"], message["MD5OfMessageAttributes"]);
+}
+
+#[tokio::test]
+async fn a_copied_event_has_its_fields_as_attributes_that_can_be_sent_again() {
+    let node = TestNode::start(Options::default()).await;
+    let session = node.session();
+    let (stream, id, event_type) = ("order-1".to_owned(), "e1".to_owned(), "Paid".to_owned());
+    let event = NewEvent { stream, id, event_type, data: vec![255].into(), ..NewEvent::default() };
+    let append = Append { events: vec![event], ..Append::default() };
+    Box::pin(session.append_events("", vec![append])).await.unwrap().remove(0).unwrap();
+    let (name, topic, queue) = ("feed".to_owned(), "_events".to_owned(), "jobs".to_owned());
+    let (events, label) = (EventFilter::default(), String::new());
+    let feed = NewFeed { name, topic, queue, start_offset: 0, events, label };
+    Box::pin(session.create_topic_feed(feed)).await.unwrap();
+    let receive = json!({"WaitTimeSeconds": 20, "MessageAttributeNames": ["All"]});
+    let first = node.call("ReceiveMessage", receive.clone()).await.json()["Messages"][0].clone();
+    let attributes = &first["MessageAttributes"];
+    assert_eq!(attributes.as_object().unwrap().len(), 10);
+    for (name, value) in [
+        ("kontiki-event-type", "Paid"),
+        ("kontiki-event-stream", "order-1"),
+        ("kontiki-event-id", "e1"),
+        ("kontiki-event-revision", "0"),
+        ("kontiki-event-position", "1"),
+        ("kontiki-source-topic", "_events"),
+        ("kontiki.encoding", "base64"),
+    ] {
+        assert_eq!(attributes[name]["StringValue"], value, "{name}");
+    }
+    let again = json!({"MessageBody": first["Body"], "MessageAttributes": attributes});
+    let sent = node.call("SendMessage", again).await.json();
+    assert_eq!(sent["MD5OfMessageAttributes"], first["MD5OfMessageAttributes"]);
+    let second = &node.call("ReceiveMessage", receive).await.json()["Messages"][0];
+    assert_ne!(second["MessageId"], first["MessageId"]);
+    assert_eq!((&second["Body"], &second["MessageAttributes"]), (&first["Body"], attributes));
+}
+
+#[test]
+fn the_attributes_of_a_feed_do_not_displace_those_of_the_record() {
+    let headers: Vec<_> = (0..9).map(|number| Header::new(format!("h{number}"), "1")).collect();
+    let mut attributes = Attributes::from_headers(&headers, |_| true);
+    attributes.add_if_room("first", "1".to_owned());
+    attributes.add_if_room("second", "2".to_owned());
+    assert_eq!(attributes.0.len(), 10);
+    assert!(attributes.0.contains_key("first") && !attributes.0.contains_key("second"));
 }
 
 #[tokio::test]
