@@ -15,7 +15,7 @@ use kontiki_proto::v1::events_server::Events;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-pub(crate) use self::wire::{append_from_wire, appended_to_wire};
+pub(crate) use self::wire::{append_from_wire, appended_to_wire, filter_from_wire};
 use super::Service;
 use super::deadline::Deadline;
 

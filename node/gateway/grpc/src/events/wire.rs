@@ -71,7 +71,7 @@ pub(super) fn selection_from_wire(
     (store, source, filter.map(filter_from_wire).unwrap_or_default())
 }
 
-fn filter_from_wire(wire: v1::EventFilter) -> EventFilter {
+pub(crate) fn filter_from_wire(wire: v1::EventFilter) -> EventFilter {
     let text = |wire: Option<v1::TextMatch>| {
         let v1::TextMatch { values, prefixes, regex, .. } = wire.unwrap_or_default();
         TextMatch { values, prefixes, regex }

@@ -1,7 +1,7 @@
 //! `kontiki.v1.Feeds`.
 
 use kontiki_broker::Error;
-use kontiki_broker::feeds::{CreateFeed, EventFilter, FeedPartition, TextMatch};
+use kontiki_broker::feeds::{CreateFeed, FeedPartition};
 use kontiki_proto::v1;
 use kontiki_proto::v1::feeds_server::Feeds;
 use tonic::{Request, Response};
@@ -9,6 +9,7 @@ use tonic::{Request, Response};
 use super::RpcResult;
 use super::admin::subscription_from_wire;
 use crate::deadline::Deadline;
+use crate::events::filter_from_wire;
 use crate::{Service, fields};
 
 #[tonic::async_trait]
@@ -45,17 +46,11 @@ impl Feeds for Service {
 fn feed_from_wire(request: v1::CreateFeedRequest) -> Result<CreateFeed, Error> {
     let subscription = subscription_from_wire(request.subscription.unwrap_or_default())?;
     fields::non_empty("queue", &request.queue)?;
-    let text = |wire: Option<v1::TextMatch>| {
-        let v1::TextMatch { values, prefixes, regex, .. } = wire.unwrap_or_default();
-        TextMatch { values, prefixes, regex }
-    };
-    let v1::EventFilter { stream, r#type, include_system, .. } = request.events.unwrap_or_default();
-    let events = EventFilter { stream: text(stream), event_type: text(r#type), include_system };
     Ok(CreateFeed {
         subscription,
         queue: request.queue,
         start_offset: request.start_offset,
-        events,
+        events: request.events.map(filter_from_wire).unwrap_or_default(),
     })
 }
 
