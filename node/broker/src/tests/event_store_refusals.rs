@@ -72,7 +72,7 @@ async fn messages_cannot_be_routed_to_a_store() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_ordinary_topic_takes_the_name_of_the_default_store() {
+async fn an_ordinary_topic_may_have_the_name_of_the_default_store() {
     let node = node().await;
     let plain = NewTopic {
         topic: "_events".to_owned(),
@@ -82,9 +82,8 @@ async fn no_ordinary_topic_takes_the_name_of_the_default_store() {
         if_not_exists: false,
         queue: None,
     };
-    let error = node.session.create_topic(plain.clone()).await.unwrap_err();
-    assert!(error.detail.contains("reserved for the default event store"), "{error}");
-    let settings = [("event_store".to_owned(), "true".to_owned())].into();
-    node.session.create_topic(NewTopic { settings, ..plain }).await.unwrap();
-    assert_eq!(node.state("_events", 0).unwrap().settings.retention_ms, -1);
+    node.session.create_topic(plain).await.unwrap();
+    let error = node.session.describe_stream("", "s").await.unwrap_err();
+    assert_eq!(error.code, Code::NOT_AN_EVENT_STORE);
+    assert!(error.detail.contains("delete it and run `kontiki event create-store`"), "{error}");
 }

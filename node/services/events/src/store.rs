@@ -88,7 +88,10 @@ fn find(catalog: &Catalog, name: &str) -> Result<Store, Error> {
     let settings = topic.settings();
     let Some(at) = topic.partitions.first().filter(|_| settings.event_store) else {
         let kind = if topic.queue.is_some() { "a queue" } else { "an ordinary topic" };
-        let detail = format!("{name:?} is {kind}, not an event store: use another store name");
+        let detail = format!(
+            "{name:?} is {kind}, not an event store: use another store name or, if its data is not \
+             needed, delete it and run `kontiki event create-store`"
+        );
         return Err(Error::new(Kind::Invalid, Code::NOT_AN_EVENT_STORE, detail));
     };
     let location =

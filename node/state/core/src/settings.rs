@@ -23,7 +23,7 @@ use crate::rejection::Rejection;
 /// The value that disables a limit, in settings that allow it.
 pub const UNLIMITED: i64 = -1;
 
-/// The name of the default event store. No new ordinary topic may have it.
+/// The name of the default event store.
 pub const DEFAULT_EVENT_STORE: &str = "_events";
 
 /// The effective settings of a topic and its partitions.

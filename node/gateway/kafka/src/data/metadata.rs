@@ -14,10 +14,9 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{ApiKey, BrokerId, MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::access::Kind as ResourceKind;
-use kontiki_broker::events::DEFAULT_STORE;
 use kontiki_broker::metadata::{self, NodeInfo, PartitionInfo, TopicInfo, TopicSelector};
 use kontiki_broker::topics::NewTopic;
-use kontiki_broker::{Error, FeatureLevel, Kind, Session};
+use kontiki_broker::{Error, Kind, Session};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -113,21 +112,6 @@ async fn load_metadata(
     Ok((found, unknown))
 }
 
-/// Returns the request that auto-creates a topic. A consumer may subscribe to the default event
-/// store before its first append.
-fn new_topic(call: &RequestContext, name: &str) -> NewTopic {
-    let is_store = name == DEFAULT_STORE && call.session.has_feature_level(FeatureLevel::EVENTS);
-    let setting = is_store.then(|| ("event_store".to_owned(), "true".to_owned()));
-    NewTopic {
-        topic: name.to_owned(),
-        partitions: if is_store { 1 } else { call.options.partitions },
-        settings: setting.into_iter().collect(),
-        validate_only: false,
-        if_not_exists: true,
-        queue: None,
-    }
-}
-
 /// Creates the missing topics and waits briefly for their leaders.
 async fn auto_create(call: &RequestContext, found: &mut metadata::Metadata) {
     let missing = |topic: &&TopicInfo| {
@@ -139,7 +123,15 @@ async fn auto_create(call: &RequestContext, found: &mut metadata::Metadata) {
         return;
     }
     let created = stream::iter(names).map(|name| async move {
-        let outcome = call.session.create_topic(new_topic(call, &name)).await;
+        let create = NewTopic {
+            topic: name.clone(),
+            partitions: call.options.partitions,
+            settings: BTreeMap::new(),
+            validate_only: false,
+            if_not_exists: true,
+            queue: None,
+        };
+        let outcome = call.session.create_topic(create).await;
         (name, outcome.err())
     });
     let created: BTreeMap<String, Option<Error>> =

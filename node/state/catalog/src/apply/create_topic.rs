@@ -10,7 +10,7 @@ use kontiki_storage::id::{Offset, PartitionId, ShardId, TopicId};
 use crate::command::CreateTopic;
 use crate::era::EraStarts;
 use crate::rejection::{Rejection, StoreOperation};
-use crate::settings::{DEFAULT_EVENT_STORE, Overrides};
+use crate::settings::Overrides;
 use crate::stamp::Stamp;
 use crate::{
     Catalog, FeatureLevel, PartitionPlacement, Reply, Topic, TopicState, validate_name,
@@ -48,7 +48,9 @@ pub(super) fn create(
         return Err(Rejection::TopicNameCollision { name, other });
     }
     check_overrides(&create.overrides, create.queue.is_some(), level)?;
-    check_event_store(create, level)?;
+    if create.overrides.effective().event_store && create.partitions > 1 {
+        return Err(Rejection::IsAnEventStore(StoreOperation::AddPartitions));
+    }
     if create.partitions == 0 {
         return Err(Rejection::invalid("partitions", 0, "at least 1"));
     }
@@ -83,24 +85,6 @@ pub(super) fn create(
     super::suspend::resume_all(catalog, &topic, batch);
     catalog.put_topic(topic, batch);
     Ok(reply)
-}
-
-/// Checks that a new event store has one partition, and that no ordinary topic takes the name of
-/// the default store.
-fn check_event_store(create: &CreateTopic, level: FeatureLevel) -> Result<(), Rejection> {
-    if create.overrides.effective().event_store {
-        if create.partitions > 1 {
-            return Err(Rejection::IsAnEventStore(StoreOperation::AddPartitions));
-        }
-    } else if create.name == DEFAULT_EVENT_STORE
-        && create.queue.is_none()
-        && level >= FeatureLevel::EVENTS
-    {
-        let expected = "another name, or the setting event_store=true: this name is reserved for \
-                        the default event store";
-        return Err(Rejection::invalid("the topic name", DEFAULT_EVENT_STORE, expected));
-    }
-    Ok(())
 }
 
 /// Checks the topic settings of a topic or queue against their bounds and the feature level.
