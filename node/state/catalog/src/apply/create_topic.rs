@@ -144,6 +144,13 @@ pub(super) fn add_partitions(
         if existing.settings().event_store {
             return Err(Rejection::IsAnEventStore(StoreOperation::AddPartitions));
         }
+        if existing.settings().lookups {
+            let expected = format!(
+                "{first} while lookups is true, because existing keys would no longer be found: \
+                 copy the records to a new topic with more partitions"
+            );
+            return Err(Rejection::invalid("partitions", total, &expected));
+        }
         check_partitions(catalog, total, more)?;
     }
     if validate_only {
