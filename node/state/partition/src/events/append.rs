@@ -1,5 +1,7 @@
 //! Stores a batch of events and its index rows. It reads no row: the proposer has computed them.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::id::{Offset, PartitionId};
@@ -15,6 +17,9 @@ use crate::{Append, BatchAppendReply, Partitions};
 
 /// Cleanups are scheduled at multiples of this, so that a busy stream has few pending ones.
 pub const CLEANUP_INTERVAL_MS: u64 = 10_000;
+
+/// Appends schedule at most about twice this many pending cleanups for a stream's age limit.
+const AGE_STEPS: u64 = 16;
 
 /// The arguments of [`Command::AppendEvents`](crate::Command::AppendEvents).
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -125,12 +130,19 @@ pub fn perform(
     let reply = append::perform(machine, context.reborrow(), &command.append, valid);
     machine.row_mut(partition).event_token = Some(command.token);
     machine.put(partition, context.batch);
-    for StreamUpdate { name, row, is_altered } in &command.streams {
+    // A truncation can lie ahead of a stream's end, and then hides new events.
+    let is_truncated =
+        |it: &&EventEntry| it.revision < command.streams[it.stream].row.truncate_before;
+    let truncated: BTreeSet<usize> =
+        command.events.iter().filter(is_truncated).map(|it| it.stream).collect();
+    for (number, StreamUpdate { name, row, is_altered }) in command.streams.iter().enumerate() {
         context.batch.put(Family::State, keys.stream(name), rows::encode(row));
         context.effects.push(Effect::StreamChanged { watch_id: watch_id(partition, name) });
-        let is_due = *is_altered || (row.count_max != 0 && row.count > row.count_max);
+        let is_due = *is_altered
+            || truncated.contains(&number)
+            || (row.count_max != 0 && row.count > row.count_max);
         let now_ms = context.stamp.time_ms;
-        for due_ms in is_due.then_some(now_ms).into_iter().chain(row.expiry_ms(time_ms)) {
+        for due_ms in is_due.then_some(now_ms).into_iter().chain(age_check_ms(row, time_ms)) {
             let row_key = keys.cleanup(cleanup_time(due_ms.max(now_ms)), name);
             context.batch.put(Family::State, row_key, Bytes::new());
         }
@@ -140,6 +152,13 @@ pub fn perform(
         put_event(context.batch, keys, (stream, event), EventRow { offset, time_ms });
     }
     reply
+}
+
+/// Returns the expiry of an event, rounded down in proportion to its stream's age limit, so that
+/// many appends share a cleanup row. An early cleanup schedules the exact time of the oldest event.
+fn age_check_ms(row: &StreamRow, time_ms: i64) -> Option<i64> {
+    let step_ms = row.age_ms_max / AGE_STEPS / CLEANUP_INTERVAL_MS * CLEANUP_INTERVAL_MS;
+    row.expiry_ms(time_ms).map(|expiry_ms| expiry_ms - expiry_ms % step_ms.max(1).cast_signed())
 }
 
 /// Returns the first cleanup time after `time_ms`. A command therefore never writes a cleanup row

@@ -237,6 +237,18 @@ fn appends_schedule_a_cleanup_when_a_limit_hides_or_will_hide_an_event() {
 }
 
 #[test]
+fn an_append_below_a_truncation_schedules_a_cleanup() {
+    let mut store = Store::new();
+    store.alter("a", |row| row.truncate_before = 2);
+    // The second append crosses the truncation, and the third is above it.
+    for (time_ms, streams) in [(10_000, "ba"), (20_000, "aa"), (30_000, "a")] {
+        store.shard.stamp.time_ms = time_ms;
+        store.append(streams);
+    }
+    assert_eq!(store.cleanups(), ["a@10000", "a@20000", "a@30000"]);
+}
+
+#[test]
 fn deleting_the_partition_removes_its_index() {
     // The larger index is deleted as a range.
     for events in [2, 1_000] {

@@ -144,6 +144,22 @@ fn an_age_limit_schedules_the_oldest_remaining_event() {
 }
 
 #[test]
+fn appends_share_the_cleanup_rows_of_a_long_age_limit_and_none_is_removed_late() {
+    let mut store = Store::new();
+    store.alter("a", |row| row.age_ms_max = 16_000_000);
+    for _ in 0..50 {
+        store.shard.stamp.time_ms += 10_000;
+        store.append("a");
+    }
+    assert_eq!(store.cleanups(), ["a@10000", "a@16010000"]);
+    store.shard.stamp.time_ms = 16_010_000;
+    let mut early = removal(0, &[], &[]);
+    early.streams[0].finished_ms.push(16_010_000);
+    assert!(store.clean(early));
+    assert_eq!(store.cleanups(), ["a@16020000"], "the first event expires at 16,011,000");
+}
+
+#[test]
 fn the_last_record_stays_and_is_tried_less_often_in_an_idle_store() {
     let mut store = Store::new();
     store.alter("a", |row| row.age_ms_max = 1_000);
