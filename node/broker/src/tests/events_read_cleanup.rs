@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use kontiki_state::partition::events::CLEANUP_ROWS_MAX;
+
 use super::backups::back_up;
 use super::events_read::{
     STORE, alter, append, append_all, delete, empty_node, event, events, found, keep, pages,
@@ -76,6 +78,30 @@ async fn many_interleaved_streams_are_cleaned_in_several_commands() {
     assert_eq!(events(&node, stream("a")).await.len(), 900);
     alter(&node, "b", keep(0)).await;
     assert_eq!(found(&node, stream("b")).await, "b899");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_deletion_does_not_delay_a_later_one() {
+    let node = store_node().await;
+    for _ in 0..4 {
+        append_all(&node, vec![event("a"); 1_500]).await;
+    }
+    append(&node, "b b").await;
+    alter(&node, "a", keep(1)).await;
+    alter(&node, "b", keep(1)).await;
+    // The commands for `a` are full, except the last, so any other count includes the event of `b`.
+    let mut removed = 0;
+    for _ in 0..6_000 {
+        // Unlike a sleep, this returns while the cleanup is busy.
+        tokio::time::advance(Duration::from_millis(10)).await;
+        removed = usize::try_from(node.metric(REMOVED)).unwrap();
+        if !removed.is_multiple_of(CLEANUP_ROWS_MAX) {
+            break;
+        }
+    }
+    assert!(removed % CLEANUP_ROWS_MAX == 1 && removed < 6_000, "{removed}");
+    clean_up().await;
+    assert_eq!(found(&node, Read::default()).await, "a5999 b1");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,7 +1,9 @@
 //! Plans the commands that remove the hidden events of many streams.
 //!
 //! It takes the events in offset order across all streams, so that a batch is rewritten once for
-//! all of them. Its reads need no confirmed leadership: a command is verified when it is applied.
+//! all of them. A stream that fills much of a command then waits for the others, so that a large
+//! deletion does not delay later ones. The reads need no confirmed leadership: a command is
+//! verified when it is applied.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -24,6 +26,8 @@ use crate::event::Event;
 
 /// A command ends after batches of this many bytes.
 const COMMAND_BYTES_MAX: usize = 1 << 20;
+/// A stream's turn ends when it has at least one in this many of a command's events.
+const TURN_DIVISOR: usize = 16;
 /// The number of streams to look up between yields.
 const YIELD_STREAMS: usize = 64;
 
@@ -69,6 +73,8 @@ pub(super) struct Plan<'a> {
     streams: Vec<DueStream>,
     /// The offset of each stream's next hidden event.
     hidden: BinaryHeap<Reverse<(Offset, usize)>>,
+    /// The entries of the streams whose turn has ended. They return when `hidden` is empty.
+    waiting: Vec<Reverse<(Offset, usize)>>,
     /// The streams that have no further event to remove, but still have their cleanup rows.
     finished: Vec<usize>,
 }
@@ -106,7 +112,7 @@ impl<'a> Plan<'a> {
         let state = rows.read(|it| read::partition(it.view, it.keys.space, it.keys.partition));
         let log_end = state.await?.ok_or_else(interrupted)?.log_end_offset;
         let (streams, hidden, finished) = (Vec::new(), BinaryHeap::new(), Vec::new());
-        let mut plan = Self { rows, log_end, streams, hidden, finished };
+        let mut plan = Self { rows, log_end, streams, hidden, waiting: Vec::new(), finished };
         for (number, (name, due_ms)) in times.into_iter().enumerate() {
             let row = rows.read(|index| index.stream(&name)).await?;
             let next =
@@ -121,7 +127,7 @@ impl<'a> Plan<'a> {
     }
 
     pub(super) fn is_finished(&self) -> bool {
-        self.hidden.is_empty() && self.finished.is_empty()
+        self.hidden.is_empty() && self.waiting.is_empty() && self.finished.is_empty()
     }
 
     /// Looks up a stream's next event, and adds the stream to `hidden` or `finished`.
@@ -144,12 +150,16 @@ impl<'a> Plan<'a> {
         // Keep the payloads from being deleted on disk between reading a row and its payload.
         let _pin = self.rows.reading.node.payloads.pin();
         let mut command = PendingCommand::default();
+        if self.hidden.is_empty() {
+            self.hidden.extend(self.waiting.drain(..));
+        }
         while command.events < CLEANUP_ROWS_MAX && command.bytes < COMMAND_BYTES_MAX {
             let Some(&Reverse((offset, _))) = self.hidden.peek() else { break };
             let stored = self.rows.read(|index| index.batch(offset)).await?;
             self.rewrite(stored.ok_or_else(interrupted)?, &mut command).await?;
             tokio::task::yield_now().await;
         }
+        self.end_turns(&command);
         while command.streams.len() < CLEANUP_ROWS_MAX {
             let Some(number) = self.finished.pop() else { break };
             let stream = &mut self.streams[number];
@@ -159,6 +169,19 @@ impl<'a> Plan<'a> {
         let PendingCommand { changes, payloads, streams, .. } = command;
         let (partition, streams) = (self.rows.partition, streams.into_values().collect());
         Ok((CleanEvents { partition, changes, streams, expired_ids: Vec::new() }, payloads))
+    }
+
+    /// Moves the streams that have a large share of `command` from `hidden` to `waiting`.
+    fn end_turns(&mut self, command: &PendingCommand) {
+        self.hidden.retain(|&entry| {
+            let Reverse((_, number)) = entry;
+            let own = command.streams.get(&number);
+            let has_ended = own.is_some_and(|it| it.events.len() * TURN_DIVISOR >= command.events);
+            if has_ended {
+                self.waiting.push(entry);
+            }
+            !has_ended
+        });
     }
 
     /// Adds the removal of a batch's hidden events to the command, as far as they fit.
