@@ -139,8 +139,24 @@ async fn without_read_memory_a_subscriber_is_delayed_and_not_dropped() {
     let node = empty_node(|options| options.fetch.response_bytes_max = 1 << 20).await;
     let node = with_store(node).await;
     append_all(&node, vec![sized("a", 900_000)]).await;
-    let unsent = poll(&node, Read::default(), Some(1)).await;
+    let unsent = node.fetch(STORE, &[(0, 0)], Duration::ZERO).await;
     assert_eq!(summary(&poll(&node, Read::default(), Some(1)).await), (String::new(), 1, false));
     drop(unsent);
     assert_eq!(summary(&poll(&node, Read::default(), Some(1)).await), ("a0".to_owned(), 2, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pages_of_stalled_subscribers_hold_client_memory_but_no_read_budget() {
+    let node = empty_node(|options| options.fetch.response_bytes_max = 1 << 20).await;
+    let node = with_store(node).await;
+    append_all(&node, vec![sized("a", 900_000)]).await;
+    let mut unsent = Vec::new();
+    for _ in 0..3 {
+        let polled = poll(&node, Read::default(), Some(1)).await;
+        assert_eq!(names(&polled.events), "a0");
+        unsent.push(polled);
+    }
+    let used = node.session.memory().used();
+    drop(unsent);
+    assert!(used - node.session.memory().used() >= 3 * 900_000);
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kontiki_records::{Batch, BatchBuilder, Compression, Decompressor, RecordRef};
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::{Error, ReadReservation};
+use kontiki_shards::{Error, ReadReservation, memory};
 use kontiki_state::partition::read;
 use kontiki_storage::engine::Order;
 use kontiki_storage::id::Offset;
@@ -93,6 +93,18 @@ impl LoadedBatch {
 
 fn missing_record(offset: u64) -> Error {
     Error::internal(format!("the event index refers to offset {offset}, which has no record"))
+}
+
+/// The batch of a finished page, with its share of the client memory.
+struct PageBytes {
+    bytes: Bytes,
+    _share: memory::Share,
+}
+
+impl AsRef<[u8]> for PageBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// A page that is being read.
@@ -195,10 +207,10 @@ impl<'a> PageBuilder<'a> {
         Ok(())
     }
 
-    fn reserve(&mut self) -> Result<&ReadReservation, Error> {
+    fn reserve(&mut self) -> Result<(), Error> {
         self.reservation = None;
-        let reservation = self.reading.node.reads.reserve(self.records.bytes() as u64)?;
-        Ok(self.reservation.insert(reservation))
+        self.reservation = Some(self.reading.node.reads.reserve(self.records.bytes() as u64)?);
+        Ok(())
     }
 
     /// Examines the remaining records of a batch.
@@ -303,13 +315,15 @@ impl<'a> PageBuilder<'a> {
         Ok(true)
     }
 
-    /// Returns the page. Its batch counts toward the node's read budget until it is dropped.
+    /// Returns the page. Its batch counts toward the node's client memory until it is dropped, but
+    /// not toward the read budget, which stalled subscribers would otherwise exhaust.
     pub(super) fn finish(mut self) -> Result<(Summary, Option<Bytes>), Error> {
         let mut batch = None;
         if !self.positions.is_empty() {
-            let reservation = self.reserve()?.clone();
+            self.reserve()?;
             let bytes = self.records.finish(Compression::None, None)?.into_bytes();
-            batch = Some(reservation.attach(bytes));
+            let share = self.reading.node.memory.force_reserve(bytes.len());
+            batch = Some(Bytes::from_owner(PageBytes { bytes, _share: share }));
         }
         let next = match self.order {
             Order::Forward => self.remaining.next(),
