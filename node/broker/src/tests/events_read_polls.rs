@@ -160,3 +160,23 @@ async fn the_pages_of_stalled_subscribers_hold_client_memory_but_no_read_budget(
     drop(unsent);
     assert!(used - node.session.memory().used() >= 3 * 900_000);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_without_matches_pauses_only_among_many_polls() {
+    let node = store_node().await;
+    append(&node, "a:T:x").await;
+    let pauses = async |tag: &str| {
+        let started = Instant::now();
+        assert_eq!(poll(&node, tags(&[(tag, "")]), Some(1)).await.next, 2);
+        started.elapsed() >= Duration::from_millis(50)
+    };
+    assert!(!pauses("other").await);
+    for _ in 0..1_000 {
+        let session = node.session.clone();
+        let idle = Poll { start: Some(2), wait: WAIT, ..Poll::default() };
+        tokio::spawn(async move { session.poll_events(STORE, idle).await });
+    }
+    pass_seconds(1).await;
+    assert!(pauses("other").await);
+    assert!(!pauses("x").await, "events are returned at once");
+}

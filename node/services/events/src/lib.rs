@@ -38,6 +38,8 @@ pub struct Events {
     topics: Arc<Topics>,
     appenders: Appenders,
     filters: filter::FilterCache,
+    /// Each poll in progress holds a clone, so the reference count gives their number.
+    polls: Arc<()>,
     metrics: Metrics,
 }
 
@@ -50,6 +52,7 @@ impl Events {
             topics: Arc::clone(topics),
             appenders: Appenders::default(),
             filters: filter::FilterCache::default(),
+            polls: Arc::default(),
             metrics: Metrics::default(),
         })
     }

@@ -11,6 +11,7 @@ mod serve;
 mod snapshot;
 mod tags;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_shards::wire::{Request, Response};
@@ -26,6 +27,10 @@ use crate::{Events, validate};
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Minimum time between the attempts of a throttled poll.
 const RETRY_MIN: Duration = Duration::from_millis(10);
+/// A poll that finds only other events pauses for a millisecond per this many polls on the node.
+const POLLS_PER_PAUSE_MS: usize = 20;
+/// Maximum length of that pause.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 impl Events {
     /// Returns one page of events. It reflects every append that was acknowledged before the call.
@@ -45,6 +50,7 @@ impl Events {
         let Poll { source, filter, start, limit, wait } = poll;
         let read = Read { source, filter, start, limit, ..Read::default() };
         let until = Instant::now() + wait.min(WAIT_MAX);
+        let polls = Arc::clone(&self.polls);
         let page = loop {
             let wait = until.saturating_duration_since(Instant::now());
             match (self.query(store, &read, start.is_none(), wait).await, start) {
@@ -59,6 +65,16 @@ impl Events {
         };
         let Page { events, next, head, stream } = page;
         let is_caught_up = next.is_none();
+        if events.is_empty() && is_caught_up && start.is_some() {
+            // Every append wakes every tag and filtered subscription. The pause lets many appends
+            // share the next poll.
+            let pause_ms = Arc::strong_count(&polls) / POLLS_PER_PAUSE_MS;
+            let pause = Duration::from_millis(pause_ms as u64).min(PAUSE_MAX);
+            let pause = pause.min(until.saturating_duration_since(Instant::now()));
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
+        }
         let next = next.unwrap_or_else(|| end_cursor(head, stream)).max(start.unwrap_or(0));
         let next =
             next + u64::from(mutant::is(Mutant::EventSubscriptionSkips) && !events.is_empty());
