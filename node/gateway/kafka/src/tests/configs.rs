@@ -214,7 +214,7 @@ async fn broker_configs_are_read_only() {
 #[tokio::test]
 async fn the_role_of_an_event_store_is_not_reset_or_copied() {
     let node = TestNode::start(Options { partitions: 3, ..Options::default() }).await;
-    node.session.create_event_store("").await.unwrap();
+    node.session().create_event_store("").await.unwrap();
     let mut client = node.connect().await;
     let found = client.call(12, &metadata_request("_events")).await.topics.remove(0);
     assert_eq!((found.error_code, found.partitions.len()), (0, 1));
