@@ -43,7 +43,7 @@ impl From<Response> for ReadOutput {
 
 impl Node {
     /// Reads from the leader of a shard. The returned batches count against this node's read
-    /// budget.
+    /// budget; a page of events counts only as client memory.
     ///
     /// # Errors
     /// Fails if the leader rejects the request or does not respond in time, or if this node has no
@@ -98,16 +98,25 @@ impl Node {
         };
         let (output, here) = tokio::time::timeout_at(deadline, read).await.map_err(timed_out)??;
         let ReadOutput { response, payloads } = output;
-        Ok((response, if here { Ok(payloads) } else { self.charge_payloads(payloads) }))
+        let payloads = if here { Ok(payloads) } else { self.charge_payloads(&response, payloads) };
+        Ok((response, payloads))
     }
 
     /// Counts payloads received from another node against this node's memory budget for reads.
-    fn charge_payloads(&self, payloads: Vec<Bytes>) -> Result<Vec<Bytes>, Error> {
+    fn charge_payloads(
+        &self,
+        response: &Response,
+        payloads: Vec<Bytes>,
+    ) -> Result<Vec<Bytes>, Error> {
         if payloads.is_empty() {
             return Ok(payloads);
         }
         let share =
             self.reads.reserve(payloads.iter().map(|payload| payload.len() as u64).sum())?;
+        if matches!(response, Response::Events(_)) {
+            // A page can wait for a stalled subscriber indefinitely.
+            return Ok(payloads.into_iter().map(|it| self.reads.attach_memory(it)).collect());
+        }
         Ok(payloads.into_iter().map(|payload| share.attach(payload)).collect())
     }
 

@@ -72,6 +72,13 @@ impl ReadLimits {
         Ok(ReadReservation(Arc::new((share, memory))))
     }
 
+    /// Returns `bytes` as a buffer that counts as client memory until all its slices are dropped.
+    /// It holds no read budget, so it can wait for a stalled client without throttling other reads.
+    pub fn attach_memory(&self, bytes: Bytes) -> Bytes {
+        let share = self.memory.force_reserve(bytes.len());
+        Bytes::from_owner(ReservedBytes { bytes, _share: share })
+    }
+
     /// Acquires a permit for a read to wait for records.
     ///
     /// # Errors
@@ -112,12 +119,12 @@ impl ReadReservation {
     }
 }
 
-struct ReservedBytes {
+struct ReservedBytes<S> {
     bytes: Bytes,
-    _share: Arc<(Share, memory::Share)>,
+    _share: S,
 }
 
-impl AsRef<[u8]> for ReservedBytes {
+impl<S> AsRef<[u8]> for ReservedBytes<S> {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

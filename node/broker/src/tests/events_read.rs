@@ -320,3 +320,22 @@ async fn every_node_returns_the_same_events() {
         assert_eq!(found(node, tags(&[("x", "")])).await, "a0");
     }
 }
+
+#[tokio::test]
+async fn unsent_pages_hold_the_read_budget_of_no_node() {
+    let mut options = Options::default();
+    options.fetch.response_bytes_max = 1 << 20;
+    let cluster = three_nodes(options).await;
+    let first = &cluster.nodes[&1];
+    first.session.create_event_store(STORE).await.unwrap();
+    append_all(first, vec![sized("a", 400_000)]).await;
+    let mut unsent = Vec::new();
+    for node in cluster.nodes.values() {
+        let is_known = || node.broker.node().catalog.locate(STORE, 0).is_ok();
+        eventually("the node knows the store", is_known).await;
+        for _ in 0..4 {
+            unsent.extend(events(node, Read::default()).await);
+        }
+    }
+    assert_eq!(unsent.len(), 12);
+}

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kontiki_records::{Batch, BatchBuilder, Compression, Decompressor, RecordRef};
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::{Error, ReadReservation, memory};
+use kontiki_shards::{Error, ReadReservation};
 use kontiki_state::partition::read;
 use kontiki_storage::engine::Order;
 use kontiki_storage::id::Offset;
@@ -93,18 +93,6 @@ impl LoadedBatch {
 
 fn missing_record(offset: u64) -> Error {
     Error::internal(format!("the event index refers to offset {offset}, which has no record"))
-}
-
-/// The batch of a finished page, with its share of the client memory.
-struct PageBytes {
-    bytes: Bytes,
-    _share: memory::Share,
-}
-
-impl AsRef<[u8]> for PageBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
 }
 
 /// A page that is being read.
@@ -322,8 +310,7 @@ impl<'a> PageBuilder<'a> {
         if !self.positions.is_empty() {
             self.reserve()?;
             let bytes = self.records.finish(Compression::None, None)?.into_bytes();
-            let share = self.reading.node.memory.force_reserve(bytes.len());
-            batch = Some(Bytes::from_owner(PageBytes { bytes, _share: share }));
+            batch = Some(self.reading.node.reads.attach_memory(bytes));
         }
         let next = match self.order {
             Order::Forward => self.remaining.next(),
