@@ -87,7 +87,9 @@ impl Session {
     /// apply to later ones, if there can be any that it may not read.
     fn check_feed_pattern(&self, create: &NewSubscription) -> Result<Option<FeedOwner>, Error> {
         let (client, pattern) = (self.client(), &create.pattern);
-        if client.may_do_everything() {
+        let created_ms = client.user_created_ms();
+        // A stored administrator can lose that role.
+        if client.may_do_everything() && created_ms.is_none() {
             return Ok(None);
         }
         if !pattern.contains(['*', '#', '>']) {
@@ -101,7 +103,7 @@ impl Session {
                 "read every topic that matches {pattern:?}: use a narrower pattern"
             )));
         }
-        let (user, roles) = (client.principal().name().to_owned(), client.roles().to_vec());
-        Ok(Some(FeedOwner { user, roles }))
+        let (user, roles) = (client.principal().name().to_owned(), client.token_roles());
+        Ok(Some(FeedOwner { user, roles, created_ms }))
     }
 }

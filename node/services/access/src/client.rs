@@ -98,6 +98,19 @@ impl Client {
         &self.identity.roles
     }
 
+    /// Returns those of the client's effective roles that its token grants.
+    #[must_use]
+    pub fn token_roles(&self) -> Vec<String> {
+        let Identity { roles, token_roles, .. } = &*self.identity;
+        roles.iter().filter(|role| token_roles.contains(role)).cloned().collect()
+    }
+
+    /// Returns the time at which the user was created; `None` if the catalog does not define it.
+    #[must_use]
+    pub fn user_created_ms(&self) -> Option<i64> {
+        self.identity.created_ms
+    }
+
     /// Returns the principal's quota usage on this node, or `None` if it is unlimited.
     #[must_use]
     pub fn usage(&self) -> Option<&Arc<Usage>> {

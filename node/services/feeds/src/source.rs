@@ -93,7 +93,19 @@ impl Source {
             return Ok(());
         }
         let (user, topic) = (&owner.user, &self.topic);
-        if !kontiki_access::readable_topics(&access, user, &owner.roles).allows(topic) {
+        let stored = access.user(user);
+        let is_deleted =
+            owner.created_ms.is_some() && owner.created_ms != stored.map(|it| it.created_ms);
+        if is_deleted || stored.is_some_and(|it| it.disabled) {
+            let detail = format!(
+                "{user:?}, who created the feed, is deleted or disabled; enable the user, or \
+                 create the feed again as another one"
+            );
+            return Err(Error::new(Kind::Denied, Code::NOT_PERMITTED, detail));
+        }
+        let mut roles = owner.roles.clone();
+        roles.extend(stored.into_iter().flat_map(|it| it.roles.iter().cloned()));
+        if !kontiki_access::readable_topics(&access, user, &roles).allows(topic) {
             let detail = format!(
                 "{user:?}, who created the feed, may not read topic {topic:?}; an administrator \
                  can allow it with `kontiki rule allow`"

@@ -99,7 +99,10 @@ pub struct FeedOwner {
     /// The user's name.
     #[n(0)]
     pub user: String,
-    /// The user's roles at that time. Those of a token are not stored anywhere else.
+    /// The roles that the user's token granted at that time, which are not stored anywhere else.
     #[n(1)]
     pub roles: Vec<String>,
+    /// The creation time of a stored user, which distinguishes it from a later one of that name.
+    #[n(2)]
+    pub created_ms: Option<i64>,
 }

@@ -1,5 +1,6 @@
 //! Creating, listing and deleting feeds, and their permissions.
 
+use kontiki_access::{NewUser, UserChange};
 use kontiki_state::catalog::FeatureRange;
 use kontiki_state::partition::PositionKey;
 use kontiki_state::partition::transaction::AdvancePosition;
@@ -109,6 +110,42 @@ async fn a_later_topic_is_copied_only_once_the_creator_may_read_it() {
     assert_nothing_follows(&node).await;
     node.session.add_rule(rule("allow read topic wages")).await.unwrap();
     assert_eq!(take_bodies(&node, 1).await, ["1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_pauses_when_its_creator_is_demoted_or_deleted() {
+    for role in ["reader", "administrator"] {
+        let node = node_with_queue(&[]).await;
+        let user = |name: &str, role: &str| NewUser {
+            name: name.to_owned(),
+            password: "correct horse".to_owned(),
+            roles: vec![role.to_owned()],
+            quota: None,
+        };
+        let set_roles = |roles| UserChange {
+            name: "ann".to_owned(),
+            roles: Some(roles),
+            ..UserChange::default()
+        };
+        node.session.create_user(user("root", "administrator")).await.unwrap();
+        node.session.create_user(user("ann", role)).await.unwrap();
+        let rules = ["allow create subscription f", "allow write queue q"];
+        ann(&node, &rules).await.create_feed(pattern_feed("*")).await.unwrap();
+
+        node.session.alter_user(set_roles(Vec::new())).await.unwrap();
+        produce(&node, "t", 0..1).await;
+        wait_for(&node, |it| it.error.contains("may not read")).await;
+        assert_nothing_follows(&node).await;
+        node.session.alter_user(set_roles(vec![role.to_owned()])).await.unwrap();
+        assert_eq!(take_bodies(&node, 1).await, ["0"]);
+
+        // A new user of the same name does not take over the feed.
+        node.session.delete_user("ann".to_owned()).await.unwrap();
+        node.session.create_user(user("ann", role)).await.unwrap();
+        produce(&node, "t", 1..2).await;
+        wait_for(&node, |it| it.error.contains("is deleted")).await;
+        assert_nothing_follows(&node).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
