@@ -1,8 +1,12 @@
 """Checks persistent subscriptions with KurrentDB's official Python client.
 
-The argument lists the KurrentDB addresses of a cluster.
+The argument lists the KurrentDB addresses of a cluster. KONTIKI_BIN is the command
+line, and KONTIKI_BOOTSTRAP has the cluster's native addresses.
 """
 
+import os
+import re
+import subprocess
 import sys
 import threading
 import time
@@ -71,6 +75,11 @@ def wait_for(stream: str, holds: Callable[[SubscriptionInfo], bool]) -> None:
     while not holds(info := client.get_subscription_info(GROUP, stream)):
         assert time.monotonic() < deadline, info
         time.sleep(0.05)
+
+
+def kontiki(*arguments: str) -> str:
+    command = [os.environ["KONTIKI_BIN"], *arguments]
+    return subprocess.check_output(command, text=True, timeout=TIMEOUT_S)
 
 
 @contextmanager
@@ -216,6 +225,50 @@ def check_a_future_start_and_links(stream: str) -> None:
     with consume(stream) as consumer:
         assert acknowledge(consumer, 1) == [target]
         wait_for(stream, lambda info: info.last_checkpointed_event_position == "2")
+
+
+def check_a_connected_consumer_does_not_undo_an_earlier_start(stream: str) -> None:
+    client.create_subscription_to_stream(GROUP, stream, stream_position=5)
+    with consume(stream) as consumer:
+        client.update_subscription_to_stream(GROUP, stream, stream_position=0)
+        events = append(stream, 2)
+        with raises(exceptions.CancelledError, "was dropped"):
+            next(consumer)
+    with consume(stream) as consumer:
+        assert acknowledge(consumer, 2) == events
+
+
+def check_other_messages_in_the_queue_are_discarded(stream: str) -> None:
+    client.create_subscription_to_stream(GROUP, stream)
+    name = rf'"(kurrent\.{GROUP}\.{stream}\.\w+\.q[^."]+)"'
+    (queue,) = set(re.findall(name, kontiki("queue", "list", "--output=json")))
+    kontiki("queue", "send", queue, "not an event")
+    events = append(stream, 1)
+    with consume(stream, 1) as consumer:
+        assert acknowledge(consumer, 1) == events
+
+
+def check_events_with_the_same_id_are_settled_separately(prefix: str) -> None:
+    client.create_subscription_to_all(
+        prefix,
+        from_end=True,
+        message_timeout=LONG_S,
+        filter_include=[f"{prefix}-.*"],
+        filter_by_stream_name=True,
+    )
+    event = NewEvent(type="Paid", data=b"{}")
+    first, second = f"{prefix}-1", f"{prefix}-2"
+    for stream in (first, second):
+        client.append_to_stream(stream, current_version=StreamState.ANY, events=event)
+    with client.read_subscription_to_all(
+        prefix, max_ack_delay=0.01, timeout=TIMEOUT_S
+    ) as consumer:
+        assert next(consumer).stream_name == first
+        consumer.ack(event.id)
+        assert next(consumer).stream_name == second
+        consumer.nack(event.id, "retry")
+        again = next(consumer)
+        assert (again.stream_name, again.retry_count) == (second, 1)
 
 
 def check_one_of_many_creations_wins(stream: str) -> None:

@@ -1,11 +1,15 @@
 //! Resolves links: events of type `$>` whose data is `revision@stream`.
 
+use std::time::Duration;
+
 use kontiki_broker::events::event::Event;
 use kontiki_broker::events::request::{Read, Source};
 use kontiki_broker::{Error, Kind, Session};
 
 /// The type of a link.
 pub(crate) const LINK_TYPE: &str = "$>";
+/// Minimum delay before a throttled read is repeated, in milliseconds.
+const RETRY_DELAY_MS_MIN: u32 = 10;
 
 /// An event as a client receives it.
 #[derive(Debug)]
@@ -28,13 +32,20 @@ pub(crate) async fn resolve(
     let Some((revision, stream)) = target(&event.content.data) else {
         return Ok(Resolved { event: None, link: Some(event) });
     };
-    let (source, at) = (Source::Stream(stream.to_owned()), Some(revision));
-    let read = Read { source, start: at, end: at, limit: 1, ..Read::default() };
-    let target = match Box::pin(session.read_events(store, read)).await {
-        Ok(mut page) => page.events.pop(),
-        // A link to an invalid name must not stop every reader that reaches it.
-        Err(error) if error.kind == Kind::Invalid => None,
-        Err(error) => return Err(error),
+    let target = loop {
+        let (source, at) = (Source::Stream(stream.to_owned()), Some(revision));
+        let read = Read { source, start: at, end: at, limit: 1, ..Read::default() };
+        match Box::pin(session.read_events(store, read)).await {
+            Ok(mut page) => break page.events.pop(),
+            // A link to an invalid name must not stop every reader that reaches it.
+            Err(error) if error.kind == Kind::Invalid => break None,
+            // The request quota slows a subscription down instead of ending it.
+            Err(error) if error.kind == Kind::Throttled => {
+                let delay_ms = error.retry_after_ms.max(RETRY_DELAY_MS_MIN);
+                tokio::time::sleep(Duration::from_millis(delay_ms.into())).await;
+            }
+            Err(error) => return Err(error),
+        }
     };
     Ok(Resolved { event: target, link: Some(event) })
 }

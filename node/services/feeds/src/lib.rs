@@ -30,7 +30,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tokio::sync::Semaphore;
 
-pub use self::message::{Origin, SOURCE_TOPIC_HEADER, event_of};
+pub use self::message::{Origin, SOURCE_TOPIC_HEADER, event_of, is_copied_from};
 pub use self::request::{CreateFeed, FeedInfo, FeedPartition, NewFeed};
 use self::status::Statuses;
 

@@ -97,6 +97,14 @@ fn group(key: &[u8]) -> String {
     })
 }
 
+/// Whether a feed copied the message with these headers from `topic`. Clients cannot set the
+/// header that names it.
+#[must_use]
+pub fn is_copied_from(topic: &str, headers: &[Header]) -> bool {
+    let source = headers.iter().rfind(|header| header.name == TOPIC);
+    source.is_some_and(|header| header.value.as_deref() == Some(topic.as_bytes()))
+}
+
 /// Returns the event that a feed copied into a message. The position and time are 0 if the message
 /// does not come from a feed.
 #[must_use]
@@ -181,6 +189,8 @@ mod tests {
         ];
         let record = record(Some(b"order-1"), &headers);
         let message = Converter::new("store", 0).message(41, &record, &QueueSettings::default());
+        assert!(is_copied_from("store", &message.headers));
+        assert!(!is_copied_from("other", &message.headers) && !is_copied_from("store", &headers));
         let event = event_of(message.key.as_deref(), message.body, &message.headers);
         assert_eq!((event.position, event.time_ms, event.revision), (42, 1_234, 3));
         assert_eq!(event.content, Event::from_record(record).content);

@@ -77,20 +77,21 @@ impl Admin {
         new.definition.revision_min =
             old.definition.revision_min.min(revision_min(&key, &settings));
         new.definition.settings = settings;
-        let changed = if let Some(offset) = restart {
-            new.generation = old.generation.saturating_add(1);
-            (new.queue, new.start_offset) = (self.queue_name(&key), offset);
+        if let Some(offset) = restart {
+            Box::pin(self.restart(&mut new, offset)).await?;
             obsolete.push(old);
-            Box::pin(self.install(&new, Vec::new())).await
         } else {
-            Box::pin(self.alter(&new)).await
-        };
-        changed.map_err(|error| {
-            if error.kind == Kind::Exists {
-                return Status::aborted("the subscription was updated concurrently: retry");
+            Box::pin(self.alter(&new)).await.map_err(status)?;
+        }
+        // A replay that started during the update moves its events into a replaced queue.
+        loop {
+            let offset = Box::pin(self.oldest_replaced(&obsolete)).await.map_err(status)?;
+            if offset >= new.start_offset {
+                break;
             }
-            status(error)
-        })?;
+            obsolete.push(new.clone());
+            Box::pin(self.restart(&mut new, offset)).await?;
+        }
         Box::pin(self.remove(&key, &obsolete, Some(&new))).await.map_err(status)
     }
 
@@ -164,7 +165,45 @@ impl Admin {
         }
         let unsettled = offsets::unsettled(&self.session, &self.store, old);
         let unsettled = Box::pin(unsettled).await.map_err(status)?;
-        Ok((changes_order || requested < unsettled).then_some(requested.min(unsettled)))
+        // Until they notice the update, the consumers of the old queue discard the events below
+        // the old minimum.
+        let lowers_minimum = revision_min(key, settings) < old.definition.revision_min;
+        let restarts = changes_order || lowers_minimum || requested < unsettled;
+        Ok(restarts.then_some(requested.min(unsettled)))
+    }
+
+    /// Installs the generation after `current`, which starts at `offset`.
+    async fn restart(&self, current: &mut Subscription, offset: u64) -> Result<(), Status> {
+        current.generation = current.generation.saturating_add(1);
+        (current.queue, current.start_offset) = (self.queue_name(current.key()), offset);
+        Box::pin(self.install(current, Vec::new())).await.map_err(|error| {
+            if error.kind == Kind::Exists {
+                return Status::aborted("the subscription was updated concurrently: retry");
+            }
+            status(error)
+        })
+    }
+
+    /// Returns the offset of the oldest event that is in the queue of an `obsolete` generation, or
+    /// that a replay may still move there; `u64::MAX` if there is none.
+    async fn oldest_replaced(&self, obsolete: &[Subscription]) -> Result<u64, Error> {
+        let (session, mut oldest) = (&self.session, u64::MAX);
+        for old in obsolete {
+            let parked = &old.definition.parked;
+            let mut replays = session.redrives(parked).await?;
+            replays.retain(|replay| replay.target.as_ref() == Some(&old.queue));
+            let is_replaying = replays.iter().any(|replay| replay.status.is_active())
+                || (!replays.is_empty() && session.describe_queue(parked).await?.moving > 0);
+            // The parked queue is first, so that an event that moves meanwhile is found in one.
+            if is_replaying {
+                oldest = oldest.min(offsets::oldest(session, &self.store, parked, true).await?);
+            }
+            match offsets::oldest(session, &self.store, &old.queue, false).await {
+                Ok(offset) => oldest = oldest.min(offset),
+                Err(error) => allow_missing(Err(error))?,
+            }
+        }
+        Ok(oldest)
     }
 
     /// Creates `queues`, and then the queue and the feed of a new generation.
@@ -250,3 +289,7 @@ fn queue_settings(definition: &Definition) -> BTreeMap<String, String> {
     settings.insert("dead_letter".to_owned(), definition.parked.clone());
     settings
 }
+
+#[cfg(test)]
+#[path = "admin_test.rs"]
+mod tests;

@@ -8,6 +8,7 @@ use uuid::Uuid;
 struct Lease {
     receipt: String,
     until_ms: i64,
+    is_sent: bool,
 }
 
 /// The leases by event id and position; events of different streams can have the same id. Each
@@ -28,13 +29,33 @@ impl Deliveries {
         receipt: String,
         until_ms: i64,
     ) -> Option<String> {
-        self.0.insert((id, position), Lease { receipt, until_ms }).map(|lease| lease.receipt)
+        let lease = Lease { receipt, until_ms, is_sent: false };
+        self.0.insert((id, position), lease).map(|lease| lease.receipt)
     }
 
-    /// Removes the oldest event with this id, and returns its receipt.
+    /// Whether the client holds no other event with this id, which would make its settlement
+    /// ambiguous.
+    pub(super) fn may_send(&self, id: Uuid, position: u64) -> bool {
+        self.sent(id).is_none_or(|sent| sent == position)
+    }
+
+    /// Lets the client settle an event. Returns false if its lease has expired.
+    pub(super) fn mark_sent(&mut self, id: Uuid, position: u64) -> bool {
+        let Some(lease) = self.0.get_mut(&(id, position)) else { return false };
+        lease.is_sent = true;
+        true
+    }
+
+    /// Removes the sent event with this id, and returns its receipt.
     pub(super) fn take(&mut self, id: Uuid) -> Option<String> {
-        let key = *self.0.range((id, 0)..=(id, u64::MAX)).next()?.0;
-        self.0.remove(&key).map(|lease| lease.receipt)
+        let position = self.sent(id)?;
+        self.0.remove(&(id, position)).map(|lease| lease.receipt)
+    }
+
+    /// Returns the position of the sent event with this id.
+    fn sent(&self, id: Uuid) -> Option<u64> {
+        let mut leases = self.0.range((id, 0)..=(id, u64::MAX));
+        leases.find(|(_, lease)| lease.is_sent).map(|((_, position), _)| *position)
     }
 
     /// Removes the events whose leases have expired, and returns their receipts.
@@ -58,14 +79,17 @@ mod tests {
     const B: Uuid = Uuid::from_u128(2);
 
     #[test]
-    fn events_with_the_same_id_are_settled_one_at_a_time() {
+    fn events_with_the_same_id_are_sent_one_at_a_time() {
         let mut deliveries = Deliveries::default();
         for (id, position, receipt) in [(A, 9, "later"), (B, 1, "other"), (A, 4, "earlier")] {
             assert_eq!(deliveries.insert(id, position, receipt.to_owned(), 100), None);
         }
-        assert_eq!(deliveries.take(A).as_deref(), Some("earlier"));
+        assert!(deliveries.may_send(A, 9) && deliveries.mark_sent(A, 9));
+        assert!(!deliveries.may_send(A, 4) && deliveries.may_send(B, 1));
         assert_eq!(deliveries.take(A).as_deref(), Some("later"));
-        assert_eq!(deliveries.take(A), None);
+        assert_eq!(deliveries.take(A), None, "the client has not seen the other event");
+        assert!(deliveries.may_send(A, 4) && deliveries.mark_sent(A, 4));
+        assert_eq!(deliveries.take(A).as_deref(), Some("earlier"));
         assert!(!deliveries.is_empty());
     }
 
@@ -76,6 +100,7 @@ mod tests {
         deliveries.insert(B, 2, "other".to_owned(), 100);
         assert_eq!(deliveries.insert(A, 1, "second".to_owned(), 200).as_deref(), Some("first"));
         assert_eq!(deliveries.take_expired(100), ["other"]);
+        assert!(!deliveries.mark_sent(B, 2) && deliveries.mark_sent(A, 1));
         assert_eq!(deliveries.take(B), None);
         assert_eq!(deliveries.take(A).as_deref(), Some("second"));
     }

@@ -53,7 +53,9 @@ async fn add_places(
     let copied = offsets::copied(session, store, subscription).await?;
     let page = session.peek(&subscription.queue, 0, 1).await?;
     let settled = match (page.messages.first(), last) {
-        (Some((oldest, _)), _) => cursor(&offsets::event(oldest)).checked_sub(1),
+        (Some((oldest, _)), _) => {
+            offsets::event(store, oldest).and_then(|event| cursor(&event).checked_sub(1))
+        }
         (None, Some(last)) if last.position <= copied => Some(cursor(&last)),
         (None, _) => key.stream.is_none().then_some(copied),
     };

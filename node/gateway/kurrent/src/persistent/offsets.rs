@@ -2,7 +2,7 @@
 
 use kontiki_broker::events::event::Event;
 use kontiki_broker::events::request::{Read, Source};
-use kontiki_broker::feeds::event_of;
+use kontiki_broker::feeds::{event_of, is_copied_from};
 use kontiki_broker::queues::{DeliveryState, Message};
 use kontiki_broker::{Error, Session};
 
@@ -13,9 +13,10 @@ use super::subscription::Subscription;
 /// The number of messages to examine in one request.
 const PEEK_MESSAGES: u32 = 1_000;
 
-/// Returns the event that a feed has copied into a message.
-pub(super) fn event(message: &Message) -> Event {
-    event_of(message.key.as_deref(), message.body.clone(), &message.headers)
+/// Returns the event that a feed has copied from `store`; `None` for any other message.
+pub(super) fn event(store: &str, message: &Message) -> Option<Event> {
+    is_copied_from(store, &message.headers)
+        .then(|| event_of(message.key.as_deref(), message.body.clone(), &message.headers))
 }
 
 /// Returns the offset of the first event at or after `start`, or else the end of the store.
@@ -63,14 +64,25 @@ pub(super) async fn unsettled(
     subscription: &Subscription,
 ) -> Result<u64, Error> {
     // The feed is read first, so that an event that it copies meanwhile is covered by its offset.
-    let mut oldest = copied(session, store, subscription).await?;
+    let copied = copied(session, store, subscription).await?;
+    Ok(copied.min(oldest(session, store, &subscription.queue, false).await?))
+}
+
+/// Returns the offset of the oldest event in a queue, or `u64::MAX` if it has none.
+pub(super) async fn oldest(
+    session: &Session,
+    store: &str,
+    queue: &str,
+    includes_moving: bool,
+) -> Result<u64, Error> {
     // A replayed event is old but at the end of the queue, so every message is examined.
-    let mut next = Some(0);
+    let (mut oldest, mut next) = (u64::MAX, Some(0));
     while let Some(from) = next {
-        let page = session.peek(&subscription.queue, from, PEEK_MESSAGES).await?;
-        let staying = page.messages.iter().filter(|(_, state)| *state != DeliveryState::Moving);
-        // A message that another client sent to the queue has no position.
-        let offsets = staying.filter_map(|(message, _)| event(message).position.checked_sub(1));
+        let page = session.peek(queue, from, PEEK_MESSAGES).await?;
+        let messages = page.messages.iter();
+        let offsets = messages
+            .filter(|(_, state)| includes_moving || *state != DeliveryState::Moving)
+            .filter_map(|(message, _)| event(store, message)?.position.checked_sub(1));
         oldest = offsets.fold(oldest, u64::min);
         next = page.next;
     }

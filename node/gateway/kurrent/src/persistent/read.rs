@@ -16,6 +16,7 @@ use kontiki_gateway::consumer::{CREDIT_MAX, Consumer, ConsumerConfig, ConsumerEv
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tonic::{Status, Streaming};
+use uuid::Uuid;
 
 use super::deliveries::Deliveries;
 use super::dispatch::{Dispatch, Turns};
@@ -91,10 +92,22 @@ async fn join(
         return Err(missing("options"));
     };
     let key = Key::new(options.stream.as_ref(), options.all.is_some(), options.group.clone())?;
-    let subscription = subscription::find(session, store, &key).await?;
+    let (member, rank) = register(session, store, &key).await?;
+    Ok((member, rank, options))
+}
+
+/// Registers a consumer. Also returns the number of consumers.
+pub(super) async fn register(
+    session: &Session,
+    store: &str,
+    key: &Key,
+) -> Result<(Member, i32), Status> {
+    // One check is enough, because any change of the client's permissions ends the session.
+    session.open_event_subscription(store).map_err(status)?;
+    let subscription = subscription::find(session, store, key).await?;
     let member = Member { session: session.clone(), subscription, id: session.consumer_id() };
     let rank = member.join().await?;
-    Ok((member, rank, options))
+    Ok((member, rank))
 }
 
 /// The state of one call.
@@ -104,8 +117,8 @@ struct Reader<'a> {
     form: UuidForm,
     consumer: Consumer<Dispatch>,
     deliveries: Deliveries,
-    /// The events of the last receive that are not sent yet, with their retry counts.
-    unsent: VecDeque<(Event, u32)>,
+    /// The events of the last receive that are not sent yet, with their ids and retry counts.
+    unsent: VecDeque<(Uuid, Event, u32)>,
 }
 
 impl<'a> Reader<'a> {
@@ -149,6 +162,10 @@ impl<'a> Reader<'a> {
         expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let (is_drained, may_settle) = (self.unsent.is_empty(), self.consumer.may_settle());
+            // The later events wait too, which keeps each stream in order.
+            let next = self.unsent.front();
+            let may_send =
+                next.is_some_and(|(id, event, _)| self.deliveries.may_send(*id, event.position));
             // Requests come first, so that the last acknowledgements of a closed call take effect.
             tokio::select! {
                 biased;
@@ -164,9 +181,10 @@ impl<'a> Reader<'a> {
                 event = self.consumer.next(is_drained) => {
                     self.on_event(event.map_err(|error| member.status(error))?)?;
                 }
-                permit = responses.reserve(), if !is_drained => {
+                permit = responses.reserve(), if may_send => {
                     if let Ok(permit) = permit
-                        && let Some((event, retries)) = self.unsent.pop_front()
+                        && let Some((id, event, retries)) = self.unsent.pop_front()
+                        && self.deliveries.mark_sent(id, event.position)
                     {
                         let resolves = member.subscription.definition.settings.resolve_links;
                         let resolving = link::resolve(&member.session, self.store, event, resolves);
@@ -193,19 +211,20 @@ impl<'a> Reader<'a> {
     }
 
     fn on_received(&mut self, messages: Vec<Message>) {
-        let (mut early, mut replaced) = (Vec::new(), Vec::new());
+        let revision_min = self.member.subscription.definition.revision_min;
+        let (mut discarded, mut replaced) = (Vec::new(), Vec::new());
         for message in messages {
-            let event = offsets::event(&message);
+            let event = offsets::event(self.store, &message);
             let Message { receipt, lease_until_ms, failed, .. } = message;
-            if event.revision < self.member.subscription.definition.revision_min {
-                early.push(receipt);
+            let Some(event) = event.filter(|event| event.revision >= revision_min) else {
+                discarded.push(receipt);
                 continue;
-            }
+            };
             let id = id::of_event(&event.content.stream, &event.content.id);
             replaced.extend(self.deliveries.insert(id, event.position, receipt, lease_until_ms));
-            self.unsent.push_back((event, failed));
+            self.unsent.push_back((id, event, failed));
         }
-        self.settle(early, Action::Acknowledge, None);
+        self.settle(discarded, Action::Acknowledge, None);
         // These leases have ended, so the settlement only returns their credit.
         self.settle(replaced, RETRY, None);
     }
