@@ -12,13 +12,14 @@ from google.protobuf.internal import builder as _builder
 _sym_db = _symbol_database.Default()
 
 
+from kontiki.v1 import events_pb2 as kontiki_dot_v1_dot_events__pb2
 from kontiki.v1 import exchange_pb2 as kontiki_dot_v1_dot_exchange__pb2
 from kontiki.v1 import groups_pb2 as kontiki_dot_v1_dot_groups__pb2
 from kontiki.v1 import log_pb2 as kontiki_dot_v1_dot_log__pb2
 from kontiki.v1 import queue_pb2 as kontiki_dot_v1_dot_queue__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dkontiki/v1/transactions.proto\x12\nkontiki.v1\x1a\x19kontiki/v1/exchange.proto\x1a\x17kontiki/v1/groups.proto\x1a\x14kontiki/v1/log.proto\x1a\x16kontiki/v1/queue.proto\"j\n\x04Unit\x12%\n\x06writes\x18\x01 \x03(\x0b\x32\x15.kontiki.v1.UnitWrite\x12\'\n\x03key\x18\x02 \x01(\x0b\x32\x1a.kontiki.v1.IdempotencyKey\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\"\xef\x05\n\tUnitWrite\x12/\n\x07produce\x18\x01 \x01(\x0b\x32\x1c.kontiki.v1.PartitionRecordsH\x00\x12*\n\x04send\x18\x02 \x01(\x0b\x32\x1a.kontiki.v1.UnitWrite.SendH\x00\x12\x30\n\x07publish\x18\x03 \x01(\x0b\x32\x1d.kontiki.v1.UnitWrite.PublishH\x00\x12.\n\x06settle\x18\x04 \x01(\x0b\x32\x1c.kontiki.v1.UnitWrite.SettleH\x00\x12\x30\n\x07offsets\x18\x05 \x01(\x0b\x32\x1d.kontiki.v1.UnitWrite.OffsetsH\x00\x1a\x44\n\x04Send\x12\r\n\x05queue\x18\x01 \x01(\t\x12-\n\x08messages\x18\x02 \x03(\x0b\x32\x1b.kontiki.v1.OutgoingMessage\x1a\x46\n\x07Publish\x12\x10\n\x08\x65xchange\x18\x01 \x01(\t\x12)\n\x08messages\x18\x02 \x03(\x0b\x32\x17.kontiki.v1.Publication\x1a\x44\n\x06Settle\x12\r\n\x05queue\x18\x01 \x01(\t\x12+\n\x0bsettlements\x18\x02 \x03(\x0b\x32\x16.kontiki.v1.Settlement\x1au\n\x07Offsets\x12\r\n\x05group\x18\x01 \x01(\t\x12,\n\x06member\x18\x02 \x01(\x0b\x32\x1c.kontiki.v1.UnitWrite.Member\x12-\n\x07offsets\x18\x03 \x03(\x0b\x32\x1c.kontiki.v1.UnitWrite.Offset\x1a*\n\x06Member\x12\x11\n\tmember_id\x18\x01 \x01(\t\x12\r\n\x05\x65poch\x18\x02 \x01(\x05\x1aq\n\x06Offset\x12\'\n\x06offset\x18\x01 \x01(\x0b\x32\x17.kontiki.v1.GroupOffset\x12\x19\n\x0f\x65xpected_offset\x18\x02 \x01(\x04H\x00\x12\x17\n\rexpected_none\x18\x03 \x01(\x08H\x00\x42\n\n\x08\x65xpectedB\x07\n\x05write\"Y\n\x0eIdempotencyKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x66ingerprint\x18\x02 \x01(\x0c\x12\x0e\n\x06result\x18\x03 \x01(\x0c\x12\x14\n\x0cretention_ms\x18\x04 \x01(\x04\"3\n\x11\x43ommitUnitRequest\x12\x1e\n\x04unit\x18\x01 \x01(\x0b\x32\x10.kontiki.v1.Unit\"\x80\x01\n\x12\x43ommitUnitResponse\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x16\n\tduplicate\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x12,\n\x07results\x18\x03 \x03(\x0b\x32\x1b.kontiki.v1.UnitWriteResultB\x0c\n\n_duplicate\"\x8e\x01\n\x0fUnitWriteResult\x12\x15\n\x0b\x62\x61se_offset\x18\x01 \x01(\x04H\x00\x12(\n\x04sent\x18\x02 \x01(\x0b\x32\x18.kontiki.v1.SendResponseH\x00\x12\x30\n\tpublished\x18\x03 \x01(\x0b\x32\x1b.kontiki.v1.PublishResponseH\x00\x42\x08\n\x06result\"4\n\x12PrepareUnitRequest\x12\x1e\n\x04unit\x18\x01 \x01(\x0b\x32\x10.kontiki.v1.Unit\"S\n\x13PrepareUnitResponse\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x16\n\tduplicate\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x42\x0c\n\n_duplicate\"e\n\x18\x44\x65\x63ideTransactionRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x31\n\x08\x64\x65\x63ision\x18\x02 \x01(\x0e\x32\x1f.kontiki.v1.TransactionDecision\"T\n\x19\x44\x65\x63ideTransactionResponse\x12\x37\n\x0btransaction\x18\x01 \x01(\x0b\x32\".kontiki.v1.TransactionDescription\"P\n\x1a\x44\x65scribeTransactionRequest\x12\x18\n\x0etransaction_id\x18\x01 \x01(\tH\x00\x12\r\n\x03key\x18\x02 \x01(\tH\x00\x42\t\n\x07subject\"\x8a\x01\n\x1b\x44\x65scribeTransactionResponse\x12\x37\n\x0btransaction\x18\x01 \x01(\x0b\x32\".kontiki.v1.TransactionDescription\x12\x32\n\x03key\x18\x02 \x01(\x0b\x32%.kontiki.v1.IdempotencyKeyDescription\"\xab\x02\n\x16TransactionDescription\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12+\n\x05state\x18\x03 \x01(\x0e\x32\x1c.kontiki.v1.TransactionState\x12\x12\n\nstarted_ms\x18\x04 \x01(\x03\x12\x18\n\x0b\x64\x65\x61\x64line_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x0e\n\x06shards\x18\x06 \x03(\r\x12\x18\n\x0bproducer_id\x18\x07 \x01(\x04H\x01\x88\x01\x01\x12\x16\n\x0eproducer_epoch\x18\x08 \x01(\r\x12.\n\npartitions\x18\t \x03(\x0b\x32\x1a.kontiki.v1.TopicPartitionB\x0e\n\x0c_deadline_msB\x0e\n\x0c_producer_id\"j\n\x19IdempotencyKeyDescription\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x11\n\tcommitted\x18\x02 \x01(\x08\x12\x12\n\nexpires_ms\x18\x03 \x01(\x03\x12\x0e\n\x06result\x18\x04 \x01(\x0c\"^\n\x17ListTransactionsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\x15\n\ronly_prepared\x18\x02 \x01(\x08\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\t\x12\r\n\x05limit\x18\x04 \x01(\r\"b\n\x18ListTransactionsResponse\x12\x38\n\x0ctransactions\x18\x01 \x03(\x0b\x32\".kontiki.v1.TransactionDescription\x12\x0c\n\x04more\x18\x02 \x01(\x08\"Z\n\x19\x46\x65tchStableOffsetsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12.\n\npartitions\x18\x02 \x03(\x0b\x32\x1a.kontiki.v1.TopicPartition\"\x9d\x01\n\x1a\x46\x65tchStableOffsetsResponse\x12\x42\n\tpositions\x18\x01 \x03(\x0b\x32/.kontiki.v1.FetchStableOffsetsResponse.Position\x1a;\n\x08Position\x12\x13\n\x06offset\x18\x01 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07pending\x18\x02 \x01(\x08\x42\t\n\x07_offset*|\n\x13TransactionDecision\x12$\n TRANSACTION_DECISION_UNSPECIFIED\x10\x00\x12\x1f\n\x1bTRANSACTION_DECISION_COMMIT\x10\x01\x12\x1e\n\x1aTRANSACTION_DECISION_ABORT\x10\x02*\xf3\x01\n\x10TransactionState\x12!\n\x1dTRANSACTION_STATE_UNSPECIFIED\x10\x00\x12\x1a\n\x16TRANSACTION_STATE_OPEN\x10\x01\x12\x1e\n\x1aTRANSACTION_STATE_PREPARED\x10\x02\x12 \n\x1cTRANSACTION_STATE_COMMITTING\x10\x03\x12\x1e\n\x1aTRANSACTION_STATE_ABORTING\x10\x04\x12\x1f\n\x1bTRANSACTION_STATE_COMMITTED\x10\x05\x12\x1d\n\x19TRANSACTION_STATE_ABORTED\x10\x06\x32\x89\x04\n\x0cTransactions\x12G\n\x06\x43ommit\x12\x1d.kontiki.v1.CommitUnitRequest\x1a\x1e.kontiki.v1.CommitUnitResponse\x12J\n\x07Prepare\x12\x1e.kontiki.v1.PrepareUnitRequest\x1a\x1f.kontiki.v1.PrepareUnitResponse\x12U\n\x06\x44\x65\x63ide\x12$.kontiki.v1.DecideTransactionRequest\x1a%.kontiki.v1.DecideTransactionResponse\x12[\n\x08\x44\x65scribe\x12&.kontiki.v1.DescribeTransactionRequest\x1a\'.kontiki.v1.DescribeTransactionResponse\x12Q\n\x04List\x12#.kontiki.v1.ListTransactionsRequest\x1a$.kontiki.v1.ListTransactionsResponse\x12]\n\x0c\x46\x65tchOffsets\x12%.kontiki.v1.FetchStableOffsetsRequest\x1a&.kontiki.v1.FetchStableOffsetsResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dkontiki/v1/transactions.proto\x12\nkontiki.v1\x1a\x17kontiki/v1/events.proto\x1a\x19kontiki/v1/exchange.proto\x1a\x17kontiki/v1/groups.proto\x1a\x14kontiki/v1/log.proto\x1a\x16kontiki/v1/queue.proto\"j\n\x04Unit\x12%\n\x06writes\x18\x01 \x03(\x0b\x32\x15.kontiki.v1.UnitWrite\x12\'\n\x03key\x18\x02 \x01(\x0b\x32\x1a.kontiki.v1.IdempotencyKey\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\"\x9c\x06\n\tUnitWrite\x12/\n\x07produce\x18\x01 \x01(\x0b\x32\x1c.kontiki.v1.PartitionRecordsH\x00\x12*\n\x04send\x18\x02 \x01(\x0b\x32\x1a.kontiki.v1.UnitWrite.SendH\x00\x12\x30\n\x07publish\x18\x03 \x01(\x0b\x32\x1d.kontiki.v1.UnitWrite.PublishH\x00\x12.\n\x06settle\x18\x04 \x01(\x0b\x32\x1c.kontiki.v1.UnitWrite.SettleH\x00\x12\x30\n\x07offsets\x18\x05 \x01(\x0b\x32\x1d.kontiki.v1.UnitWrite.OffsetsH\x00\x12+\n\x06\x61ppend\x18\x06 \x01(\x0b\x32\x19.kontiki.v1.AppendRequestH\x00\x1a\x44\n\x04Send\x12\r\n\x05queue\x18\x01 \x01(\t\x12-\n\x08messages\x18\x02 \x03(\x0b\x32\x1b.kontiki.v1.OutgoingMessage\x1a\x46\n\x07Publish\x12\x10\n\x08\x65xchange\x18\x01 \x01(\t\x12)\n\x08messages\x18\x02 \x03(\x0b\x32\x17.kontiki.v1.Publication\x1a\x44\n\x06Settle\x12\r\n\x05queue\x18\x01 \x01(\t\x12+\n\x0bsettlements\x18\x02 \x03(\x0b\x32\x16.kontiki.v1.Settlement\x1au\n\x07Offsets\x12\r\n\x05group\x18\x01 \x01(\t\x12,\n\x06member\x18\x02 \x01(\x0b\x32\x1c.kontiki.v1.UnitWrite.Member\x12-\n\x07offsets\x18\x03 \x03(\x0b\x32\x1c.kontiki.v1.UnitWrite.Offset\x1a*\n\x06Member\x12\x11\n\tmember_id\x18\x01 \x01(\t\x12\r\n\x05\x65poch\x18\x02 \x01(\x05\x1aq\n\x06Offset\x12\'\n\x06offset\x18\x01 \x01(\x0b\x32\x17.kontiki.v1.GroupOffset\x12\x19\n\x0f\x65xpected_offset\x18\x02 \x01(\x04H\x00\x12\x17\n\rexpected_none\x18\x03 \x01(\x08H\x00\x42\n\n\x08\x65xpectedB\x07\n\x05write\"Y\n\x0eIdempotencyKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x66ingerprint\x18\x02 \x01(\x0c\x12\x0e\n\x06result\x18\x03 \x01(\x0c\x12\x14\n\x0cretention_ms\x18\x04 \x01(\x04\"3\n\x11\x43ommitUnitRequest\x12\x1e\n\x04unit\x18\x01 \x01(\x0b\x32\x10.kontiki.v1.Unit\"\x80\x01\n\x12\x43ommitUnitResponse\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x16\n\tduplicate\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x12,\n\x07results\x18\x03 \x03(\x0b\x32\x1b.kontiki.v1.UnitWriteResultB\x0c\n\n_duplicate\"\xbe\x01\n\x0fUnitWriteResult\x12\x15\n\x0b\x62\x61se_offset\x18\x01 \x01(\x04H\x00\x12(\n\x04sent\x18\x02 \x01(\x0b\x32\x18.kontiki.v1.SendResponseH\x00\x12\x30\n\tpublished\x18\x03 \x01(\x0b\x32\x1b.kontiki.v1.PublishResponseH\x00\x12.\n\x08\x61ppended\x18\x04 \x01(\x0b\x32\x1a.kontiki.v1.AppendResponseH\x00\x42\x08\n\x06result\"4\n\x12PrepareUnitRequest\x12\x1e\n\x04unit\x18\x01 \x01(\x0b\x32\x10.kontiki.v1.Unit\"S\n\x13PrepareUnitResponse\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x16\n\tduplicate\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x42\x0c\n\n_duplicate\"e\n\x18\x44\x65\x63ideTransactionRequest\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x31\n\x08\x64\x65\x63ision\x18\x02 \x01(\x0e\x32\x1f.kontiki.v1.TransactionDecision\"T\n\x19\x44\x65\x63ideTransactionResponse\x12\x37\n\x0btransaction\x18\x01 \x01(\x0b\x32\".kontiki.v1.TransactionDescription\"P\n\x1a\x44\x65scribeTransactionRequest\x12\x18\n\x0etransaction_id\x18\x01 \x01(\tH\x00\x12\r\n\x03key\x18\x02 \x01(\tH\x00\x42\t\n\x07subject\"\x8a\x01\n\x1b\x44\x65scribeTransactionResponse\x12\x37\n\x0btransaction\x18\x01 \x01(\x0b\x32\".kontiki.v1.TransactionDescription\x12\x32\n\x03key\x18\x02 \x01(\x0b\x32%.kontiki.v1.IdempotencyKeyDescription\"\xab\x02\n\x16TransactionDescription\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12+\n\x05state\x18\x03 \x01(\x0e\x32\x1c.kontiki.v1.TransactionState\x12\x12\n\nstarted_ms\x18\x04 \x01(\x03\x12\x18\n\x0b\x64\x65\x61\x64line_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x0e\n\x06shards\x18\x06 \x03(\r\x12\x18\n\x0bproducer_id\x18\x07 \x01(\x04H\x01\x88\x01\x01\x12\x16\n\x0eproducer_epoch\x18\x08 \x01(\r\x12.\n\npartitions\x18\t \x03(\x0b\x32\x1a.kontiki.v1.TopicPartitionB\x0e\n\x0c_deadline_msB\x0e\n\x0c_producer_id\"j\n\x19IdempotencyKeyDescription\x12\x16\n\x0etransaction_id\x18\x01 \x01(\t\x12\x11\n\tcommitted\x18\x02 \x01(\x08\x12\x12\n\nexpires_ms\x18\x03 \x01(\x03\x12\x0e\n\x06result\x18\x04 \x01(\x0c\"^\n\x17ListTransactionsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\x15\n\ronly_prepared\x18\x02 \x01(\x08\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\t\x12\r\n\x05limit\x18\x04 \x01(\r\"b\n\x18ListTransactionsResponse\x12\x38\n\x0ctransactions\x18\x01 \x03(\x0b\x32\".kontiki.v1.TransactionDescription\x12\x0c\n\x04more\x18\x02 \x01(\x08\"Z\n\x19\x46\x65tchStableOffsetsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12.\n\npartitions\x18\x02 \x03(\x0b\x32\x1a.kontiki.v1.TopicPartition\"\x9d\x01\n\x1a\x46\x65tchStableOffsetsResponse\x12\x42\n\tpositions\x18\x01 \x03(\x0b\x32/.kontiki.v1.FetchStableOffsetsResponse.Position\x1a;\n\x08Position\x12\x13\n\x06offset\x18\x01 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07pending\x18\x02 \x01(\x08\x42\t\n\x07_offset*|\n\x13TransactionDecision\x12$\n TRANSACTION_DECISION_UNSPECIFIED\x10\x00\x12\x1f\n\x1bTRANSACTION_DECISION_COMMIT\x10\x01\x12\x1e\n\x1aTRANSACTION_DECISION_ABORT\x10\x02*\xf3\x01\n\x10TransactionState\x12!\n\x1dTRANSACTION_STATE_UNSPECIFIED\x10\x00\x12\x1a\n\x16TRANSACTION_STATE_OPEN\x10\x01\x12\x1e\n\x1aTRANSACTION_STATE_PREPARED\x10\x02\x12 \n\x1cTRANSACTION_STATE_COMMITTING\x10\x03\x12\x1e\n\x1aTRANSACTION_STATE_ABORTING\x10\x04\x12\x1f\n\x1bTRANSACTION_STATE_COMMITTED\x10\x05\x12\x1d\n\x19TRANSACTION_STATE_ABORTED\x10\x06\x32\x89\x04\n\x0cTransactions\x12G\n\x06\x43ommit\x12\x1d.kontiki.v1.CommitUnitRequest\x1a\x1e.kontiki.v1.CommitUnitResponse\x12J\n\x07Prepare\x12\x1e.kontiki.v1.PrepareUnitRequest\x1a\x1f.kontiki.v1.PrepareUnitResponse\x12U\n\x06\x44\x65\x63ide\x12$.kontiki.v1.DecideTransactionRequest\x1a%.kontiki.v1.DecideTransactionResponse\x12[\n\x08\x44\x65scribe\x12&.kontiki.v1.DescribeTransactionRequest\x1a\'.kontiki.v1.DescribeTransactionResponse\x12Q\n\x04List\x12#.kontiki.v1.ListTransactionsRequest\x1a$.kontiki.v1.ListTransactionsResponse\x12]\n\x0c\x46\x65tchOffsets\x12%.kontiki.v1.FetchStableOffsetsRequest\x1a&.kontiki.v1.FetchStableOffsetsResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -26,60 +27,60 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kontiki.v1.transactions_pb2
 if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['DESCRIPTOR']._options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\024kontiki/v1;kontikiv1'
-  _globals['_TRANSACTIONDECISION']._serialized_start=2834
-  _globals['_TRANSACTIONDECISION']._serialized_end=2958
-  _globals['_TRANSACTIONSTATE']._serialized_start=2961
-  _globals['_TRANSACTIONSTATE']._serialized_end=3204
-  _globals['_UNIT']._serialized_start=143
-  _globals['_UNIT']._serialized_end=249
-  _globals['_UNITWRITE']._serialized_start=252
-  _globals['_UNITWRITE']._serialized_end=1003
-  _globals['_UNITWRITE_SEND']._serialized_start=506
-  _globals['_UNITWRITE_SEND']._serialized_end=574
-  _globals['_UNITWRITE_PUBLISH']._serialized_start=576
-  _globals['_UNITWRITE_PUBLISH']._serialized_end=646
-  _globals['_UNITWRITE_SETTLE']._serialized_start=648
-  _globals['_UNITWRITE_SETTLE']._serialized_end=716
-  _globals['_UNITWRITE_OFFSETS']._serialized_start=718
-  _globals['_UNITWRITE_OFFSETS']._serialized_end=835
-  _globals['_UNITWRITE_MEMBER']._serialized_start=837
-  _globals['_UNITWRITE_MEMBER']._serialized_end=879
-  _globals['_UNITWRITE_OFFSET']._serialized_start=881
-  _globals['_UNITWRITE_OFFSET']._serialized_end=994
-  _globals['_IDEMPOTENCYKEY']._serialized_start=1005
-  _globals['_IDEMPOTENCYKEY']._serialized_end=1094
-  _globals['_COMMITUNITREQUEST']._serialized_start=1096
-  _globals['_COMMITUNITREQUEST']._serialized_end=1147
-  _globals['_COMMITUNITRESPONSE']._serialized_start=1150
-  _globals['_COMMITUNITRESPONSE']._serialized_end=1278
-  _globals['_UNITWRITERESULT']._serialized_start=1281
-  _globals['_UNITWRITERESULT']._serialized_end=1423
-  _globals['_PREPAREUNITREQUEST']._serialized_start=1425
-  _globals['_PREPAREUNITREQUEST']._serialized_end=1477
-  _globals['_PREPAREUNITRESPONSE']._serialized_start=1479
-  _globals['_PREPAREUNITRESPONSE']._serialized_end=1562
-  _globals['_DECIDETRANSACTIONREQUEST']._serialized_start=1564
-  _globals['_DECIDETRANSACTIONREQUEST']._serialized_end=1665
-  _globals['_DECIDETRANSACTIONRESPONSE']._serialized_start=1667
-  _globals['_DECIDETRANSACTIONRESPONSE']._serialized_end=1751
-  _globals['_DESCRIBETRANSACTIONREQUEST']._serialized_start=1753
-  _globals['_DESCRIBETRANSACTIONREQUEST']._serialized_end=1833
-  _globals['_DESCRIBETRANSACTIONRESPONSE']._serialized_start=1836
-  _globals['_DESCRIBETRANSACTIONRESPONSE']._serialized_end=1974
-  _globals['_TRANSACTIONDESCRIPTION']._serialized_start=1977
-  _globals['_TRANSACTIONDESCRIPTION']._serialized_end=2276
-  _globals['_IDEMPOTENCYKEYDESCRIPTION']._serialized_start=2278
-  _globals['_IDEMPOTENCYKEYDESCRIPTION']._serialized_end=2384
-  _globals['_LISTTRANSACTIONSREQUEST']._serialized_start=2386
-  _globals['_LISTTRANSACTIONSREQUEST']._serialized_end=2480
-  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_start=2482
-  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_end=2580
-  _globals['_FETCHSTABLEOFFSETSREQUEST']._serialized_start=2582
-  _globals['_FETCHSTABLEOFFSETSREQUEST']._serialized_end=2672
-  _globals['_FETCHSTABLEOFFSETSRESPONSE']._serialized_start=2675
-  _globals['_FETCHSTABLEOFFSETSRESPONSE']._serialized_end=2832
-  _globals['_FETCHSTABLEOFFSETSRESPONSE_POSITION']._serialized_start=2773
-  _globals['_FETCHSTABLEOFFSETSRESPONSE_POSITION']._serialized_end=2832
-  _globals['_TRANSACTIONS']._serialized_start=3207
-  _globals['_TRANSACTIONS']._serialized_end=3728
+  _globals['_TRANSACTIONDECISION']._serialized_start=2952
+  _globals['_TRANSACTIONDECISION']._serialized_end=3076
+  _globals['_TRANSACTIONSTATE']._serialized_start=3079
+  _globals['_TRANSACTIONSTATE']._serialized_end=3322
+  _globals['_UNIT']._serialized_start=168
+  _globals['_UNIT']._serialized_end=274
+  _globals['_UNITWRITE']._serialized_start=277
+  _globals['_UNITWRITE']._serialized_end=1073
+  _globals['_UNITWRITE_SEND']._serialized_start=576
+  _globals['_UNITWRITE_SEND']._serialized_end=644
+  _globals['_UNITWRITE_PUBLISH']._serialized_start=646
+  _globals['_UNITWRITE_PUBLISH']._serialized_end=716
+  _globals['_UNITWRITE_SETTLE']._serialized_start=718
+  _globals['_UNITWRITE_SETTLE']._serialized_end=786
+  _globals['_UNITWRITE_OFFSETS']._serialized_start=788
+  _globals['_UNITWRITE_OFFSETS']._serialized_end=905
+  _globals['_UNITWRITE_MEMBER']._serialized_start=907
+  _globals['_UNITWRITE_MEMBER']._serialized_end=949
+  _globals['_UNITWRITE_OFFSET']._serialized_start=951
+  _globals['_UNITWRITE_OFFSET']._serialized_end=1064
+  _globals['_IDEMPOTENCYKEY']._serialized_start=1075
+  _globals['_IDEMPOTENCYKEY']._serialized_end=1164
+  _globals['_COMMITUNITREQUEST']._serialized_start=1166
+  _globals['_COMMITUNITREQUEST']._serialized_end=1217
+  _globals['_COMMITUNITRESPONSE']._serialized_start=1220
+  _globals['_COMMITUNITRESPONSE']._serialized_end=1348
+  _globals['_UNITWRITERESULT']._serialized_start=1351
+  _globals['_UNITWRITERESULT']._serialized_end=1541
+  _globals['_PREPAREUNITREQUEST']._serialized_start=1543
+  _globals['_PREPAREUNITREQUEST']._serialized_end=1595
+  _globals['_PREPAREUNITRESPONSE']._serialized_start=1597
+  _globals['_PREPAREUNITRESPONSE']._serialized_end=1680
+  _globals['_DECIDETRANSACTIONREQUEST']._serialized_start=1682
+  _globals['_DECIDETRANSACTIONREQUEST']._serialized_end=1783
+  _globals['_DECIDETRANSACTIONRESPONSE']._serialized_start=1785
+  _globals['_DECIDETRANSACTIONRESPONSE']._serialized_end=1869
+  _globals['_DESCRIBETRANSACTIONREQUEST']._serialized_start=1871
+  _globals['_DESCRIBETRANSACTIONREQUEST']._serialized_end=1951
+  _globals['_DESCRIBETRANSACTIONRESPONSE']._serialized_start=1954
+  _globals['_DESCRIBETRANSACTIONRESPONSE']._serialized_end=2092
+  _globals['_TRANSACTIONDESCRIPTION']._serialized_start=2095
+  _globals['_TRANSACTIONDESCRIPTION']._serialized_end=2394
+  _globals['_IDEMPOTENCYKEYDESCRIPTION']._serialized_start=2396
+  _globals['_IDEMPOTENCYKEYDESCRIPTION']._serialized_end=2502
+  _globals['_LISTTRANSACTIONSREQUEST']._serialized_start=2504
+  _globals['_LISTTRANSACTIONSREQUEST']._serialized_end=2598
+  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_start=2600
+  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_end=2698
+  _globals['_FETCHSTABLEOFFSETSREQUEST']._serialized_start=2700
+  _globals['_FETCHSTABLEOFFSETSREQUEST']._serialized_end=2790
+  _globals['_FETCHSTABLEOFFSETSRESPONSE']._serialized_start=2793
+  _globals['_FETCHSTABLEOFFSETSRESPONSE']._serialized_end=2950
+  _globals['_FETCHSTABLEOFFSETSRESPONSE_POSITION']._serialized_start=2891
+  _globals['_FETCHSTABLEOFFSETSRESPONSE_POSITION']._serialized_end=2950
+  _globals['_TRANSACTIONS']._serialized_start=3325
+  _globals['_TRANSACTIONS']._serialized_end=3846
 # @@protoc_insertion_point(module_scope)

@@ -9,6 +9,7 @@ import google.protobuf.descriptor
 import google.protobuf.internal.containers
 import google.protobuf.internal.enum_type_wrapper
 import google.protobuf.message
+import kontiki.v1.events_pb2
 import kontiki.v1.exchange_pb2
 import kontiki.v1.groups_pb2
 import kontiki.v1.log_pb2
@@ -268,6 +269,7 @@ class UnitWrite(google.protobuf.message.Message):
     PUBLISH_FIELD_NUMBER: builtins.int
     SETTLE_FIELD_NUMBER: builtins.int
     OFFSETS_FIELD_NUMBER: builtins.int
+    APPEND_FIELD_NUMBER: builtins.int
     @property
     def produce(self) -> kontiki.v1.log_pb2.PartitionRecords:
         """Appends records to a partition, as one batch. They must not name a producer."""
@@ -288,6 +290,13 @@ class UnitWrite(google.protobuf.message.Message):
     def offsets(self) -> global___UnitWrite.Offsets:
         """Commits offsets of a consumer group."""
 
+    @property
+    def append(self) -> kontiki.v1.events_pb2.AppendRequest:
+        """Appends events. A unit can have one append, and cannot be prepared then. The unit fails with
+        CONFLICT (code 1130) if a condition does not hold, and is a duplicate if the events are stored
+        already.
+        """
+
     def __init__(
         self,
         *,
@@ -296,10 +305,11 @@ class UnitWrite(google.protobuf.message.Message):
         publish: global___UnitWrite.Publish | None = ...,
         settle: global___UnitWrite.Settle | None = ...,
         offsets: global___UnitWrite.Offsets | None = ...,
+        append: kontiki.v1.events_pb2.AppendRequest | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["offsets", b"offsets", "produce", b"produce", "publish", b"publish", "send", b"send", "settle", b"settle", "write", b"write"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["offsets", b"offsets", "produce", b"produce", "publish", b"publish", "send", b"send", "settle", b"settle", "write", b"write"]) -> None: ...
-    def WhichOneof(self, oneof_group: typing.Literal["write", b"write"]) -> typing.Literal["produce", "send", "publish", "settle", "offsets"] | None: ...
+    def HasField(self, field_name: typing.Literal["append", b"append", "offsets", b"offsets", "produce", b"produce", "publish", b"publish", "send", b"send", "settle", b"settle", "write", b"write"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["append", b"append", "offsets", b"offsets", "produce", b"produce", "publish", b"publish", "send", b"send", "settle", b"settle", "write", b"write"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["write", b"write"]) -> typing.Literal["produce", "send", "publish", "settle", "offsets", "append"] | None: ...
 
 global___UnitWrite = UnitWrite
 
@@ -369,7 +379,8 @@ class CommitUnitResponse(google.protobuf.message.Message):
     """
     duplicate: builtins.bytes
     """Set if an earlier unit committed the same key, to the result that it stored. This unit has then
-    written nothing, and has not settled its messages or committed its offsets.
+    written nothing, and has not settled its messages or committed its offsets. Set and empty if
+    the unit's events were stored already.
     """
     @property
     def results(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___UnitWriteResult]:
@@ -399,6 +410,7 @@ class UnitWriteResult(google.protobuf.message.Message):
     BASE_OFFSET_FIELD_NUMBER: builtins.int
     SENT_FIELD_NUMBER: builtins.int
     PUBLISHED_FIELD_NUMBER: builtins.int
+    APPENDED_FIELD_NUMBER: builtins.int
     base_offset: builtins.int
     """For `produce`: the offset of the first record. The others follow consecutively."""
     @property
@@ -409,16 +421,21 @@ class UnitWriteResult(google.protobuf.message.Message):
     def published(self) -> kontiki.v1.exchange_pb2.PublishResponse:
         """For `publish`: the copies of each message. No result has an error."""
 
+    @property
+    def appended(self) -> kontiki.v1.events_pb2.AppendResponse:
+        """For `append`: the position and revisions."""
+
     def __init__(
         self,
         *,
         base_offset: builtins.int = ...,
         sent: kontiki.v1.queue_pb2.SendResponse | None = ...,
         published: kontiki.v1.exchange_pb2.PublishResponse | None = ...,
+        appended: kontiki.v1.events_pb2.AppendResponse | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["base_offset", b"base_offset", "published", b"published", "result", b"result", "sent", b"sent"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["base_offset", b"base_offset", "published", b"published", "result", b"result", "sent", b"sent"]) -> None: ...
-    def WhichOneof(self, oneof_group: typing.Literal["result", b"result"]) -> typing.Literal["base_offset", "sent", "published"] | None: ...
+    def HasField(self, field_name: typing.Literal["appended", b"appended", "base_offset", b"base_offset", "published", b"published", "result", b"result", "sent", b"sent"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["appended", b"appended", "base_offset", b"base_offset", "published", b"published", "result", b"result", "sent", b"sent"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["result", b"result"]) -> typing.Literal["base_offset", "sent", "published", "appended"] | None: ...
 
 global___UnitWriteResult = UnitWriteResult
 

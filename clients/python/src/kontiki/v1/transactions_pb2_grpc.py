@@ -9,8 +9,8 @@ class TransactionsStub(object):
     """Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
 
     A unit of work is a list of writes that take effect together or not at all. Its outputs are
-    records and messages; its inputs are settlements and group offsets. No write is visible before
-    the commit. Outputs become visible before inputs, and different shards a moment apart.
+    records, messages and events; its inputs are settlements and group offsets. No write is visible
+    before the commit. Outputs become visible before inputs, and different shards a moment apart.
 
     A unit never waits for another. If an unfinished transaction holds one of its leases, offsets or
     its key, it fails with UNAVAILABLE (code 303) and can be retried.
@@ -58,8 +58,8 @@ class TransactionsServicer(object):
     """Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
 
     A unit of work is a list of writes that take effect together or not at all. Its outputs are
-    records and messages; its inputs are settlements and group offsets. No write is visible before
-    the commit. Outputs become visible before inputs, and different shards a moment apart.
+    records, messages and events; its inputs are settlements and group offsets. No write is visible
+    before the commit. Outputs become visible before inputs, and different shards a moment apart.
 
     A unit never waits for another. If an unfinished transaction holds one of its leases, offsets or
     its key, it fails with UNAVAILABLE (code 303) and can be retried.
@@ -159,8 +159,8 @@ class Transactions(object):
     """Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
 
     A unit of work is a list of writes that take effect together or not at all. Its outputs are
-    records and messages; its inputs are settlements and group offsets. No write is visible before
-    the commit. Outputs become visible before inputs, and different shards a moment apart.
+    records, messages and events; its inputs are settlements and group offsets. No write is visible
+    before the commit. Outputs become visible before inputs, and different shards a moment apart.
 
     A unit never waits for another. If an unfinished transaction holds one of its leases, offsets or
     its key, it fails with UNAVAILABLE (code 303) and can be retried.
