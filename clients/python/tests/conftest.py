@@ -46,3 +46,11 @@ def lose_response(client, monkeypatch):
     monkeypatch.setattr(client.connection, "attempt", lossy)
     yield methods.append
     assert not methods
+
+
+@pytest.fixture
+def store(client, name):
+    """A new event store."""
+    store = client.events(f"{name}-events")
+    store.create()
+    return store

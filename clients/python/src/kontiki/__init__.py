@@ -2,8 +2,10 @@
 
 from kontiki.admin import PartitionInfo, QueueInfo, TopicInfo
 from kontiki.client import Client
+from kontiki.conditions import Conflict, Count, Expected, Revision, StreamInfo, TagCondition, Tagged
 from kontiki.consumer import Consumer
 from kontiki.errors import (
+    AppendConflictError,
     ClosedError,
     ConflictError,
     DeniedError,
@@ -16,12 +18,18 @@ from kontiki.errors import (
     NotFoundError,
     OffsetChangedError,
     OffsetOutOfRangeError,
+    ProjectorBehindError,
     RequestFailedError,
+    StreamTombstonedError,
     ThrottledError,
     UnauthenticatedError,
     UnavailableError,
     UnknownOutcomeError,
 )
+from kontiki.event_store import EventPage, EventReader, EventStore, EventSubscription
+from kontiki.events import Appended, Event, EventFilter, NewEvent
+from kontiki.feeds import FeedInfo, FeedPartition
+from kontiki.lookups import After, Lookups
 from kontiki.messages import Message, OutgoingMessage, Record, RecordPosition, Reply
 from kontiki.producer import Producer
 from kontiki.security import Security
@@ -30,19 +38,35 @@ from kontiki.unit import Outcome, Prepared, Unit
 from kontiki.worker import Reject, Retry, Worker
 
 __all__ = [
+    "After",
+    "AppendConflictError",
+    "Appended",
     "Client",
     "ClosedError",
+    "Conflict",
     "ConflictError",
     "Consumer",
+    "Count",
     "DeniedError",
+    "Event",
+    "EventFilter",
+    "EventPage",
+    "EventReader",
+    "EventStore",
+    "EventSubscription",
     "ExistsError",
+    "Expected",
+    "FeedInfo",
+    "FeedPartition",
     "FencedError",
     "InternalError",
     "InvalidError",
     "KeyInfo",
     "KontikiError",
     "LeaseEndedError",
+    "Lookups",
     "Message",
+    "NewEvent",
     "NotFoundError",
     "OffsetChangedError",
     "OffsetOutOfRangeError",
@@ -51,6 +75,7 @@ __all__ = [
     "PartitionInfo",
     "Prepared",
     "Producer",
+    "ProjectorBehindError",
     "QueueInfo",
     "Record",
     "RecordPosition",
@@ -58,7 +83,12 @@ __all__ = [
     "Reply",
     "RequestFailedError",
     "Retry",
+    "Revision",
     "Security",
+    "StreamInfo",
+    "StreamTombstonedError",
+    "TagCondition",
+    "Tagged",
     "ThrottledError",
     "TopicInfo",
     "TransactionInfo",

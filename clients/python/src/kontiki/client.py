@@ -9,6 +9,9 @@ from kontiki._queues import QueueCalls
 from kontiki.admin import AdminCalls
 from kontiki.consumer import Consumer, Start
 from kontiki.errors import InvalidError
+from kontiki.event_store import EventStore
+from kontiki.feeds import FeedCalls
+from kontiki.lookups import Lookups
 from kontiki.messages import Data, Message, Reply
 from kontiki.producer import Compression, Producer
 from kontiki.security import Security
@@ -16,7 +19,7 @@ from kontiki.transactions import TransactionCalls
 from kontiki.worker import Worker, responder
 
 
-class Client(AdminCalls, QueueCalls, TransactionCalls):
+class Client(AdminCalls, FeedCalls, QueueCalls, TransactionCalls):
     """A connection to a cluster. Thread-safe; create one for each process, after any `fork`.
 
     Args:
@@ -132,6 +135,14 @@ class Client(AdminCalls, QueueCalls, TransactionCalls):
         The text of an exception is sent to the caller as an error reply, except for `Retry`.
         """
         return self.worker(queue, responder(self, handler), concurrency=concurrency, lease=lease)
+
+    def events(self, store: str = "") -> EventStore:
+        """Returns the event store with this name; by default `_events`."""
+        return EventStore(self._connection, store)
+
+    def lookups(self, topic: str) -> Lookups:
+        """Returns a reader of the keys of a compacted topic that has the setting `lookups=true`."""
+        return Lookups(self._connection, topic)
 
     def close(self) -> None:
         """Cancels all open calls. Close producers, consumers and workers first."""

@@ -1,5 +1,6 @@
 """The exceptions of the client: one class for each error kind, and subclasses for some codes."""
 
+from kontiki.conditions import Conflict, Expected, StreamInfo, TagCondition
 from kontiki.v1 import errors_pb2 as pb
 
 _STALE_LEADER_EPOCH = 108
@@ -68,6 +69,31 @@ class OffsetChangedError(ConflictError):
     """The group's committed offset is not the one that the unit of work expects."""
 
 
+class AppendConflictError(ConflictError):
+    """A condition of an append does not hold.
+
+    Attributes:
+        conflicts: Each such condition. Empty for a unit of work or a deletion, where only the
+            error's text has the values.
+    """
+
+    conflicts: tuple[Conflict, ...] = ()
+
+    @property
+    def expected(self) -> Expected | TagCondition | None:
+        """The first condition that does not hold."""
+        return self.conflicts[0].expected if self.conflicts else None
+
+    @property
+    def actual(self) -> StreamInfo | int | None:
+        """The state of its stream; for the tag condition, the position of a matching event."""
+        return self.conflicts[0].actual if self.conflicts else None
+
+
+class StreamTombstonedError(ConflictError):
+    """The stream is deleted permanently."""
+
+
 class ThrottledError(KontikiError):
     """A limit is temporarily exceeded. The request had no effect."""
 
@@ -78,6 +104,12 @@ class UnavailableError(KontikiError):
     """No node could serve the request. It had no effect."""
 
     _retryable = True
+
+
+class ProjectorBehindError(UnavailableError):
+    """A projector did not reach a position in time. The client does not wait a second time."""
+
+    _retryable = False
 
 
 class UnknownOutcomeError(KontikiError):
@@ -117,6 +149,9 @@ _BY_CODE: dict[int, type[KontikiError]] = {
     1012: OffsetOutOfRangeError,
     1019: LeaseEndedError,
     1070: UnauthenticatedError,
+    1130: AppendConflictError,
+    1131: ProjectorBehindError,
+    1132: StreamTombstonedError,
 }
 
 

@@ -1,13 +1,16 @@
 """Units of work: writes that take effect together or not at all."""
 
 import random
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
 from kontiki import messages
 from kontiki._connection import Connection
 from kontiki._partitioner import partition_for_key
+from kontiki.conditions import Expected, TagCondition
 from kontiki.errors import InvalidError
+from kontiki.events import Appended, NewEvent, decode_appended, encode_append
 from kontiki.messages import Action, Data, Headers, Message, OutgoingMessage, RecordPosition
 from kontiki.v1 import exchange_pb2, groups_pb2, log_pb2, queue_pb2
 from kontiki.v1 import transactions_pb2 as pb
@@ -21,7 +24,8 @@ class Outcome:
     """The result of a committed unit of work.
 
     Attributes:
-        duplicate: Whether an earlier unit or attempt committed the same idempotency key.
+        duplicate: Whether an earlier unit or attempt committed the same idempotency key, or
+            stored the same events.
         result: The result that is stored with the key; for a duplicate, the earlier unit's.
         records: The position of each produced record, in order.
         message_ids: The id of each sent message, in order.
@@ -36,6 +40,12 @@ class Outcome:
     records: tuple[RecordPosition, ...] = ()
     message_ids: tuple[str, ...] = ()
     writes: tuple[pb.UnitWriteResult, ...] = ()
+
+    @property
+    def appended(self) -> Appended | None:
+        """The result of the append, if `writes` has one."""
+        found = (decode_appended(w.appended) for w in self.writes if w.HasField("appended"))
+        return next(found, None)
 
 
 @dataclass(frozen=True)
@@ -61,6 +71,7 @@ class Unit:
         self._sent: list[tuple[int, int]] = []
         self._settled: list[tuple[Message, Action]] = []
         self._partitions: dict[str, int] = {}
+        self._has_events = False
         self._keyless = random.getrandbits(31)
 
     def __len__(self) -> int:
@@ -122,6 +133,22 @@ class Unit:
         )
         publish = pb.UnitWrite.Publish(exchange=exchange, messages=[publication])
         self.add(pb.UnitWrite(publish=publish))
+        return self
+
+    def append(
+        self,
+        events: NewEvent | Iterable[NewEvent],
+        *,
+        store: str = "",
+        expect: Mapping[str, Expected] | None = None,
+        unless: TagCondition | None = None,
+    ) -> "Unit":
+        """Appends events, like `EventStore.append`. If they are stored, the unit is a duplicate.
+
+        A unit can have one append, and cannot be prepared then.
+        """
+        self.add(pb.UnitWrite(append=encode_append(store, events, expect, unless)))
+        self._has_events = True
         return self
 
     def acknowledge(self, message: Message) -> "Unit":
@@ -195,14 +222,14 @@ class Unit:
     def commit(self) -> Outcome:
         """Commits the unit, and returns when all its writes are visible.
 
-        An attempt with an unknown outcome is retried only if the unit has a key. After an error
-        without `outcome_unknown`, no write is or will be visible.
+        An attempt with an unknown outcome is retried only if the unit has a key or events. After
+        an error without `outcome_unknown`, no write is or will be visible.
         """
         response = self._connection.call(
             "Transactions/Commit",
             pb.CommitUnitRequest(unit=self._unit),
             pb.CommitUnitResponse,
-            idempotent=self._unit.HasField("key"),
+            idempotent=self._unit.HasField("key") or self._has_events,
             wait=self._timeout,
         )
         if response.HasField("duplicate"):

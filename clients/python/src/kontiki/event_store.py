@@ -1,0 +1,320 @@
+"""Appends to an event store, reads it, and subscribes to it."""
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from kontiki import events as codec
+from kontiki._connection import Connection
+from kontiki._stream import Stream
+from kontiki.conditions import Conflict, Expected, StreamInfo, TagCondition, TagQuery
+from kontiki.errors import AppendConflictError, InvalidError, UnavailableError, from_proto
+from kontiki.events import Appended, Event, EventFilter, NewEvent
+from kontiki.messages import to_ms
+from kontiki.v1 import events_pb2 as pb
+
+_PAGE_EVENTS = 1000
+
+
+@dataclass(frozen=True)
+class EventPage:
+    """Consecutive events of a read. It may be empty although more follow.
+
+    Attributes:
+        next: The `start` of the following page, or None if no events remain.
+        head: The position of the store's last event when the page was read.
+        stream: The state of the stream, if one was read.
+    """
+
+    events: tuple[Event, ...]
+    next: int | None
+    head: int
+    stream: StreamInfo | None
+
+
+class EventReader:
+    """The result of `EventStore.read`: an iterable of events, which fetches pages as needed.
+
+    Attributes:
+        first: The first page.
+    """
+
+    def __init__(self, connection: Connection, request: pb.ReadEventsRequest, limit: int) -> None:
+        self._connection = connection
+        self._request = request
+        self._limit = limit
+        self.first = self._fetch(None, limit)
+
+    def __iter__(self) -> Iterator[Event]:
+        return (event for page in self.pages() for event in page.events)
+
+    @property
+    def head(self) -> int:
+        """The position of the store's last event when the read began, for a `TagCondition`."""
+        return self.first.head
+
+    def pages(self) -> Iterator[EventPage]:
+        """Yields each page, from the first."""
+        page, remaining = self.first, self._limit
+        while True:
+            yield page
+            remaining -= len(page.events)
+            if page.next is None or remaining <= 0:
+                return
+            page = self._fetch(page.next, remaining)
+
+    def _fetch(self, start: int | None, limit: int) -> EventPage:
+        request = pb.ReadEventsRequest()
+        request.CopyFrom(self._request)
+        request.MergeFrom(pb.ReadEventsRequest(start=start, limit=min(limit, _PAGE_EVENTS)))
+        page = self._connection.call("Events/Read", request, pb.ReadEventsResponse, idempotent=True)
+        return EventPage(
+            tuple(map(codec.decode_event, page.events)),
+            page.next if page.HasField("next") else None,
+            page.head,
+            codec.decode_stream(page.stream) if page.HasField("stream") else None,
+        )
+
+
+class EventSubscription:
+    """Yields each event once and in order, also across node failures, until `close`.
+
+    Create it with `EventStore.subscribe`. One thread reads it; any thread may close it. An outage
+    that outlasts the client's timeout raises an error, after which reading may continue.
+
+    Attributes:
+        next: The `start` for a later subscription: all earlier events were returned or did not
+            match.
+    """
+
+    def __init__(
+        self, connection: Connection, selection: pb.EventSelection, start: int | None
+    ) -> None:
+        self._by_revision = selection.HasField("stream")
+        self._request = pb.SubscribeEventsRequest(selection=selection, start=start)
+        self._stream = Stream(
+            connection, "Events/Subscribe", lambda: self._request, pb.SubscribeEventsResponse
+        )
+        self._responses = iter(self._stream)
+        self._received: deque[Event] = deque()
+        self._is_closed = False
+        # Without a `start`, the first response determines which events are new.
+        self._receive()
+        self.next = self._cursor()
+
+    def __enter__(self) -> "EventSubscription":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __iter__(self) -> Iterator[Event]:
+        while not self._is_closed:
+            yield from self.poll(1)
+
+    def poll(self, max_events: int = _PAGE_EVENTS) -> list[Event]:
+        """Waits for events. Returns none if only `next` advances, and after 10 s or `close`."""
+        if not self._received:
+            self._receive()
+        if self._is_closed:
+            return []
+        events = [self._received.popleft() for _ in range(min(max_events, len(self._received)))]
+        self.next = self._cursor()
+        return events
+
+    def close(self) -> None:
+        """Ends the subscription."""
+        self._is_closed = True
+        self._stream.close()
+
+    def _receive(self) -> None:
+        try:
+            response = next(self._responses, None)
+            if response is None and not self._is_closed:
+                raise UnavailableError("the node has ended the subscription")
+        except BaseException:
+            self._responses = iter(self._stream)
+            raise
+        if response is not None:
+            self._received.extend(map(codec.decode_event, response.events))
+            self._request.start = response.next
+
+    def _cursor(self) -> int:
+        if not self._received:
+            return self._request.start
+        return self._received[0].revision if self._by_revision else self._received[0].position
+
+
+class EventStore:
+    """An event store, from `Client.events`. Thread-safe.
+
+    A cursor is a revision if a `stream` is given, and otherwise a position in the store.
+    """
+
+    def __init__(self, connection: Connection, name: str) -> None:
+        self._connection = connection
+        self.name = name or codec.DEFAULT_STORE
+
+    def create(self) -> None:
+        """Creates the store, unless it exists. The default store is created on first use."""
+        request = pb.CreateStoreRequest(store=self.name)
+        self._connection.call(
+            "Events/CreateStore", request, pb.CreateStoreResponse, idempotent=True
+        )
+
+    def append(
+        self,
+        events: NewEvent | Iterable[NewEvent],
+        *,
+        expect: Mapping[str, Expected] | None = None,
+        unless: TagCondition | None = None,
+    ) -> Appended:
+        """Appends events to one or more streams atomically, or raises `AppendConflictError`.
+
+        Retries store no event twice, because they use the same ids.
+
+        Args:
+            expect: The required state of each of these streams, which need not be written to.
+            unless: Tagged events that must not exist.
+        """
+
+        def check(response: pb.AppendBatchResponse) -> None:
+            result = response.results[0]
+            if not result.HasField("error"):
+                return
+            error = from_proto(result.error)
+            if isinstance(error, AppendConflictError):
+                error.conflicts = tuple(map(decode_conflict, result.conflicts))
+            raise error
+
+        def decode_conflict(conflict: pb.AppendConflict) -> Conflict:
+            if unless is not None and not conflict.HasField("expected"):
+                return Conflict(None, unless, conflict.position)
+            stream = conflict.expected.stream
+            expected = (expect or {}).get(stream, "any")
+            return Conflict(stream, expected, codec.decode_stream(conflict.actual))
+
+        # Only a batch reports conflicts as fields.
+        append = codec.encode_append(self.name, events, expect, unless)
+        response = self._connection.call(
+            "Events/AppendBatch",
+            pb.AppendBatchRequest(appends=[append]),
+            pb.AppendBatchResponse,
+            idempotent=True,
+            check=check,
+        )
+        return codec.decode_appended(response.results[0].appended)
+
+    def read(
+        self,
+        stream: str | None = None,
+        *,
+        tags: TagQuery | None = None,
+        filter: EventFilter | None = None,
+        backward: bool = False,
+        start: int | None = None,
+        end: int | None = None,
+        since: datetime | None = None,
+        as_of: datetime | None = None,
+        limit: int | None = None,
+    ) -> EventReader:
+        """Reads a stream, the events with some tags, or else the whole store.
+
+        The read includes every append that was acknowledged before it.
+
+        Args:
+            start: The first cursor to read. Default: the oldest, or with `backward` the newest.
+            end: The last cursor to read.
+            since: Omit the events appended before this time.
+            as_of: Omit the events appended after this time.
+        """
+        if limit is not None and limit < 1:
+            raise InvalidError(f"limit is {limit}, expected 1 or more, or None")
+        round_up = timedelta(microseconds=999)
+        request = pb.ReadEventsRequest(
+            selection=self._selection(stream, tags, filter),
+            backward=backward,
+            start=start,
+            end=end,
+            since_ms=None if since is None else codec.to_epoch_ms(since + round_up),
+            as_of_ms=None if as_of is None else codec.to_epoch_ms(as_of),
+        )
+        return EventReader(self._connection, request, limit or 2**64)
+
+    def subscribe(
+        self,
+        stream: str | None = None,
+        *,
+        tags: TagQuery | None = None,
+        filter: EventFilter | None = None,
+        start: int | None = 0,
+    ) -> EventSubscription:
+        """Subscribes to the events from the cursor `start` on; with None, only to new ones."""
+        return EventSubscription(self._connection, self._selection(stream, tags, filter), start)
+
+    def head(self) -> int:
+        """Returns the position of the last event, or 0."""
+        return self.read(filter=EventFilter(include_system=True), backward=True, limit=1).head
+
+    def describe_stream(self, stream: str) -> StreamInfo:
+        """Returns the state and limits of a stream, which need not exist."""
+        request = pb.DescribeStreamRequest(store=self.name, stream=stream)
+        response = self._connection.call(
+            "Events/DescribeStream", request, pb.DescribeStreamResponse, idempotent=True
+        )
+        return codec.decode_stream(response.stream)
+
+    def alter_stream(
+        self,
+        stream: str,
+        *,
+        count_max: int | None = None,
+        age_max: float | None = None,
+        truncate_before: int | None = None,
+    ) -> None:
+        """Changes the given limits of a stream; 0 removes one. Events beyond a limit are deleted.
+
+        Args:
+            count_max: Number of newest events to keep.
+            age_max: Seconds for which events are kept.
+            truncate_before: The lowest revision to keep.
+        """
+        request = pb.AlterStreamRequest(
+            store=self.name,
+            stream=stream,
+            count_max=count_max,
+            age_ms_max=None if age_max is None else to_ms(age_max),
+            truncate_before=truncate_before,
+        )
+        self._connection.call(
+            "Events/AlterStream", request, pb.AlterStreamResponse, idempotent=True
+        )
+
+    def delete_stream(
+        self, stream: str, *, expect: Expected = "any", tombstone: bool = False
+    ) -> int:
+        """Deletes a stream's events, and returns the position of the event that records it.
+
+        A later append continues the revisions, unless `tombstone` forbids the name permanently.
+        An unknown outcome is not retried, because a repeat could delete newer events.
+        """
+        request = pb.DeleteStreamRequest(
+            store=self.name, condition=codec.encode_condition(stream, expect), tombstone=tombstone
+        )
+        return self._connection.call(
+            "Events/DeleteStream", request, pb.DeleteStreamResponse, idempotent=False
+        ).position
+
+    def _selection(
+        self, stream: str | None, tags: TagQuery | None, filter: EventFilter | None
+    ) -> pb.EventSelection:
+        selection = pb.EventSelection(store=self.name, filter=codec.encode_filter(filter))
+        if stream is not None and tags is not None:
+            raise InvalidError("both a stream and tags are given: select by one of them")
+        if stream is not None:
+            selection.stream = stream
+        if tags is not None:
+            selection.tags.SetInParent()
+            selection.tags.MergeFrom(codec.encode_query(tags))
+        return selection

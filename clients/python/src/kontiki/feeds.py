@@ -1,0 +1,103 @@
+"""Feeds: durable subscriptions that the cluster copies to a queue, exactly once."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+from kontiki._connection import Connection
+from kontiki.errors import InvalidError, NotFoundError
+from kontiki.events import EventFilter, encode_filter
+from kontiki.v1 import feeds_pb2 as pb
+from kontiki.v1 import pubsub_pb2
+
+
+@dataclass(frozen=True)
+class FeedPartition:
+    """The progress of a feed in a partition. An `error` says why copying is paused."""
+
+    topic: str
+    partition: int
+    offset: int
+    end_offset: int
+    error: str
+
+
+@dataclass(frozen=True)
+class FeedInfo:
+    """A feed's definition and progress."""
+
+    pattern: str
+    queue: str
+    partitions: tuple[FeedPartition, ...]
+
+
+class FeedCalls:
+    """The part of `Client` that manages feeds."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+
+    def create_feed(
+        self,
+        name: str,
+        pattern: str,
+        queue: str,
+        *,
+        start: Literal["earliest", "latest"] | int = "earliest",
+        events: EventFilter | None = None,
+        cel: str | None = None,
+        exist_ok: bool = False,
+    ) -> None:
+        """Copies the records of the topics and event stores that match `pattern` to a queue.
+
+        An event's message has its stream as the key, its data as the body, and the other fields
+        in `kontiki.event.*` headers. In a FIFO queue, each stream stays in order.
+
+        Args:
+            start: The offset to start at. That of an event is its position minus one.
+            events: Selects the events of stores.
+            cel: A CEL expression that selects records.
+            exist_ok: Accept an existing feed with the same definition.
+        """
+        subscription = pubsub_pb2.CreateSubscriptionRequest(
+            subscription=name, pattern=pattern, if_not_exists=exist_ok
+        )
+        if cel is not None:
+            subscription.filter.cel = cel
+        if start in ("earliest", "latest"):
+            setattr(getattr(subscription, "from"), str(start), True)
+        elif not isinstance(start, int) or start < 0:
+            raise InvalidError(f"start is {start!r}, expected 'earliest', 'latest' or an offset")
+        request = pb.CreateFeedRequest(
+            subscription=subscription,
+            queue=queue,
+            start_offset=start if isinstance(start, int) else None,
+            events=encode_filter(events),
+        )
+        self._connection.call(
+            "Feeds/CreateFeed", request, pb.CreateFeedResponse, idempotent=exist_ok
+        )
+
+    def describe_feed(self, name: str) -> FeedInfo:
+        """Returns a feed's definition and progress."""
+        request = pb.DescribeFeedRequest(subscription=name)
+        feed = self._connection.call(
+            "Feeds/DescribeFeed", request, pb.DescribeFeedResponse, idempotent=True
+        )
+        partitions = tuple(
+            FeedPartition(p.topic, p.partition, p.offset, p.end_offset, p.error)
+            for p in feed.partitions
+        )
+        return FeedInfo(feed.pattern, feed.queue, partitions)
+
+    def delete_feed(self, name: str, *, missing_ok: bool = False) -> None:
+        """Deletes a feed. Its queue and the messages in it remain."""
+        try:
+            self._connection.call(
+                "PubSub/DeleteSubscription",
+                pubsub_pb2.DeleteSubscriptionRequest(subscription=name),
+                pubsub_pb2.DeleteSubscriptionResponse,
+                idempotent=missing_ok,
+            )
+        except NotFoundError:
+            if not missing_ok:
+                raise

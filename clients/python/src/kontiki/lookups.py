@@ -1,0 +1,107 @@
+"""Reads a compacted topic by key."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from kontiki._connection import Connection
+from kontiki.errors import InvalidError
+from kontiki.messages import Data, Record, decode_record, to_bytes, to_ms
+from kontiki.v1 import lookups_pb2 as pb
+
+_RECORDS_PER_CALL = 1000
+
+
+@dataclass(frozen=True)
+class After:
+    """Makes a read wait until the projector with the group `group` has processed `position`.
+
+    After `timeout` seconds, at most 60, the read raises `ProjectorBehindError`.
+    """
+
+    group: str
+    position: int
+    store: str = ""
+    timeout: float = 5.0
+
+
+class Lookups:
+    """The newest record of each key in a topic with `lookups=true`, from `Client.lookups`."""
+
+    def __init__(self, connection: Connection, topic: str) -> None:
+        self._connection = connection
+        self.topic = topic
+
+    def get(
+        self, key: Data, *, partition: int | None = None, after: After | None = None
+    ) -> Record | None:
+        """Returns the record of a key, or None if there is none or it is a tombstone."""
+        return self.get_many([key], partition=partition, after=after)[0]
+
+    def get_many(
+        self, keys: Iterable[Data], *, partition: int | None = None, after: After | None = None
+    ) -> list[Record | None]:
+        """Returns the result of `get` for each key."""
+        if isinstance(keys, str | bytes):
+            raise TypeError("expected several keys: use get() for one")
+        wanted = [to_bytes(key) for key in keys]
+        found: list[Record | None] = []
+        # A response that is too large has only the first of the requested records.
+        while page := wanted[len(found) : len(found) + _RECORDS_PER_CALL]:
+            request = pb.GetRecordsRequest(
+                topic=self.topic, keys=page, partition=partition, after=_encode(after)
+            )
+            response = self._connection.call(
+                "Lookups/Get", request, pb.GetRecordsResponse, idempotent=True, wait=_wait(after)
+            )
+            found += (self._decode(r) if r.HasField("record") else None for r in response.records)
+        return found
+
+    def list(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        limit: int | None = None,
+        after: After | None = None,
+    ) -> Iterator[Record]:
+        """Yields the record of each key with `prefix`, in byte order, from `start` to before `end`.
+
+        Pages are fetched as needed, so later records may reflect later writes.
+        """
+        if limit is not None and limit < 1:
+            raise InvalidError(f"limit is {limit}, expected 1 or more, or None")
+        request = pb.ListRecordsRequest(
+            topic=self.topic,
+            prefix=to_bytes(prefix),
+            start=to_bytes(start),
+            end=to_bytes(end),
+            after=_encode(after),
+        )
+        remaining = limit or 2**64
+        while remaining > 0:
+            request.limit = min(remaining, _RECORDS_PER_CALL)
+            page = self._connection.call(
+                "Lookups/List", request, pb.ListRecordsResponse, idempotent=True, wait=_wait(after)
+            )
+            yield from map(self._decode, page.records)
+            if not page.next_page_token:
+                return
+            remaining -= len(page.records)
+            request.page_token = page.next_page_token
+
+    def _decode(self, found: pb.KeyedRecord) -> Record:
+        return decode_record(self.topic, found.partition, found.record)
+
+
+def _encode(after: After | None) -> pb.AfterPosition | None:
+    if after is None or after.position == 0:
+        return None
+    timeout_ms = max(1, to_ms(after.timeout))
+    return pb.AfterPosition(
+        group=after.group, store=after.store, position=after.position, timeout_ms=timeout_ms
+    )
+
+
+def _wait(after: After | None) -> float:
+    return 0 if after is None else after.timeout
