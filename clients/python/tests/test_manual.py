@@ -10,5 +10,5 @@ def test_the_examples_of_the_manual_run(cluster, capsys):
     assert addresses in code
     exec(code.replace(addresses, ",".join(cluster.addresses)), {})
     printed = capsys.readouterr().out
-    for expected in ("b'alice'", "resize photo 7", "RecordPosition", "send reminder"):
+    for expected in ("b'alice'", "resize photo 7", "RecordPosition", "send reminder", "total 50"):
         assert expected in printed

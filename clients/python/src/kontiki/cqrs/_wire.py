@@ -1,0 +1,49 @@
+"""The headers of commands, queries and replies, which the Rust crate shares."""
+
+import dataclasses
+import re
+from collections.abc import Iterable
+
+from kontiki.cqrs import _json
+from kontiki.errors import InvalidError
+from kontiki.messages import Message, error_text
+
+TYPE = "type"
+COMMAND_ID = "command-id"
+REPLY_TO = "reply-to"
+
+_GROUP_BYTES_MAX = 128
+
+
+def text(message: Message, header: str) -> str | None:
+    value = message.header(header)
+    return None if value is None else value.decode(errors="replace")
+
+
+def decode(message: Message, kinds: Iterable[type]) -> object:
+    """Decodes a command, a query, or an event that a feed has copied."""
+    name = text(message, TYPE) or text(message, "kontiki.event.type")
+    if name is None:
+        raise InvalidError(f"the message has no header {TYPE!r}")
+    return _json.decode_named(name, message.body, kinds)
+
+
+def first_field(value: object) -> str:
+    """Returns the id of the aggregate or saga that a command or an input is for."""
+    if not dataclasses.is_dataclass(value) or not (fields := dataclasses.fields(value)):
+        raise InvalidError(f"{type(value).__name__} must be a dataclass whose first field is an id")
+    return str(getattr(value, fields[0].name))
+
+
+def group(id: str) -> str:
+    """Returns the message group for an id. Only FIFO and fair queues use it."""
+    return id.encode()[:_GROUP_BYTES_MAX].decode(errors="ignore")
+
+
+def reason(text: str) -> str:
+    """Shortens a text to fit a reply. Without control characters, its JSON fits a key's result."""
+    return re.sub(r"[\x00-\x1f\x7f-\x9f]", " ", error_text(text))
+
+
+def expects_reply(message: Message) -> bool:
+    return bool(message.header("kontiki.reply-to") or message.header(REPLY_TO))

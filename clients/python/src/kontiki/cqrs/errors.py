@@ -1,0 +1,30 @@
+"""The exceptions of `kontiki.cqrs`."""
+
+from kontiki.errors import KontikiError, RequestFailedError
+from kontiki.events import Event
+
+
+class RejectedError(RequestFailedError):
+    """Raised by a handler to refuse a command or query, and then by the bus with the same text."""
+
+
+class EventFailedError(KontikiError):
+    """A projector has stopped at the event at `position`. All earlier events are committed."""
+
+    def __init__(self, event: Event, reason: str) -> None:
+        super().__init__(
+            f"projection failed at position {event.position}, in stream {event.stream!r}: "
+            f"{reason}; fix it and restart the projector, or set a dead-letter queue"
+        )
+        self.position = event.position
+        self.stream = event.stream
+        self.reason = reason
+
+
+class InconsistentModelError(KontikiError):
+    """A read model does not match its checkpoint, so projecting would corrupt it."""
+
+    def __init__(self, name: str, problem: str) -> None:
+        super().__init__(
+            f"read model {name!r} {problem}: delete its topic and group, or use a new name"
+        )

@@ -1,0 +1,145 @@
+"""Handlers for the workers of command queues and query queues."""
+
+import contextlib
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from kontiki._connection import logger
+from kontiki.client import Client
+from kontiki.cqrs import _json, _wire
+from kontiki.cqrs.aggregate import A, Repository, retry_conflicts
+from kontiki.cqrs.bus import Receipt
+from kontiki.cqrs.errors import RejectedError
+from kontiki.errors import InvalidError, NotFoundError, StreamTombstonedError
+from kontiki.messages import Message
+from kontiki.worker import Reject, Retry, _refuse_async
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class _Decision:
+    """The result that is stored with a command's key. The position is known only afterwards."""
+
+    stream: str = ""
+    version: int = 0
+    error: str | None = None
+
+    def encode(self) -> bytes:
+        if self.error is not None:
+            return _json.encode({"error": self.error})
+        return _json.encode({"stream": self.stream, "version": self.version})
+
+
+class CommandHandlers(Generic[A]):
+    """Executes the commands for one class of aggregate. Pass it to `Client.worker`.
+
+    A command's events, acknowledgement and id are committed in one unit of work. For as long as
+    the id is kept, by default 24 hours, a repeat gets the first reply, even if that was a
+    rejection. A malformed command gets an error reply, or is dead-lettered if it expects none.
+    """
+
+    def __init__(self, repository: Repository[A]) -> None:
+        self._repository = repository
+        self._client = repository.client
+        self._handlers: dict[type, Callable[[A, Any], object]] = {}
+
+    def register(self, kind: type[T], handler: Callable[[A, T], object]) -> None:
+        """Calls `handler` for each command of a class, with the aggregate of its first field.
+
+        The handler records events or raises `RejectedError`. After a conflict it is called again,
+        so it must have no other effects. Any other exception releases the command as failed.
+        """
+        _refuse_async(handler)
+        self._handlers[kind] = handler
+
+    def __call__(self, message: Message) -> None:
+        try:
+            decision, position = self._decide(message)
+        except (InvalidError, StreamTombstonedError) as error:
+            if error.outcome_unknown:
+                raise
+            _refuse(self._client, message, str(error))
+            return
+        if not _wire.expects_reply(message):
+            if decision.error is not None:
+                logger.warning("rejected %s of %r: %s", message.id, message.queue, decision.error)
+        elif decision.error is not None:
+            _reply(self._client, message, error=decision.error)
+        else:
+            receipt = Receipt(decision.version, position or self._position_of(decision))
+            _reply(self._client, message, _json.encode(receipt))
+
+    def _decide(self, message: Message) -> tuple[_Decision, int]:
+        """Returns the decision that counts, and the position of its last event, or else 0."""
+        command_id = _wire.text(message, _wire.COMMAND_ID)
+        key = f"command:{message.queue}:{command_id}" if command_id else None
+        if key and (stored := self._client.describe_key(key)) and stored.committed:
+            return _json.decode(stored.result, _Decision, key), 0
+        return retry_conflicts(lambda: self._execute(message, key))
+
+    def _execute(self, message: Message, key: str | None) -> tuple[_Decision, int]:
+        command = _wire.decode(message, self._handlers)
+        aggregate = self._repository.load(_wire.first_field(command))
+        try:
+            self._handlers[type(command)](aggregate, command)
+            decision = _Decision(aggregate.stream, aggregate.version + len(aggregate._unsaved))
+        except RejectedError as error:
+            aggregate._unsaved.clear()
+            decision = _Decision(error=_wire.reason(str(error)))
+        unit = self._client.unit().acknowledge(message)
+        if key:
+            unit.key(key, result=decision.encode())
+        outcome = self._repository.commit(aggregate, unit)
+        # Without a result, the duplicate is an earlier attempt of this very unit.
+        if key and outcome.duplicate and outcome.result:
+            return _json.decode(outcome.result, _Decision, key), 0
+        return decision, outcome.appended.position if outcome.appended else 0
+
+    def _position_of(self, decision: _Decision) -> int:
+        if decision.version == 0:
+            return 0
+        store, revision = self._repository.store, decision.version - 1
+        with contextlib.suppress(StreamTombstonedError):
+            for event in store.read(decision.stream, start=revision, end=revision):
+                return event.position
+        # The event is deleted. A later position serves equally well to read one's own write.
+        return store.describe_stream(decision.stream).position
+
+
+class QueryHandlers:
+    """Answers queries. Pass it to `Client.worker`."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._handlers: dict[type, Callable[[Any], object]] = {}
+
+    def register(self, kind: type[T], handler: Callable[[T], object]) -> None:
+        """Replies to each query of a class with the result of `handler`, or with its exception."""
+        _refuse_async(handler)
+        self._handlers[kind] = handler
+
+    def __call__(self, message: Message) -> None:
+        if not _wire.expects_reply(message):
+            raise Reject("the query has no reply address: send it as a request")
+        try:
+            query = _wire.decode(message, self._handlers)
+            _reply(self._client, message, _json.encode(self._handlers[type(query)](query)))
+        except Retry:
+            raise
+        except Exception as error:
+            if not isinstance(error, RejectedError | InvalidError):
+                logger.exception("the handler failed on %s of %r", message.id, message.queue)
+            _refuse(self._client, message, str(error) or type(error).__name__)
+
+
+def _reply(client: Client, message: Message, body: bytes = b"", error: str | None = None) -> None:
+    with contextlib.suppress(NotFoundError):  # The caller is no longer waiting.
+        client.reply(message, body, error=error)
+
+
+def _refuse(client: Client, message: Message, reason: str) -> None:
+    if not _wire.expects_reply(message):
+        raise Reject(reason)
+    _reply(client, message, error=_wire.reason(reason))

@@ -1,0 +1,181 @@
+"""Sagas. Each step is one unit of work, which acknowledges an input, appends to the saga's stream
+at the expected version, and sends commands and timeouts."""
+
+import uuid
+from abc import abstractmethod
+from collections.abc import Sequence
+from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
+from dataclasses import dataclass, field, replace
+from typing import Any, ClassVar, Generic, TypeVar
+
+from kontiki._connection import logger
+from kontiki.cqrs import _json, _wire
+from kontiki.cqrs._service import Service
+from kontiki.cqrs.aggregate import Aggregate, Repository, retry_conflicts
+from kontiki.errors import InvalidError
+from kontiki.messages import Message, OutgoingMessage
+from kontiki.worker import Reject
+
+_SAGA_ID = "saga-id"
+_TIMEOUT = "saga-timeout"
+_CORRELATION_ID_BYTES_MAX = 256
+
+
+@dataclass(frozen=True)
+class CommandReply:
+    """The reply to a command from `Saga.send`, by the name of its class. `error` is a rejection.
+
+    A reply is lost if its handler fails just after the commit, so set a timeout as well.
+    """
+
+    command: str
+    error: str | None = None
+    body: bytes = b""
+
+
+@dataclass(frozen=True)
+class Timeout:
+    """The delay from `Saga.set_timeout` has elapsed."""
+
+    name: str
+
+
+@dataclass
+class Saga(Aggregate):
+    """A process that spans several aggregates or services, and whose state is an aggregate.
+
+    A subclass also lists the classes of its `inputs`, such as events from a feed, and implements
+    `react`. If a reply and a timeout arrive together, one step commits and the other is decided
+    again in the new state, where it should do nothing. Compensation is a step like any other.
+    """
+
+    inputs: ClassVar[Sequence[type]]
+
+    # Each message with its queue; None stands for the queue of timeouts.
+    _outbox: list[tuple[str | None, OutgoingMessage]] = field(
+        default_factory=list, init=False, repr=False, compare=False, metadata={"internal": True}
+    )
+
+    @classmethod
+    def id_for(cls, input: Any, key: str) -> str:  # noqa: ANN401
+        """Returns the id of the saga that one of the `inputs` is for: by default, its first field.
+
+        `key` is the key of its message; for an event from a feed, the stream.
+        """
+        return _wire.first_field(input)
+
+    @abstractmethod
+    def react(self, input: Any) -> None:  # noqa: ANN401
+        """Decides the step for one of the `inputs`, a `CommandReply` or a `Timeout`.
+
+        A step that sends anything must also `record` an event, because only the append detects a
+        concurrent step. After a conflict it is decided again, so it must have no other effects. An
+        exception discards the step, and releases the input as failed.
+        """
+
+    def send(self, queue: str, command: object) -> None:
+        """Sends a command when the step commits. Its reply arrives as a `CommandReply`."""
+        name = type(command).__name__
+        correlation_id = f"{name}:{self.id}"
+        if len(correlation_id.encode()) > _CORRELATION_ID_BYTES_MAX:
+            raise InvalidError(
+                f"correlation id {correlation_id!r} exceeds {_CORRELATION_ID_BYTES_MAX} bytes: "
+                "use a shorter saga id"
+            )
+        headers = {
+            _wire.TYPE: name,
+            _wire.COMMAND_ID: str(uuid.uuid4()),
+            "correlation-id": correlation_id,
+        }
+        body, group = _json.encode(command), _wire.group(self.id)
+        self._outbox.append((queue, OutgoingMessage(body, headers=headers, group=group)))
+
+    def set_timeout(self, name: str, delay: float) -> None:
+        """Schedules a `Timeout`. It cannot be cancelled: ignore it once it is obsolete."""
+        headers = {_SAGA_ID: self.id, _TIMEOUT: name}
+        self._outbox.append((None, OutgoingMessage(b"", headers=headers, delay=delay)))
+
+
+S = TypeVar("S", bound=Saga)
+
+
+class SagaRunner(Service, Generic[S]):
+    """Runs the sagas of one class. Call `run`, or use `with`. Any number of runners may run.
+
+    Args:
+        inbox: A standard queue for replies, which may also receive inputs.
+        timeouts: A standard queue for the delayed messages. Only this class of saga may use the
+            two queues.
+        queues: Further queues of inputs, which may be FIFO.
+        concurrency: Number of messages that are processed at once, for each queue.
+    """
+
+    def __init__(
+        self,
+        repository: Repository[S],
+        *,
+        inbox: str,
+        timeouts: str,
+        queues: Sequence[str] = (),
+        concurrency: int = 1,
+    ) -> None:
+        self._repository = repository
+        self._inbox = inbox
+        self._timeouts = timeouts
+        self._workers = [
+            repository.client.worker(queue, self.handle, concurrency=concurrency)
+            for queue in dict.fromkeys([inbox, timeouts, *queues])
+        ]
+
+    def run(self) -> None:
+        """Processes inputs until `stop`, or until a worker raises an error; see `Worker.run`."""
+        with ThreadPoolExecutor(len(self._workers), "kontiki-saga") as pool:
+            try:
+                running = [pool.submit(worker.run) for worker in self._workers]
+                wait(running, return_when=FIRST_COMPLETED)
+            finally:
+                self.stop()
+        for worker in running:
+            worker.result()
+
+    def stop(self) -> None:
+        """Makes `run` return, without waiting. Safe in any thread."""
+        for worker in self._workers:
+            worker.stop()
+
+    def handle(self, message: Message) -> None:
+        """Takes the step for one message, as a worker's handler. An invalid one is rejected."""
+        try:
+            id, input = self._decode(message)
+        except InvalidError as error:
+            logger.warning("rejecting %s of %r: %s", message.id, message.queue, error)
+            raise Reject(str(error)) from None
+        retry_conflicts(lambda: self._step(id, input, message))
+
+    def _decode(self, message: Message) -> tuple[str, object]:
+        id, timeout = _wire.text(message, _SAGA_ID), _wire.text(message, _TIMEOUT)
+        if id is not None and timeout is not None:
+            return id, Timeout(timeout)
+        correlation_id = _wire.text(message, "kontiki.correlation-id") or ""
+        command, is_reply, id = correlation_id.partition(":")
+        if is_reply:
+            error = _wire.text(message, "kontiki.reply-error")
+            return id, CommandReply(command, error, message.body)
+        kind = self._repository.kind
+        input = _wire.decode(message, kind.inputs)
+        return kind.id_for(input, (message.key or b"").decode(errors="replace")), input
+
+    def _step(self, id: str, input: object, message: Message) -> None:
+        saga = self._repository.load(id)
+        saga.react(input)
+        if not saga._unsaved:
+            if saga._outbox:
+                raise InvalidError(f"a step of {saga.stream!r} sends without recording an event")
+            return
+        unit = self._repository.client.unit().acknowledge(message)
+        for queue, outgoing in saga._outbox:
+            if queue is not None:
+                headers = {**dict(outgoing.headers), _wire.REPLY_TO: f"queue:{self._inbox}"}
+                outgoing = replace(outgoing, headers=headers)
+            unit.send(self._timeouts if queue is None else queue, outgoing)
+        self._repository.commit(saga, unit)
