@@ -56,17 +56,20 @@ impl<A: Aggregate> Entity<A> {
         self.version
     }
 
-    /// Applies an event, and keeps it for the next save. Metadata and tags can be set on the
-    /// result.
+    /// Applies an event as a later load will decode it, and keeps it for the next save. Metadata
+    /// and tags can be set on the result.
     ///
     /// # Errors
-    /// Returns [`Error::Invalid`] if the event cannot be encoded. The state is then unchanged.
+    /// Returns [`Error::Invalid`] if the event cannot be encoded and decoded again, for example
+    /// because it has a NaN. The state is then unchanged.
     pub fn record(&mut self, event: &A::Event) -> Result<&mut v1::NewEvent, Error> {
         let (event_type, data) = json::encode_variant(event)?;
+        // An event that cannot be decoded would make every later load fail.
+        let decoded: A::Event = json::decode_variant(&event_type, &data)?;
         let mut encoded = new_event(self.stream.clone(), event_type, data);
         // The id is chosen here so that a save can be repeated after an unknown outcome.
         encoded.id = new_id();
-        self.state.apply(event);
+        self.state.apply(&decoded);
         let index = self.unsaved.len();
         self.unsaved.push(encoded);
         Ok(&mut self.unsaved[index])
@@ -83,5 +86,44 @@ impl<A: Aggregate> Entity<A> {
             let append = Append::new().events(self.unsaved.iter().cloned());
             append.expect(self.stream.clone(), Expected::Count(self.version))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::Deserialize;
+
+    use super::*;
+
+    #[derive(Debug, Default)]
+    struct Notes(Vec<String>);
+
+    #[derive(Serialize, Deserialize)]
+    enum Event {
+        Measured {
+            value: f64,
+            #[serde(skip)]
+            note: String,
+        },
+    }
+
+    impl Aggregate for Notes {
+        type Event = Event;
+        const CATEGORY: &'static str = "notes";
+
+        fn apply(&mut self, event: &Event) {
+            let Event::Measured { note, .. } = event;
+            self.0.push(note.clone());
+        }
+    }
+
+    #[test]
+    fn an_event_is_recorded_as_a_load_will_decode_it() {
+        let measured = |value| Event::Measured { value, note: "not stored".to_owned() };
+        let mut entity = Entity::<Notes>::new("1");
+        assert!(matches!(entity.record(&measured(f64::NAN)), Err(Error::Invalid(_))));
+        assert!(entity.to_append().is_none());
+        entity.record(&measured(1.5)).unwrap();
+        assert_eq!(entity.state().0, [""]);
     }
 }

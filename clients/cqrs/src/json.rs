@@ -1,5 +1,7 @@
 //! Converts values to and from JSON. An enum becomes a type name and the JSON of its fields.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use kontiki_client::v1;
 use serde::Serialize;
@@ -43,13 +45,21 @@ pub(crate) fn encode_variant<T: Serialize>(value: &T) -> Result<(String, Bytes),
 
 pub(crate) fn decode_variant<T: DeserializeOwned>(name: &str, data: &[u8]) -> Result<T, Error> {
     let quoted = encode(&name)?;
-    if matches!(data.trim_ascii(), b"{}" | b"")
-        && let Ok(unit_variant) = serde_json::from_slice(&quoted)
-    {
-        return Ok(unit_variant);
-    }
     let parts: [&[u8]; 5] = [b"{", &quoted, b":", data, b"}"];
-    decode(name, &parts.concat())
+    decode(name, &parts.concat()).or_else(|error| {
+        // Like any other variant, a unit variant ignores fields that it does not have.
+        if data.trim_ascii().is_empty() || field_names(data).is_some() {
+            serde_json::from_slice(&quoted).map_err(|_| error)
+        } else {
+            Err(error)
+        }
+    })
+}
+
+/// Returns the names of the members of a JSON object, or `None` for any other data.
+pub(crate) fn field_names(data: &[u8]) -> Option<Vec<String>> {
+    let fields: BTreeMap<String, Value> = serde_json::from_slice(data).ok()?;
+    Some(fields.into_keys().collect())
 }
 
 fn unencodable<T>(reason: &dyn std::fmt::Display) -> Error {
@@ -79,6 +89,13 @@ mod tests {
             assert_eq!(encode_variant(&event).unwrap(), (name.to_owned(), Bytes::from(data)));
             assert_eq!(decode_variant::<Event>(name, data.as_bytes()).unwrap(), event);
         }
+    }
+
+    #[test]
+    fn a_unit_variant_ignores_extra_fields() {
+        assert_eq!(decode_variant::<Event>("Closed", br#"{"by":"a"}"#), Ok(Event::Closed));
+        assert_eq!(decode_variant::<Event>("Closed", b""), Ok(Event::Closed));
+        assert!(decode_variant::<Event>("Closed", b"{").is_err());
     }
 
     #[test]

@@ -50,8 +50,8 @@ impl<A: Aggregate> Repository<A> {
     }
 
     /// Stores the state after every `interval` events, in the stream `snapshot-<stream>`, and loads
-    /// from there. A snapshot that cannot be decoded is ignored. When deleting an aggregate's
-    /// stream, delete that stream too.
+    /// from there. A snapshot is ignored if it cannot be decoded, or has other top-level fields
+    /// than the aggregate. When deleting an aggregate's stream, delete that stream too.
     #[must_use]
     pub fn with_snapshots(mut self, interval: u64) -> Self
     where
@@ -60,7 +60,7 @@ impl<A: Aggregate> Repository<A> {
         self.snapshots = Some(Arc::new(Snapshots {
             interval: interval.max(1),
             encode: |version, state| json::encode(&Snapshot { version, state }),
-            decode: |data| json::decode("snapshot", data),
+            decode: decode_snapshot::<A>,
         }));
         self
     }
@@ -220,6 +220,20 @@ impl<A: Aggregate> Repository<A> {
     }
 }
 
+/// Decodes a snapshot. A field that was added since would have its default value, not the one that
+/// the events give it, so other fields are an error.
+fn decode_snapshot<A: Serialize + DeserializeOwned>(data: &[u8]) -> Result<Snapshot<A>, Error> {
+    let snapshot: Snapshot<A> = json::decode("snapshot", data)?;
+    let stored: Snapshot<serde_json::Value> = json::decode("snapshot", data)?;
+    // Values are not compared, because the order of a set can differ.
+    let expected = json::field_names(&json::encode(&snapshot.state)?);
+    if json::field_names(&json::encode(&stored.state)?) != expected {
+        let expected = expected.unwrap_or_default();
+        return Err(Error::Invalid(format!("the snapshot's fields are not {expected:?}")));
+    }
+    Ok(snapshot)
+}
+
 fn snapshot_stream(stream: &str) -> String {
     format!("snapshot-{stream}")
 }
@@ -237,5 +251,27 @@ impl Retries {
         tokio::time::sleep(Duration::from_millis(self.0)).await;
         self.0 += 1;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Serialize, Deserialize)]
+    struct State {
+        total: u64,
+        last: Option<u64>,
+    }
+
+    #[test]
+    fn a_snapshot_with_other_fields_is_an_error() {
+        let is_used = |state: &str| {
+            let data = format!(r#"{{"version":1,"state":{state}}}"#);
+            decode_snapshot::<State>(data.as_bytes()).is_ok()
+        };
+        assert!(is_used(r#"{"last":null,"total":1}"#));
+        assert!(!is_used(r#"{"total":1}"#));
+        assert!(!is_used(r#"{"total":1,"last":1,"first":1}"#));
     }
 }
