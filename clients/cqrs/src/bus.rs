@@ -54,8 +54,12 @@ impl CommandBus {
     ///
     /// # Errors
     /// Returns [`Error::Rejected`] with the handler's reason. After a client error that leaves the
-    /// outcome unknown, send the command again with the same id.
+    /// outcome unknown, send the command again with the same id. An empty id is
+    /// [`Error::Invalid`].
     pub async fn send_with_id<C: Command>(&self, id: &str, command: &C) -> Result<Receipt, Error> {
+        if id.is_empty() {
+            return Err(Error::Invalid("command id is empty: give an id, or use send".to_owned()));
+        }
         let mut request = self.0.encode(command, command.aggregate_id())?;
         request.headers.push(header(message::COMMAND_ID, id));
         self.0.request(request).await

@@ -85,14 +85,20 @@ impl<C: Command> Handler<C> {
     async fn handle(self: Arc<Self>, message: v1::IncomingMessage) -> Verdict {
         match Box::pin(self.respond(&message)).await {
             Ok(response) if message::expects_reply(&message) => Verdict::Reply(response),
-            Ok(_) => Verdict::Acknowledge,
+            Ok(response) => {
+                if let Some(reason) = response.error {
+                    let (queue, id) = (&self.queue, &message.message_id);
+                    tracing::warn!(%queue, %id, ?reason, "command was rejected");
+                }
+                Verdict::Acknowledge
+            }
             Err(error) if is_permanent(&error) => message::refuse(&message, &error),
             Err(error) => message::retry(&message, &error),
         }
     }
 
     async fn respond(&self, message: &v1::IncomingMessage) -> Result<Response, Error> {
-        let id = message::text(message, message::COMMAND_ID).filter(|id| !id.is_empty());
+        let id = message::non_empty(message, message::COMMAND_ID);
         let key = id.map(|id| format!("command:{}:{id}", self.queue));
         if let Some(key) = &key
             && let Some(stored) = self.repository.store().client().describe_key(key).await?

@@ -26,9 +26,14 @@ pub(crate) fn text(message: &v1::IncomingMessage, name: &str) -> Option<String> 
     Some(String::from_utf8_lossy(value).into_owned())
 }
 
+/// Like [`text`], but an empty header counts as absent.
+pub(crate) fn non_empty(message: &v1::IncomingMessage, name: &str) -> Option<String> {
+    text(message, name).filter(|text| !text.is_empty())
+}
+
 /// Decodes a command, a query, or an event that a feed has copied.
 pub(crate) fn decode<T: DeserializeOwned>(message: &v1::IncomingMessage) -> Result<T, Error> {
-    let name = text(message, TYPE).or_else(|| text(message, "kontiki.event.type"));
+    let name = non_empty(message, TYPE).or_else(|| non_empty(message, "kontiki.event.type"));
     let name = name.ok_or_else(|| Error::Invalid(format!("message has no header {TYPE:?}")))?;
     json::decode_variant(&name, &message.body)
 }
@@ -44,8 +49,12 @@ pub(crate) fn reason(text: &str) -> String {
     text[..text.floor_char_boundary(REASON_BYTES_MAX)].replace(char::is_control, " ")
 }
 
+pub(crate) fn reply_address(message: &v1::IncomingMessage) -> Option<String> {
+    non_empty(message, "kontiki.reply-to").or_else(|| non_empty(message, REPLY_TO))
+}
+
 pub(crate) fn expects_reply(message: &v1::IncomingMessage) -> bool {
-    message.headers.iter().any(|one| one.name == REPLY_TO || one.name == "kontiki.reply-to")
+    reply_address(message).is_some()
 }
 
 /// Reports an error to the sender, or dead-letters the message if no reply is expected.
@@ -61,4 +70,23 @@ pub(crate) fn refuse(message: &v1::IncomingMessage, error: &Error) -> Verdict {
 pub(crate) fn retry(message: &v1::IncomingMessage, error: &Error) -> Verdict {
     tracing::warn!(id = message.message_id, %error, "processing failed; releasing the message");
     Verdict::RetryBecause(Failure::new("unit", error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    enum Event {
+        Closed,
+    }
+
+    #[test]
+    fn an_empty_type_or_reply_address_is_absent() {
+        let headers =
+            vec![header(TYPE, ""), header(REPLY_TO, ""), header("kontiki.event.type", "Closed")];
+        let message = v1::IncomingMessage { headers, ..Default::default() };
+        assert!(!expects_reply(&message));
+        assert_eq!(decode::<Event>(&message), Ok(Event::Closed));
+    }
 }

@@ -31,6 +31,7 @@ async fn a_repeated_command_gets_the_first_reply_and_has_no_effect() {
     let _handler = spawn_handler(&store);
     let bus = CommandBus::new(store.client(), "commands").timeout(kontiki_it::wait::TIMEOUT);
     let (deposit, withdrawal) = (change(10), change(-5));
+    assert!(matches!(bus.send_with_id("", &deposit).await, Err(Error::Invalid(_))));
     let rejected = Err(Error::Rejected("insufficient funds".to_owned()));
     assert_eq!(bus.send_with_id("early", &withdrawal).await, rejected);
 
