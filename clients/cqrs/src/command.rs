@@ -1,5 +1,5 @@
-//! The command handler. It commits a command's events, acknowledgement and idempotency key in one
-//! unit of work, and replies afterwards.
+//! The command handler. It commits a command's events and idempotency key in one unit of work, and
+//! replies afterwards. The unit also acknowledges the command, unless the reply goes to a queue.
 
 use std::sync::Arc;
 
@@ -10,7 +10,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::error::code;
 use crate::repository::Retries;
 use crate::{Aggregate, Error, Repository, json, message};
 
@@ -58,7 +57,11 @@ enum Decision {
 ///
 /// A command with a `command-id` header takes effect once for as long as its idempotency key is
 /// kept, by default 24 hours. A repeat gets the first reply, even if that was a rejection. A
-/// malformed command gets an error reply, or is dead-lettered if it has no reply address.
+/// malformed command gets an error reply, or is dead-lettered if it has no reply address. A
+/// command whose aggregate cannot be loaded is released as failed.
+///
+/// A command with an id and a `queue:` reply address is acknowledged after its reply is stored, so
+/// the reply may be stored more than once.
 ///
 /// # Errors
 /// Same as [`Client::work`](kontiki_client::Client::work).
@@ -109,7 +112,7 @@ impl<C: Command> Handler<C> {
         let command: C = message::decode(message)?;
         let mut retries = Retries::default();
         loop {
-            match Box::pin(self.execute(&command, key.as_deref(), &message.receipt)).await {
+            match Box::pin(self.execute(&command, key.as_deref(), message)).await {
                 Ok((decision, position)) => return self.reply(decision, position).await,
                 Err(error) => retries.wait(error).await?,
             }
@@ -121,7 +124,7 @@ impl<C: Command> Handler<C> {
         &self,
         command: &C,
         key: Option<&str>,
-        receipt: &str,
+        message: &v1::IncomingMessage,
     ) -> Result<(Decision, Option<u64>), Error> {
         let mut entity = self.repository.load(command.aggregate_id()).await?;
         let decision = match command.decide(entity.state()) {
@@ -134,7 +137,12 @@ impl<C: Command> Handler<C> {
             Err(reason) => Decision::Rejected { error: message::reason(&reason) },
         };
         let mut unit = self.repository.store().client().unit();
-        unit.acknowledge(&self.queue, receipt);
+        // A waiting caller repeats a command whose reply is lost. For a reply queue, only the
+        // redelivery does. The unit cannot send the reply, which has reserved headers.
+        let is_queue = message::reply_address(message).is_some_and(|to| to.starts_with("queue:"));
+        if key.is_none() || !is_queue {
+            unit.acknowledge(&self.queue, &message.receipt);
+        }
         if let Some(key) = key {
             unit.key(IdempotencyKey::new(key).result(json::encode(&decision)?));
         }
@@ -178,7 +186,5 @@ impl<C: Command> Handler<C> {
 
 /// Whether every delivery of the command would fail in the same way.
 fn is_permanent(error: &Error) -> bool {
-    let Error::Client(error) = error else { return !error.is_conflict() };
-    error.surely_not_done()
-        && (error.kind == v1::ErrorKind::Invalid || error.code == code::STREAM_TOMBSTONED)
+    matches!(error, Error::Invalid(_)) || error.is_refused()
 }

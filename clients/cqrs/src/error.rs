@@ -1,5 +1,7 @@
 //! The error type of this crate.
 
+use kontiki_client::v1;
+
 /// Error codes that this crate handles. `docs/errors.md` lists all codes.
 pub(crate) mod code {
     /// The unit was aborted, or its offset was not the expected one.
@@ -31,6 +33,10 @@ pub enum Error {
     /// A value cannot be converted to or from JSON, or is otherwise unusable.
     #[error("{0}")]
     Invalid(String),
+    /// An aggregate cannot be loaded, because this program cannot decode one of its stored events.
+    /// A newer version may be able to.
+    #[error("{0}")]
+    UndecodableEvent(String),
     /// A projection failed. All earlier events are committed.
     #[error(
         "projection failed at position {position}, in stream {stream:?}: {reason}; fix it and \
@@ -60,5 +66,12 @@ impl Error {
     pub fn is_conflict(&self) -> bool {
         matches!(self, Self::Conflict { .. })
             || matches!(self, Self::Client(error) if error.code == code::APPEND_CONFLICT)
+    }
+
+    /// Whether the cluster has refused a call, and would refuse every repeat of it.
+    pub(crate) fn is_refused(&self) -> bool {
+        let Self::Client(error) = self else { return false };
+        error.surely_not_done()
+            && (error.kind == v1::ErrorKind::Invalid || error.code == code::STREAM_TOMBSTONED)
     }
 }

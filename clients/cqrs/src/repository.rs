@@ -75,7 +75,7 @@ impl<A: Aggregate> Repository<A> {
     /// version 0.
     ///
     /// # Errors
-    /// Returns the client's error, or [`Error::Invalid`] if an event cannot be decoded.
+    /// Returns the client's error, or [`Error::UndecodableEvent`].
     pub async fn load(&self, id: &str) -> Result<Entity<A>, Error> {
         let mut entity = Entity::new(id);
         if let Some(Snapshot { version, state }) = self.read_snapshot(&entity.stream).await? {
@@ -175,7 +175,9 @@ impl<A: Aggregate> Repository<A> {
         let (mut pages, mut stream) = (self.store.pages(read), None);
         while let Some(page) = pages.next().await? {
             for event in &page.events {
-                entity.state.apply(&json::decode_event(event)?);
+                let decoded = json::decode_event::<A::Event>(event)
+                    .map_err(|error| Error::UndecodableEvent(error.to_string()))?;
+                entity.state.apply(&decoded);
                 entity.version = event.revision + 1;
             }
             stream = page.stream;

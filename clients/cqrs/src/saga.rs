@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use kontiki_client::events::new_id;
+use kontiki_client::transactions::IdempotencyKey;
 use kontiki_client::{Failure, Verdict, WorkerOptions, v1};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -52,8 +53,8 @@ pub trait Saga: Aggregate {
 pub enum Input<M> {
     /// A message from an input queue.
     Message(M),
-    /// The reply to a command from [`Step::send`]. It can be lost if the handler fails just after
-    /// its commit, so set a timeout as well.
+    /// The reply to a command from [`Step::send`]. Only the first reply to a command takes
+    /// effect. A dead-lettered command has none, so set a timeout as well.
     Reply {
         /// The type of the command.
         command: String,
@@ -96,10 +97,11 @@ impl<E> Step<E> {
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if the command cannot be encoded, or its type and the saga's id
-    /// together exceed 255 bytes.
+    /// together exceed 218 bytes.
     pub fn send(&mut self, queue: &str, command: &impl Serialize) -> Result<(), Error> {
         let (name, body) = json::encode_variant(command)?;
-        let correlation_id = format!("{name}:{}", self.id);
+        let command_id = new_id();
+        let correlation_id = format!("{name}:{command_id}:{}", self.id);
         if correlation_id.len() > CORRELATION_ID_BYTES_MAX {
             return Err(Error::Invalid(format!(
                 "correlation id {correlation_id:?} exceeds {CORRELATION_ID_BYTES_MAX} bytes: use a \
@@ -108,7 +110,7 @@ impl<E> Step<E> {
         }
         let headers = vec![
             header(message::TYPE, name),
-            header(message::COMMAND_ID, new_id()),
+            header(message::COMMAND_ID, command_id),
             header(message::REPLY_TO, format!("queue:{}", self.queues.inbox)),
             header("correlation-id", correlation_id),
         ];
@@ -154,8 +156,9 @@ impl<S: Saga> SagaRunner<S> {
         self
     }
 
-    /// Processes inputs until `stop` becomes true or its sender is dropped. A message that cannot
-    /// be decoded is dead-lettered.
+    /// Processes inputs until `stop` becomes true or its sender is dropped. A message is
+    /// dead-lettered if it cannot be decoded, or if the cluster refuses its step permanently, as
+    /// for a tombstoned stream.
     ///
     /// # Errors
     /// Same as [`Client::work`](kontiki_client::Client::work), for any of the queues.
@@ -186,20 +189,19 @@ impl<S: Saga> SagaRunner<S> {
     }
 
     async fn handle(self: Arc<Self>, queue: String, message: v1::IncomingMessage) -> Verdict {
-        let (id, input) = match decode::<S>(&message) {
+        let decoded = match decode::<S>(&queue, &message) {
             Ok(decoded) => decoded,
-            Err(error) => {
-                tracing::warn!(queue, %error, "saga input is invalid; rejecting it");
-                return Verdict::RejectBecause(Failure::new("invalid", error));
-            }
+            Err(error) => return reject(&queue, &error),
         };
         let mut retries = Retries::default();
         loop {
             // The worker's own acknowledgement has no effect after that of a unit.
-            let Err(error) = Box::pin(self.step(&id, &input, &queue, &message.receipt)).await
-            else {
+            let Err(error) = Box::pin(self.step(&decoded, &queue, &message.receipt)).await else {
                 return Verdict::Acknowledge;
             };
+            if error.is_refused() {
+                return reject(&queue, &error);
+            }
             if let Err(error) = retries.wait(error).await {
                 return message::retry(&message, &error);
             }
@@ -208,28 +210,37 @@ impl<S: Saga> SagaRunner<S> {
 
     async fn step(
         &self,
-        id: &str,
-        input: &Input<S::Message>,
+        decoded: &Decoded<S::Message>,
         queue: &str,
         receipt: &str,
     ) -> Result<(), Error> {
-        let mut entity = self.repository.load(id).await?;
-        let (id, queues) = (id.to_owned(), self.queues.clone());
-        let mut step = Step { id, queues, events: Vec::new(), messages: Vec::new() };
-        entity.state().react(input, &mut step)?;
-        if step.events.is_empty() && step.messages.is_empty() {
+        let (Decoded { id, input, key }, client) = (decoded, self.repository.store().client());
+        if let Some(key) = key
+            && client.describe_key(key).await?.is_some_and(|stored| stored.committed)
+        {
             return Ok(());
         }
-        if step.events.is_empty() {
+        let mut entity = self.repository.load(id).await?;
+        let (id, queues) = (id.clone(), self.queues.clone());
+        let mut step = Step { id, queues, events: Vec::new(), messages: Vec::new() };
+        entity.state().react(input, &mut step)?;
+        if step.events.is_empty() && !step.messages.is_empty() {
             let stream = entity.stream();
             let problem = format!("a step of {stream:?} sends messages without recording an event");
             return Err(Error::Invalid(problem));
         }
+        // The key of an ignored reply is stored too, or its repeat could act on a later state.
+        if step.events.is_empty() && key.is_none() {
+            return Ok(());
+        }
         for event in &step.events {
             entity.record(event)?;
         }
-        let mut unit = self.repository.store().client().unit();
+        let mut unit = client.unit();
         unit.acknowledge(queue, receipt);
+        if let Some(key) = key {
+            unit.key(IdempotencyKey::new(key.clone()));
+        }
         for (target, message) in step.messages {
             unit.send(&target, message);
         }
@@ -237,20 +248,39 @@ impl<S: Saga> SagaRunner<S> {
     }
 }
 
-/// Returns the id of a message's saga, and the input that the message stands for.
-fn decode<S: Saga>(received: &v1::IncomingMessage) -> Result<(String, Input<S::Message>), Error> {
+fn reject(queue: &str, error: &Error) -> Verdict {
+    tracing::warn!(queue, %error, "saga input cannot be processed; rejecting it");
+    Verdict::RejectBecause(Failure::new("invalid", error))
+}
+
+/// The input that a message stands for.
+struct Decoded<M> {
+    /// The id of the saga.
+    id: String,
+    input: Input<M>,
+    /// For a reply, the idempotency key that it shares with its repeats.
+    key: Option<String>,
+}
+
+fn decode<S: Saga>(
+    queue: &str,
+    received: &v1::IncomingMessage,
+) -> Result<Decoded<S::Message>, Error> {
     let text = |name: &str| message::text(received, name);
     if let (Some(id), Some(name)) = (text(SAGA_ID), text(TIMEOUT)) {
-        return Ok((id, Input::Timeout(name)));
+        return Ok(Decoded { id, input: Input::Timeout(name), key: None });
     }
     if let Some(correlation_id) = text("kontiki.correlation-id")
-        && let Some((command, id)) = correlation_id.split_once(':')
+        && let Some((command, rest)) = correlation_id.split_once(':')
+        && let Some((command_id, id)) = rest.split_once(':')
         && !message::expects_reply(received)
     {
         let result = text("kontiki.reply-error").map_or_else(|| Ok(received.body.clone()), Err);
-        return Ok((id.to_owned(), Input::Reply { command: command.to_owned(), result }));
+        let input = Input::Reply { command: command.to_owned(), result };
+        let key = Some(format!("reply:{queue}:{command_id}"));
+        return Ok(Decoded { id: id.to_owned(), input, key });
     }
     let decoded: S::Message = message::decode(received)?;
     let key = String::from_utf8_lossy(received.key.as_deref().unwrap_or_default());
-    Ok((S::id(&decoded, &key), Input::Message(decoded)))
+    Ok(Decoded { id: S::id(&decoded, &key), input: Input::Message(decoded), key: None })
 }

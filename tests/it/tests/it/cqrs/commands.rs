@@ -1,14 +1,19 @@
 //! Tests the command and query buses with their handlers.
 
 use futures_util::future::join_all;
-use kontiki_client::events::EventStore;
-use kontiki_client::{WorkerOptions, v1};
-use kontiki_cqrs::{CommandBus, Error, QueryBus, Repository, serve_commands, serve_queries};
-use kontiki_it::Cluster;
+use kontiki_client::events::{EventStore, Expected, new_event};
+use kontiki_client::{Client, WorkerOptions, v1};
+use kontiki_cqrs::{
+    CommandBus, Error, QueryBus, Receipt, Repository, serve_commands, serve_queries,
+};
+use kontiki_it::{Cluster, wait};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::account::{Account, AccountCommand, create_store, header, wait_for_acknowledged};
+use super::account::{
+    Account, AccountCommand, append, create_store, describe_queue, header, receive,
+    wait_for_acknowledged,
+};
 
 /// Handles the queue `commands` until the result is dropped.
 pub fn spawn_handler(store: &EventStore) -> watch::Sender<bool> {
@@ -54,6 +59,51 @@ async fn a_repeated_command_gets_the_first_reply_and_has_no_effect() {
     let reply = store.client().request(unknown).await.unwrap();
     assert!(reply.error.unwrap().contains("unknown variant `Close`"));
     wait_for_acknowledged(store.client(), "commands", 16).await;
+}
+
+/// Sends a deposit whose reply goes to the queue `replies`.
+async fn send_deposit(client: &Client) {
+    let headers = vec![
+        header("type", "Change"),
+        header("command-id", "1"),
+        header("reply-to", "queue:replies"),
+    ];
+    let body = r#"{"id":"1","amount":10}"#.into();
+    let message = v1::OutgoingMessage { body, headers, ..Default::default() };
+    client.unit().send("commands", message).commit().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_is_kept_until_its_aggregate_loads_and_its_reply_is_stored() {
+    let cluster = Cluster::start_stable("cqrs-kept-command").await;
+    let store = &create_store(&cluster, &["commands"]).await;
+    let client = store.client();
+    append(store, new_event("account-1", "FromNewerVersion", "{}")).await;
+    let loaded = Repository::<Account>::new(store).load("1").await;
+    assert!(matches!(loaded, Err(Error::UndecodableEvent(_))));
+    send_deposit(client).await;
+    let _handler = spawn_handler(store);
+    wait::until("a failed delivery", || async move {
+        let request = v1::PeekRequest { queue: "commands".to_owned(), ..Default::default() };
+        let messages = client.admin().peek(request).await.unwrap().messages;
+        let mut messages = messages.into_iter().filter_map(|peeked| peeked.message);
+        if messages.any(|one| one.failures > 0) { Ok(()) } else { Err("none") }
+    })
+    .await;
+
+    // The aggregate loads from now on, but the reply fails until its queue exists.
+    store.delete_stream("account-1", Expected::Exists, false).await.unwrap();
+    wait::until("the deposit", || async move {
+        let count = store.describe_stream("account-1").await.unwrap().count;
+        if count == 2 { Ok(()) } else { Err("not stored") }
+    })
+    .await;
+    assert_eq!(describe_queue(client, "commands").await.acknowledged_total, 0);
+    let request = v1::CreateQueueRequest { queue: "replies".to_owned(), ..Default::default() };
+    client.admin().create_queue(request).await.unwrap();
+    let reply = receive(client, "replies").await;
+    assert_eq!(serde_json::from_slice::<Receipt>(&reply.body).unwrap().version, 2);
+    wait_for_acknowledged(client, "commands", 1).await;
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_client::events::{EventStore, Selection};
+use kontiki_client::events::{EventStore, Expected, Selection, new_event};
 use kontiki_client::{Client, Response, WorkerOptions, v1};
 use kontiki_cqrs::{Aggregate, Error, Input, Repository, Saga, SagaRunner, Step};
 use kontiki_it::Cluster;
@@ -157,4 +157,37 @@ async fn when_a_reply_and_a_timeout_race_exactly_one_takes_effect() {
     }
     assert_eq!(describe_queue(client, "ship").await.available, paid);
     assert_eq!(describe_queue(client, "cancel").await.available, ORDERS - paid);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_reply_has_no_effect() {
+    let cluster = Cluster::start_stable("cqrs-saga-repeat").await;
+    let store = create_store(&cluster, &QUEUES).await;
+    let (client, stop) = (store.client(), watch::channel(false).0);
+    let _saga = spawn_saga(&store, &stop);
+    start(client, 0, 3_600_000).await;
+    let command = receive(client, "commands").await;
+    for count in 1..=2 {
+        client.respond(&command, Response::new("{}")).await.unwrap();
+        wait_for_acknowledged(client, "inbox", count).await;
+        // The saga waits again, as it would for a second command of the same type.
+        append(&store, new_event("payment-0", "Requested", "{}")).await;
+    }
+    assert_eq!(history(&store, 0).await, ["Requested", "Paid", "Requested", "Requested"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_input_of_a_tombstoned_saga_is_dead_lettered() {
+    let cluster = Cluster::start_stable("cqrs-saga-tombstone").await;
+    let store = create_store(&cluster, &["inbox", "timeouts", "commands", "dead"]).await;
+    let (client, stop) = (store.client(), watch::channel(false).0);
+    let mut request = v1::CreateQueueRequest { queue: "orders".to_owned(), ..Default::default() };
+    request.settings.insert("dead_letter".to_owned(), "dead".to_owned());
+    client.admin().create_queue(request).await.unwrap();
+    append(&store, new_event("payment-0", "Requested", "{}")).await;
+    store.delete_stream("payment-0", Expected::Exists, true).await.unwrap();
+    let _saga = spawn_saga(&store, &stop);
+    start(client, 0, 1).await;
+    // Attempts are unlimited, so only a rejection moves the input.
+    receive(client, "dead").await;
 }
