@@ -7,7 +7,7 @@ from typing import Any, Generic, TypeVar
 
 from kontiki._connection import logger
 from kontiki.client import Client
-from kontiki.cqrs import _json, _wire
+from kontiki.cqrs import _callbacks, _json, _wire
 from kontiki.cqrs.aggregate import A, Repository, retry_conflicts
 from kontiki.cqrs.bus import Receipt
 from kontiki.cqrs.errors import RejectedError
@@ -49,9 +49,10 @@ class CommandHandlers(Generic[A]):
         """Calls `handler` for each command of a class, with the aggregate of its first field.
 
         The handler records events or raises `RejectedError`. After a conflict it is called again,
-        so it must have no other effects. Any other exception releases the command as failed.
+        so it must have no other effects. Any other exception releases the command as failed,
+        and so does a result other than None.
         """
-        _refuse_async(handler)
+        _callbacks.check(handler, "the handler")
         self._handlers[kind] = handler
 
     def __call__(self, message: Message) -> None:
@@ -83,7 +84,7 @@ class CommandHandlers(Generic[A]):
         command = _wire.decode(message, self._handlers)
         aggregate = self._repository.load(_wire.first_field(command))
         try:
-            self._handlers[type(command)](aggregate, command)
+            _callbacks.call(self._handlers[type(command)], "the handler", aggregate, command)
             decision = _Decision(aggregate.stream, aggregate.version + len(aggregate._unsaved))
         except RejectedError as error:
             aggregate._unsaved.clear()

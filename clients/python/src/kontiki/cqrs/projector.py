@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from kontiki._connection import logger
-from kontiki.cqrs import _json, _wire
+from kontiki.cqrs import _callbacks, _json, _wire
 from kontiki.cqrs._service import Service
 from kontiki.cqrs.errors import EventFailedError, InconsistentModelError
 from kontiki.cqrs.read_model import ReadModel
@@ -65,6 +65,7 @@ class Projector(Service):
     ) -> None:
         if cache_bytes < 0:
             raise InvalidError(f"cache_bytes is {cache_bytes}, expected 0 or more")
+        _callbacks.check(self.project, "project")
         self.model = model
         self._dead_letter_queue = dead_letter_queue
         self._cache_bytes = cache_bytes
@@ -185,7 +186,7 @@ class Projector(Service):
             if (reason := refused.get(event.position)) is None:
                 try:
                     decoded = _json.decode_named(event.type, event.data, self.events)
-                    self.project(decoded, event, view)
+                    _callbacks.call(self.project, "project", decoded, event, view)
                 except Exception as error:
                     reason, cause = f"{type(error).__name__}: {error}", error
             if view._failed_lookup is not None:

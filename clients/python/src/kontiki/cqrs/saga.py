@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Generic, TypeVar
 
 from kontiki._connection import logger
-from kontiki.cqrs import _json, _wire
+from kontiki.cqrs import _callbacks, _json, _wire
 from kontiki.cqrs._service import Service
 from kontiki.cqrs.aggregate import Aggregate, Repository, retry_conflicts
 from kontiki.errors import InvalidError
@@ -119,6 +119,7 @@ class SagaRunner(Service, Generic[S]):
         queues: Sequence[str] = (),
         concurrency: int = 1,
     ) -> None:
+        _callbacks.check(repository.kind.react, "react")
         self._repository = repository
         self._inbox = inbox
         self._timeouts = timeouts
@@ -167,7 +168,7 @@ class SagaRunner(Service, Generic[S]):
 
     def _step(self, id: str, input: object, message: Message) -> None:
         saga = self._repository.load(id)
-        saga.react(input)
+        _callbacks.call(saga.react, "react", input)
         if not saga._unsaved:
             if saga._outbox:
                 raise InvalidError(f"a step of {saga.stream!r} sends without recording an event")
