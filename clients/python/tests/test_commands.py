@@ -112,6 +112,22 @@ def test_a_malformed_command_is_refused_or_dead_lettered(client, store, name, bu
     wait_until(lambda: store.head() == 1)
 
 
+def receive_deposit(client, name, amount):
+    """Sends and receives a command whose reply goes to a queue."""
+    client.create_queue(f"{name}-replies")
+    headers = {"type": "Deposit", "command-id": "1", "reply-to": f"queue:{name}-replies"}
+    body = json.dumps({"account": "a", "amount": amount})
+    client.send(name, kontiki.OutgoingMessage(body, headers=headers))
+    return client.receive(name, wait=60)[0]
+
+
+def test_a_command_whose_aggregate_cannot_be_loaded_is_not_refused(client, store, name, handlers):
+    store.append(kontiki.NewEvent("account-a", "FromNewerVersion"))
+    with pytest.raises(cqrs.UndecodableEventError):
+        handlers(receive_deposit(client, name, 1))
+    assert client.describe_queue(f"{name}-replies").available == 0
+
+
 @dataclass
 class Split(cqrs.Query[list[Deposited] | None]):
     parts: int

@@ -54,7 +54,9 @@ def test_an_event_that_cannot_be_loaded_is_neither_recorded_nor_skipped(accounts
             account.record(event)
     assert accounts.save(account) == 0
     store.append(kontiki.NewEvent("account-a", "Unknown"))
-    with pytest.raises(kontiki.InvalidError, match="event 0 of stream 'account-a'.*'Unknown'"):
+    with pytest.raises(
+        cqrs.UndecodableEventError, match="event 0 of stream 'account-a'.*'Unknown'"
+    ):
         accounts.load("a")
 
 

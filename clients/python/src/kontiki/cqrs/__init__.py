@@ -6,7 +6,12 @@ the JSON of its fields, in the same format as in the Rust crate `kontiki-cqrs`.
 
 from kontiki.cqrs.aggregate import Aggregate, Repository
 from kontiki.cqrs.bus import CommandBus, Query, QueryBus, Receipt
-from kontiki.cqrs.errors import EventFailedError, InconsistentModelError, RejectedError
+from kontiki.cqrs.errors import (
+    EventFailedError,
+    InconsistentModelError,
+    RejectedError,
+    UndecodableEventError,
+)
 from kontiki.cqrs.handlers import CommandHandlers, QueryHandlers
 from kontiki.cqrs.projector import Projector
 from kontiki.cqrs.read_model import ReadModel
@@ -31,5 +36,6 @@ __all__ = [
     "Saga",
     "SagaRunner",
     "Timeout",
+    "UndecodableEventError",
     "View",
 ]

@@ -13,6 +13,7 @@ from kontiki._connection import logger
 from kontiki.client import Client
 from kontiki.conditions import Count, StreamInfo
 from kontiki.cqrs import _json
+from kontiki.cqrs.errors import UndecodableEventError
 from kontiki.errors import AppendConflictError, InvalidError, KontikiError
 from kontiki.events import NewEvent
 from kontiki.messages import Data
@@ -149,7 +150,7 @@ class Repository(Generic[A]):
                     decoded = _json.decode_named(event.type, event.data, aggregate.events)
                 except InvalidError as error:
                     where = f"event {event.revision} of stream {event.stream!r}"
-                    raise InvalidError(f"{where}: {error}") from None
+                    raise UndecodableEventError(f"{where}: {error}") from None
                 aggregate.apply(decoded)
                 aggregate.version = event.revision + 1
         assert page.stream is not None

@@ -8,6 +8,10 @@ class RejectedError(RequestFailedError):
     """Raised by a handler to refuse a command or query, and then by the bus with the same text."""
 
 
+class UndecodableEventError(KontikiError):
+    """A stored event of an aggregate cannot be decoded. A newer program may be able to load it."""
+
+
 class EventFailedError(KontikiError):
     """A projector has stopped at the event at `position`. All earlier events are committed."""
 
