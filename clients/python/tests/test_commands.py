@@ -128,6 +128,21 @@ def test_a_command_whose_aggregate_cannot_be_loaded_is_not_refused(client, store
     assert client.describe_queue(f"{name}-replies").available == 0
 
 
+@pytest.mark.parametrize(("amount", "error"), [(1, None), (-1, b"overdrawn")])
+def test_a_redelivery_repeats_a_reply_that_did_not_reach_its_queue(
+    client, name, handlers, calls, amount, error
+):
+    message = receive_deposit(client, name, amount)
+    client.delete_queue(f"{name}-replies")
+    with pytest.raises(kontiki.NotFoundError):
+        handlers(message)
+    client.create_queue(f"{name}-replies")
+    client.release(message)
+    with client.worker(name, handlers):
+        [reply] = wait_until(lambda: client.receive(f"{name}-replies"))
+    assert (reply.header("kontiki.reply-error"), len(calls)) == (error, 1)
+
+
 @dataclass
 class Split(cqrs.Query[list[Deposited] | None]):
     parts: int

@@ -109,8 +109,20 @@ def test_when_reply_and_timeout_race_exactly_one_takes_effect(
     timed_out = saga.state == "timed out"
     assert saga.version == 2
     assert first is None or timed_out == (first is cqrs.Timeout)
-    assert [bool(message.settled) for message in inputs] == [not timed_out, timed_out]
+    assert [bool(message.settled) for message in inputs] == [True, timed_out]
     assert client.describe_queue(f"{name}-undo").available == timed_out
+
+
+@pytest.mark.parametrize(("state", "version"), [("waiting", 4), ("paused", 3)])
+def test_a_repeated_reply_has_no_effect(client, name, sagas, runner, state, version):
+    start(client, name, "a", 1, 600)
+    runner.handle(take(client, name))
+    command = take(client, f"{name}-commands")
+    for before in (state, "waiting"):
+        sagas.update("a", lambda saga, before=before: saga.record(Changed(before)))
+        client.reply(command)
+        runner.handle(take(client, name))
+    assert (sagas.load("a").state, sagas.load("a").version) == ("waiting", version)
 
 
 def test_a_step_whose_input_was_redelivered_has_no_effect(client, name, sagas, runner):

@@ -45,5 +45,9 @@ def reason(text: str) -> str:
     return re.sub(r"[\x00-\x1f\x7f-\x9f]", " ", error_text(text))
 
 
+def reply_address(message: Message) -> str:
+    return text(message, "kontiki.reply-to") or text(message, REPLY_TO) or ""
+
+
 def expects_reply(message: Message) -> bool:
-    return bool(message.header("kontiki.reply-to") or message.header(REPLY_TO))
+    return bool(reply_address(message))

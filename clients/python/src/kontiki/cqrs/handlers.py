@@ -38,6 +38,9 @@ class CommandHandlers(Generic[A]):
     A command's events, acknowledgement and id are committed in one unit of work. For as long as
     the id is kept, by default 24 hours, a repeat gets the first reply, even if that was a
     rejection. A malformed command gets an error reply, or is dead-lettered if it expects none.
+
+    A command with an id and a `queue:` reply address is acknowledged after its reply is stored
+    instead, so the reply may be stored more than once.
     """
 
     def __init__(self, repository: Repository[A]) -> None:
@@ -63,6 +66,12 @@ class CommandHandlers(Generic[A]):
                 raise
             _refuse(self._client, message, str(error))
             return
+        try:
+            self._respond(message, decision, position)
+        except InvalidError as error:  # The reply address is malformed.
+            raise Reject(str(error)) from None
+
+    def _respond(self, message: Message, decision: _Decision, position: int) -> None:
         if not _wire.expects_reply(message):
             if decision.error is not None:
                 logger.warning("rejected %s of %r: %s", message.id, message.queue, decision.error)
@@ -89,7 +98,11 @@ class CommandHandlers(Generic[A]):
         except RejectedError as error:
             aggregate._unsaved.clear()
             decision = _Decision(error=_wire.reason(str(error)))
-        unit = self._client.unit().acknowledge(message)
+        unit = self._client.unit()
+        # A waiting caller repeats a command whose reply is lost. For a reply queue, only the
+        # redelivery does. The unit cannot send the reply, which has reserved headers.
+        if not (key and _wire.reply_address(message).startswith("queue:")):
+            unit.acknowledge(message)
         if key:
             unit.key(key, result=decision.encode())
         outcome = self._repository.commit(aggregate, unit)
@@ -136,8 +149,12 @@ class QueryHandlers:
 
 
 def _reply(client: Client, message: Message, body: bytes = b"", error: str | None = None) -> None:
-    with contextlib.suppress(NotFoundError):  # The caller is no longer waiting.
+    try:
         client.reply(message, body, error=error)
+    except NotFoundError:
+        # A caller may have stopped waiting, but a missing queue can still be created.
+        if _wire.reply_address(message).startswith("queue:"):
+            raise
 
 
 def _refuse(client: Client, message: Message, reason: str) -> None:

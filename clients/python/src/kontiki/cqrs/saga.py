@@ -25,7 +25,8 @@ _CORRELATION_ID_BYTES_MAX = 256
 class CommandReply:
     """The reply to a command from `Saga.send`, by the name of its class. `error` is a rejection.
 
-    A reply is lost if its handler fails just after the commit, so set a timeout as well.
+    Only the first reply to a command takes effect. A dead-lettered command has none, so set a
+    timeout as well.
     """
 
     command: str
@@ -75,8 +76,8 @@ class Saga(Aggregate):
 
     def send(self, queue: str, command: object) -> None:
         """Sends a command when the step commits. Its reply arrives as a `CommandReply`."""
-        name = type(command).__name__
-        correlation_id = f"{name}:{self.id}"
+        name, command_id = type(command).__name__, str(uuid.uuid4())
+        correlation_id = f"{name}:{command_id}:{self.id}"
         if len(correlation_id.encode()) > _CORRELATION_ID_BYTES_MAX:
             raise InvalidError(
                 f"correlation id {correlation_id!r} exceeds {_CORRELATION_ID_BYTES_MAX} bytes: "
@@ -84,7 +85,7 @@ class Saga(Aggregate):
             )
         headers = {
             _wire.TYPE: name,
-            _wire.COMMAND_ID: str(uuid.uuid4()),
+            _wire.COMMAND_ID: command_id,
             "correlation-id": correlation_id,
         }
         body, group = _json.encode(command), _wire.group(self.id)
@@ -147,33 +148,44 @@ class SagaRunner(Service, Generic[S]):
     def handle(self, message: Message) -> None:
         """Takes the step for one message, as a worker's handler. An invalid one is rejected."""
         try:
-            id, input = self._decode(message)
+            id, input, key = self._decode(message)
         except InvalidError as error:
             logger.warning("rejecting %s of %r: %s", message.id, message.queue, error)
             raise Reject(str(error)) from None
-        retry_conflicts(lambda: self._step(id, input, message))
+        if key and (stored := self._repository.client.describe_key(key)) and stored.committed:
+            return
+        retry_conflicts(lambda: self._step(id, input, key, message))
 
-    def _decode(self, message: Message) -> tuple[str, object]:
+    def _decode(self, message: Message) -> tuple[str, object, str | None]:
+        """Returns the saga's id, the input and, for a reply, the key that its repeats share."""
         id, timeout = _wire.text(message, _SAGA_ID), _wire.text(message, _TIMEOUT)
         if id is not None and timeout is not None:
-            return id, Timeout(timeout)
+            return id, Timeout(timeout), None
         correlation_id = _wire.text(message, "kontiki.correlation-id") or ""
-        command, is_reply, id = correlation_id.partition(":")
-        if is_reply:
+        if correlation_id.count(":") >= 2:
+            command, command_id, id = correlation_id.split(":", 2)
             error = _wire.text(message, "kontiki.reply-error")
-            return id, CommandReply(command, error, message.body)
+            return (
+                id,
+                CommandReply(command, error, message.body),
+                f"reply:{message.queue}:{command_id}",
+            )
         kind = self._repository.kind
         input = _wire.decode(message, kind.inputs)
-        return kind.id_for(input, (message.key or b"").decode(errors="replace")), input
+        return kind.id_for(input, (message.key or b"").decode(errors="replace")), input, None
 
-    def _step(self, id: str, input: object, message: Message) -> None:
+    def _step(self, id: str, input: object, key: str | None, message: Message) -> None:
         saga = self._repository.load(id)
         _callbacks.call(saga.react, "react", input)
         if not saga._unsaved:
             if saga._outbox:
                 raise InvalidError(f"a step of {saga.stream!r} sends without recording an event")
-            return
+            # The key of an ignored reply is stored too, or its repeat could act on a later state.
+            if not key:
+                return
         unit = self._repository.client.unit().acknowledge(message)
+        if key:
+            unit.key(key)
         for queue, outgoing in saga._outbox:
             if queue is not None:
                 headers = {**dict(outgoing.headers), _wire.REPLY_TO: f"queue:{self._inbox}"}
