@@ -134,6 +134,15 @@ def test_a_step_whose_input_was_redelivered_has_no_effect(client, name, sagas, r
     assert (sagas.load("a").version, client.describe_queue(f"{name}-commands").available) == (0, 0)
 
 
+@pytest.mark.parametrize("id", ["deleted", "x" * 5000], ids=["tombstoned", "invalid"])
+def test_an_input_whose_stream_is_unusable_is_rejected(client, store, name, runner, id):
+    store.append(kontiki.NewEvent("transfer-deleted", "Changed", '{"state":"new"}'))
+    store.delete_stream("transfer-deleted", tombstone=True)
+    start(client, name, id, 1, 0)
+    with pytest.raises(kontiki.Reject):
+        runner.handle(take(client, name))
+
+
 def test_a_step_that_sends_must_record_an_event(client, name, sagas, runner, monkeypatch):
     monkeypatch.setattr(sagas.kind, "react", lambda saga, _: saga.set_timeout("t", 1))
     start(client, name, "a", 1, 0)

@@ -1,9 +1,10 @@
 """Sagas. Each step is one unit of work, which acknowledges an input, appends to the saga's stream
 at the expected version, and sends commands and timeouts."""
 
+import contextlib
 import uuid
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Generic, TypeVar
@@ -12,7 +13,7 @@ from kontiki._connection import logger
 from kontiki.cqrs import _callbacks, _json, _wire
 from kontiki.cqrs._service import Service
 from kontiki.cqrs.aggregate import Aggregate, Repository, retry_conflicts
-from kontiki.errors import InvalidError
+from kontiki.errors import InvalidError, StreamTombstonedError
 from kontiki.messages import Message, OutgoingMessage
 from kontiki.worker import Reject
 
@@ -147,13 +148,10 @@ class SagaRunner(Service, Generic[S]):
 
     def handle(self, message: Message) -> None:
         """Takes the step for one message, as a worker's handler. An invalid one is rejected."""
-        try:
+        with _rejecting(message):
             id, input, key = self._decode(message)
-        except InvalidError as error:
-            logger.warning("rejecting %s of %r: %s", message.id, message.queue, error)
-            raise Reject(str(error)) from None
-        if key and (stored := self._repository.client.describe_key(key)) and stored.committed:
-            return
+            if key and (stored := self._repository.client.describe_key(key)) and stored.committed:
+                return
         retry_conflicts(lambda: self._step(id, input, key, message))
 
     def _decode(self, message: Message) -> tuple[str, object, str | None]:
@@ -175,7 +173,8 @@ class SagaRunner(Service, Generic[S]):
         return kind.id_for(input, (message.key or b"").decode(errors="replace")), input, None
 
     def _step(self, id: str, input: object, key: str | None, message: Message) -> None:
-        saga = self._repository.load(id)
+        with _rejecting(message):
+            saga = self._repository.load(id)
         _callbacks.call(saga.react, "react", input)
         if not saga._unsaved:
             if saga._outbox:
@@ -191,4 +190,17 @@ class SagaRunner(Service, Generic[S]):
                 headers = {**dict(outgoing.headers), _wire.REPLY_TO: f"queue:{self._inbox}"}
                 outgoing = replace(outgoing, headers=headers)
             unit.send(self._timeouts if queue is None else queue, outgoing)
-        self._repository.commit(saga, unit)
+        with _rejecting(message):
+            self._repository.commit(saga, unit)
+
+
+@contextlib.contextmanager
+def _rejecting(message: Message) -> Iterator[None]:
+    """Rejects the input after an error that every delivery would get."""
+    try:
+        yield
+    except (InvalidError, StreamTombstonedError) as error:
+        if error.outcome_unknown:
+            raise
+        logger.warning("rejecting %s of %r: %s", message.id, message.queue, error)
+        raise Reject(str(error)) from None
