@@ -105,7 +105,8 @@ impl Session {
         changes: LimitChanges,
     ) -> Result<(), Error> {
         let detail = || alter_detail(stream, changes);
-        let call = self.start_change(Verb::AlterStream, store_name(store), stream, detail)?;
+        let call =
+            self.start_stream_change(Verb::AlterStream, store_name(store), stream, detail)?;
         let result = Box::pin(self.services.events.alter_stream(store, stream, changes)).await;
         call.finish(result)
     }
@@ -122,7 +123,8 @@ impl Session {
         is_permanent: bool,
     ) -> Result<AppendOutcome, Error> {
         let detail = || format!("stream={stream:?} tombstone={is_permanent}");
-        let call = self.start_change(Verb::DeleteStream, store_name(store), stream, detail)?;
+        let call =
+            self.start_stream_change(Verb::DeleteStream, store_name(store), stream, detail)?;
         let deleted = self.services.events.delete_stream(store, stream, expected, is_permanent);
         let result = Box::pin(deleted).await;
         let _ = call.finish(outcome(&result));
@@ -170,7 +172,7 @@ impl Session {
     }
 
     /// Starts a call that alters or deletes a stream.
-    fn start_change(
+    fn start_stream_change(
         &self,
         verb: Verb,
         store: &str,
