@@ -60,15 +60,16 @@ def test_the_checkpoint_advances_while_nothing_matches(model, store):
     assert model.get("total", int) == 1
 
 
-def test_a_fenced_projector_drops_its_cache(model, store):
+@pytest.mark.parametrize("cache_bytes", [0, 1 << 20])
+def test_a_fenced_projector_discards_its_writes_and_its_cache(model, store, cache_bytes):
     class Overtaken(Balances):
         def project(self, event, stored, view):
-            super().project(event, stored, view)
             if event.amount == 10:
                 Balances(model).catch_up()
+            super().project(event, stored, view)
 
     model.create()
-    with Overtaken(model):
+    with Overtaken(model, cache_bytes=cache_bytes):
         for amount, total in [(1, 1), (10, 11), (100, 111)]:
             assert model.get("total", int, after=deposit(store, amount)) == total
 

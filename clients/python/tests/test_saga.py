@@ -125,6 +125,14 @@ def test_a_repeated_reply_has_no_effect(client, name, sagas, runner, state, vers
     assert (sagas.load("a").state, sagas.load("a").version) == ("waiting", version)
 
 
+def test_a_request_to_a_saga_is_not_taken_for_a_reply(client, name, sagas, runner):
+    start(client, name, "a", 1, 600)
+    message = take(client, name)
+    message.headers += (("kontiki.reply-to", b"caller"), ("kontiki.correlation-id", b"1:2:3"))
+    runner.handle(message)
+    assert sagas.load("a").state == "waiting"
+
+
 def test_a_step_whose_input_was_redelivered_has_no_effect(client, name, sagas, runner):
     start(client, name, "a", 1, 0)
     message = take(client, name)

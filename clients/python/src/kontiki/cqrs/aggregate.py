@@ -15,7 +15,7 @@ from kontiki.conditions import Count, StreamInfo
 from kontiki.cqrs import _json
 from kontiki.cqrs.errors import UndecodableEventError
 from kontiki.errors import AppendConflictError, InvalidError, KontikiError
-from kontiki.events import NewEvent
+from kontiki.events import EventFilter, NewEvent
 from kontiki.messages import Data
 from kontiki.unit import Outcome, Unit
 
@@ -23,6 +23,8 @@ T = TypeVar("T")
 
 # Each conflict means that another writer has succeeded.
 _CONFLICTS_MAX = 100
+# The value of `$tb` (truncate before) in the metadata of a stream that was soft-deleted.
+_SOFT_DELETED = 2**63 - 1
 
 
 @dataclass
@@ -96,9 +98,7 @@ class Repository(Generic[A]):
     def load(self, id: str, *, as_of: datetime | None = None) -> A:
         """Returns the current state, or that at a time. A new aggregate has version 0."""
         if self._snapshot_every and as_of is None and (restored := self._restore(id)) is not None:
-            start, stream = restored.version, self._replay(restored, None)
-            # Otherwise events of the snapshot were deleted, or events after it.
-            if stream.status == "exists" and stream.truncate_before <= start <= stream.count:
+            if self._continues_snapshot(restored, self._replay(restored, None)):
                 return restored
         aggregate = self.kind(id)
         self._replay(aggregate, as_of)
@@ -158,6 +158,19 @@ class Repository(Generic[A]):
             # No event is visible, but deleted and expired ones count towards the version.
             aggregate.version = page.stream.count
         return page.stream
+
+    def _continues_snapshot(self, aggregate: A, stream: StreamInfo) -> bool:
+        """Whether the stream has all events after the snapshot, and was not deleted since."""
+        version = aggregate._snapshot_version
+        if stream.status != "exists" or not stream.truncate_before <= version <= stream.count:
+            return False
+        if stream.truncate_before < version:
+            return True
+        # Only the metadata tells a truncation up to the snapshot from a deletion and a new start.
+        system = EventFilter(include_system=True)
+        newest = self.store.read(f"$${aggregate.stream}", filter=system, backward=True, limit=1)
+        limits = (_json.decode(event.data, dict, "stream metadata") for event in newest)
+        return all(limit.get("$tb") != _SOFT_DELETED for limit in limits)
 
     def _advance(self, aggregate: A) -> None:
         aggregate.version += len(aggregate._unsaved)

@@ -160,7 +160,7 @@ class SagaRunner(Service, Generic[S]):
         if id is not None and timeout is not None:
             return id, Timeout(timeout), None
         correlation_id = _wire.text(message, "kontiki.correlation-id") or ""
-        if correlation_id.count(":") >= 2:
+        if correlation_id.count(":") >= 2 and not _wire.expects_reply(message):
             command, command_id, id = correlation_id.split(":", 2)
             error = _wire.text(message, "kontiki.reply-error")
             return (
