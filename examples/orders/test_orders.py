@@ -64,7 +64,10 @@ def test_every_command_takes_effect_once_although_processes_and_a_node_are_kille
             check_commands(streams, acknowledged)
             check_sagas(streams)
             check_read_model(client, streams)
-            assert client.describe_queue(names.DEAD_LETTERS).available == 0
+            # A request expires when its caller stops waiting; the bus has then sent it again.
+            for message in client.receive(names.DEAD_LETTERS, max_messages=1000):
+                assert message.header("kontiki.dlq.reason") == b"expired", message
+                assert message.header("kontiki.reply-to"), message
 
 
 def shop(client, customer, stop):
