@@ -9,6 +9,7 @@ use kontiki_client::transactions::{Outcome, Unit};
 use kontiki_client::v1;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::{Aggregate, Entity, Error, json};
 
@@ -82,9 +83,7 @@ impl<A: Aggregate> Repository<A> {
             (entity.state, entity.version, entity.snapshot_version) = (state, version, version);
         }
         let mut stream = self.replay(&mut entity, i64::MAX).await?;
-        let continues_snapshot = stream.status() == v1::StreamStatus::Exists
-            && (stream.truncate_before..=stream.count).contains(&entity.snapshot_version);
-        if entity.snapshot_version > 0 && !continues_snapshot {
+        if entity.snapshot_version > 0 && !self.continues_snapshot(&entity, &stream).await? {
             entity = Entity::new(id);
             stream = self.replay(&mut entity, i64::MAX).await?;
         }
@@ -195,6 +194,25 @@ impl<A: Aggregate> Repository<A> {
         }
     }
 
+    /// Whether the stream has all events after the entity's snapshot, and was not deleted since.
+    async fn continues_snapshot(
+        &self,
+        entity: &Entity<A>,
+        stream: &v1::StreamDescription,
+    ) -> Result<bool, Error> {
+        let version = entity.snapshot_version;
+        let is_complete = stream.status() == v1::StreamStatus::Exists
+            && (stream.truncate_before..=stream.count).contains(&version);
+        if !is_complete || stream.truncate_before < version {
+            return Ok(is_complete);
+        }
+        // Only the metadata tells a truncation up to the snapshot from a deletion and a new start.
+        let metadata = Selection::stream(format!("$${}", entity.stream));
+        let newest = self.store.read(Read::new(metadata).backward().limit(1)).await?.events.pop();
+        let limits = newest.and_then(|it| serde_json::from_slice::<Value>(&it.data).ok());
+        Ok(limits.is_none_or(|limits| limits["$tb"] != i64::MAX))
+    }
+
     async fn read_snapshot(&self, stream: &str) -> Result<Option<Snapshot<A>>, Error> {
         let Some(snapshots) = &self.snapshots else { return Ok(None) };
         let newest = Read::new(Selection::stream(snapshot_stream(stream))).backward().limit(1);
@@ -226,7 +244,7 @@ impl<A: Aggregate> Repository<A> {
 /// the events give it, so other fields are an error.
 fn decode_snapshot<A: Serialize + DeserializeOwned>(data: &[u8]) -> Result<Snapshot<A>, Error> {
     let snapshot: Snapshot<A> = json::decode("snapshot", data)?;
-    let stored: Snapshot<serde_json::Value> = json::decode("snapshot", data)?;
+    let stored: Snapshot<Value> = json::decode("snapshot", data)?;
     // Values are not compared, because the order of a set can differ.
     let expected = json::field_names(&json::encode(&snapshot.state)?);
     if json::field_names(&json::encode(&stored.state)?) != expected {

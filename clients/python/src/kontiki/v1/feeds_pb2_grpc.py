@@ -11,8 +11,8 @@ class FeedsStub(object):
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
-    "kontiki.source.partition" and "kontiki.source.offset". In a FIFO queue, the record's key
-    determines the message group, so the events of a stream stay in order.
+    "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
+    queue, the record's key determines the message group, so the events of a stream stay in order.
     """
 
     def __init__(self, channel):
@@ -39,8 +39,8 @@ class FeedsServicer(object):
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
-    "kontiki.source.partition" and "kontiki.source.offset". In a FIFO queue, the record's key
-    determines the message group, so the events of a stream stay in order.
+    "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
+    queue, the record's key determines the message group, so the events of a stream stay in order.
     """
 
     def CreateFeed(self, request, context):
@@ -83,8 +83,8 @@ class Feeds(object):
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
-    "kontiki.source.partition" and "kontiki.source.offset". In a FIFO queue, the record's key
-    determines the message group, so the events of a stream stay in order.
+    "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
+    queue, the record's key determines the message group, so the events of a stream stay in order.
     """
 
     @staticmethod

@@ -23,8 +23,8 @@ class FeedsStub:
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
-    "kontiki.source.partition" and "kontiki.source.offset". In a FIFO queue, the record's key
-    determines the message group, so the events of a stream stay in order.
+    "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
+    queue, the record's key determines the message group, so the events of a stream stay in order.
     """
 
     def __init__(self, channel: typing.Union[grpc.Channel, grpc.aio.Channel]) -> None: ...
@@ -46,8 +46,8 @@ class FeedsAsyncStub:
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
-    "kontiki.source.partition" and "kontiki.source.offset". In a FIFO queue, the record's key
-    determines the message group, so the events of a stream stay in order.
+    "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
+    queue, the record's key determines the message group, so the events of a stream stay in order.
     """
 
     CreateFeed: grpc.aio.UnaryUnaryMultiCallable[
@@ -68,8 +68,8 @@ class FeedsServicer(metaclass=abc.ABCMeta):
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
-    "kontiki.source.partition" and "kontiki.source.offset". In a FIFO queue, the record's key
-    determines the message group, so the events of a stream stay in order.
+    "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
+    queue, the record's key determines the message group, so the events of a stream stay in order.
     """
 
     @abc.abstractmethod

@@ -174,7 +174,7 @@ class ListRecordsResponse(google.protobuf.message.Message):
     RECORDS_FIELD_NUMBER: builtins.int
     NEXT_PAGE_TOKEN_FIELD_NUMBER: builtins.int
     next_page_token: builtins.bytes
-    """Empty on the last page."""
+    """Empty on the last page. Any other page can also have fewer records than requested, or none."""
     @property
     def records(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___KeyedRecord]:
         """The records, each with `record` set."""

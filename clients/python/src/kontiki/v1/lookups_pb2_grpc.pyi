@@ -34,7 +34,9 @@ class LookupsStub:
         kontiki.v1.lookups_pb2.ListRecordsRequest,
         kontiki.v1.lookups_pb2.ListRecordsResponse,
     ]
-    """Returns the newest records of a range of keys from all partitions, in byte order of the keys."""
+    """Returns the newest records of a range of keys from all partitions, in byte order of the keys.
+    Keys that agree in their first 1,024 bytes are in no particular order among themselves.
+    """
 
 class LookupsAsyncStub:
     """Reads the newest record of each key in a compacted topic that has the setting `lookups=true`.
@@ -52,7 +54,9 @@ class LookupsAsyncStub:
         kontiki.v1.lookups_pb2.ListRecordsRequest,
         kontiki.v1.lookups_pb2.ListRecordsResponse,
     ]
-    """Returns the newest records of a range of keys from all partitions, in byte order of the keys."""
+    """Returns the newest records of a range of keys from all partitions, in byte order of the keys.
+    Keys that agree in their first 1,024 bytes are in no particular order among themselves.
+    """
 
 class LookupsServicer(metaclass=abc.ABCMeta):
     """Reads the newest record of each key in a compacted topic that has the setting `lookups=true`.
@@ -74,6 +78,8 @@ class LookupsServicer(metaclass=abc.ABCMeta):
         request: kontiki.v1.lookups_pb2.ListRecordsRequest,
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.lookups_pb2.ListRecordsResponse, collections.abc.Awaitable[kontiki.v1.lookups_pb2.ListRecordsResponse]]:
-        """Returns the newest records of a range of keys from all partitions, in byte order of the keys."""
+        """Returns the newest records of a range of keys from all partitions, in byte order of the keys.
+        Keys that agree in their first 1,024 bytes are in no particular order among themselves.
+        """
 
 def add_LookupsServicer_to_server(servicer: LookupsServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

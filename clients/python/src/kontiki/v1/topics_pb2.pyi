@@ -38,6 +38,10 @@ class CreateTopicRequest(google.protobuf.message.Message):
                           compaction_lag_ms_min, or -1: unlimited (the default).
       dirty_ratio_min     Compact once this fraction of a partition's bytes is uncompacted, 0 to 1.
                           Default 0.5.
+      lookups             true: index the newest record of each key for the `Lookups` service.
+                          Requires a cleanup_policy with compact. Default false.
+      event_store         true: the topic is a store of the `Events` service, with one partition and
+                          unlimited retention. Can be set only at creation. Default false.
       producer_expiry_ms  Expire an idempotent producer's state after this long without a write; at
                           least 60,000. Default 604,800,000.
       producers_max       Maximum number of idempotent producers tracked per partition, 1 to 50,000;

@@ -98,7 +98,8 @@ async fn a_copied_event_has_its_fields_as_attributes_that_can_be_sent_again() {
 
 #[test]
 fn the_attributes_of_a_feed_do_not_displace_those_of_the_record() {
-    let headers: Vec<_> = (0..9).map(|number| Header::new(format!("h{number}"), "1")).collect();
+    let headers: Vec<_> =
+        ["a", "b", "c", "d", "e", "f", "g", "h", "i"].map(|name| Header::new(name, "1")).into();
     let mut attributes = Attributes::from_headers(&headers, |_| true);
     attributes.add_if_room("first", "1".to_owned());
     attributes.add_if_room("second", "2".to_owned());

@@ -62,3 +62,16 @@ async fn a_load_starts_at_the_snapshot_unless_it_is_for_an_earlier_time() {
     let earlier = accounts.load_as_of("1", first_ms).await.unwrap();
     assert_eq!((earlier.version(), earlier.state().balance), (1, 10));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_does_not_restore_the_state_of_a_deleted_stream() {
+    let cluster = Cluster::start_stable("cqrs-deleted-snapshot").await;
+    let store = &create_store(&cluster, &[]).await;
+    let accounts = Repository::<Account>::new(store).with_snapshots(3);
+    for _ in 0..3 {
+        accounts.update("1", deposit).await.unwrap();
+    }
+    store.delete_stream("account-1", Expected::Any, false).await.unwrap();
+    append(store, changed("account-1", 1)).await;
+    assert_eq!(accounts.load("1").await.unwrap().state().balance, 1);
+}
