@@ -5,11 +5,14 @@ use std::time::Duration;
 use kontiki_broker::events::event::Event;
 use kontiki_broker::events::request::{Read, Source};
 use kontiki_broker::{Error, Kind, Session};
+use tokio::time::Instant;
 
 /// The type of a link.
 pub(crate) const LINK_TYPE: &str = "$>";
 /// Minimum delay before a throttled read is repeated, in milliseconds.
 const RETRY_DELAY_MS_MIN: u32 = 10;
+/// The longest wait for one link. The caller holds a page, whose memory may be what is missing.
+const THROTTLED_MAX: Duration = Duration::from_secs(30);
 
 /// An event as a client receives it.
 #[derive(Debug)]
@@ -32,6 +35,7 @@ pub(crate) async fn resolve(
     let Some((revision, stream)) = target(&event.content.data) else {
         return Ok(Resolved { event: None, link: Some(event) });
     };
+    let deadline = Instant::now() + THROTTLED_MAX;
     let target = loop {
         let (source, at) = (Source::Stream(stream.to_owned()), Some(revision));
         let read = Read { source, start: at, end: at, limit: 1, ..Read::default() };
@@ -40,7 +44,7 @@ pub(crate) async fn resolve(
             // A link to an invalid name must not stop every reader that reaches it.
             Err(error) if error.kind == Kind::Invalid => break None,
             // The request quota slows a subscription down instead of ending it.
-            Err(error) if error.kind == Kind::Throttled => {
+            Err(error) if error.kind == Kind::Throttled && Instant::now() < deadline => {
                 let delay_ms = error.retry_after_ms.max(RETRY_DELAY_MS_MIN);
                 tokio::time::sleep(Duration::from_millis(delay_ms.into())).await;
             }

@@ -1,6 +1,6 @@
 //! The unsettled events of one consumer. Clients settle events by id, and queues by receipt.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
@@ -33,9 +33,25 @@ impl Deliveries {
         self.0.insert((id, position), lease).map(|lease| lease.receipt)
     }
 
+    /// Returns the index of the first event, given by id, stream and position, that can be sent. An
+    /// event that must wait holds back only its own stream.
+    pub(super) fn next_to_send<'a>(
+        &self,
+        mut unsent: impl Iterator<Item = (Uuid, &'a str, u64)>,
+    ) -> Option<usize> {
+        let mut waiting = BTreeSet::new();
+        unsent.position(|(id, stream, position)| {
+            let is_ready = self.may_send(id, position) && !waiting.contains(stream);
+            if !is_ready {
+                waiting.insert(stream);
+            }
+            is_ready
+        })
+    }
+
     /// Whether the client holds no other event with this id, which would make its settlement
     /// ambiguous.
-    pub(super) fn may_send(&self, id: Uuid, position: u64) -> bool {
+    fn may_send(&self, id: Uuid, position: u64) -> bool {
         self.sent(id).is_none_or(|sent| sent == position)
     }
 
@@ -77,6 +93,16 @@ mod tests {
 
     const A: Uuid = Uuid::from_u128(1);
     const B: Uuid = Uuid::from_u128(2);
+
+    #[test]
+    fn an_event_that_waits_for_its_id_holds_back_only_its_own_stream() {
+        let mut deliveries = Deliveries::default();
+        deliveries.insert(A, 1, "sent".to_owned(), 100);
+        deliveries.mark_sent(A, 1);
+        let unsent = [(A, "b", 2), (B, "b", 3), (B, "c", 4)];
+        assert_eq!(deliveries.next_to_send(unsent.into_iter()), Some(2));
+        assert_eq!(deliveries.next_to_send(unsent.into_iter().take(2)), None);
+    }
 
     #[test]
     fn events_with_the_same_id_are_sent_one_at_a_time() {

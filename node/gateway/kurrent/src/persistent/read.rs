@@ -162,10 +162,9 @@ impl<'a> Reader<'a> {
         expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let (is_drained, may_settle) = (self.unsent.is_empty(), self.consumer.may_settle());
-            // The later events wait too, which keeps each stream in order.
-            let next = self.unsent.front();
-            let may_send =
-                next.is_some_and(|(id, event, _)| self.deliveries.may_send(*id, event.position));
+            let unsent = self.unsent.iter();
+            let unsent = unsent.map(|(id, event, _)| (*id, &*event.content.stream, event.position));
+            let next = self.deliveries.next_to_send(unsent);
             // Requests come first, so that the last acknowledgements of a closed call take effect.
             tokio::select! {
                 biased;
@@ -181,9 +180,9 @@ impl<'a> Reader<'a> {
                 event = self.consumer.next(is_drained) => {
                     self.on_event(event.map_err(|error| member.status(error))?)?;
                 }
-                permit = responses.reserve(), if may_send => {
+                permit = responses.reserve(), if next.is_some() => {
                     if let Ok(permit) = permit
-                        && let Some((id, event, retries)) = self.unsent.pop_front()
+                        && let Some((id, event, retries)) = next.and_then(|at| self.unsent.remove(at))
                         && self.deliveries.mark_sent(id, event.position)
                     {
                         let resolves = member.subscription.definition.settings.resolve_links;

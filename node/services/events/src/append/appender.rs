@@ -26,6 +26,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::decide::{Decider, Decision, Failure};
+use super::errors::{interrupted, postponed};
 use super::pending::Pending;
 use crate::Events;
 use crate::event::NewEvent;
@@ -388,15 +389,4 @@ fn encode(events: AppendEvents, unit: Option<TransactionId>) -> (Bytes, AppendEv
         unreachable!("the command was built above");
     };
     (encoded, events)
-}
-
-/// Returns the error for an append that was not stored, and that the next appender can decide.
-fn interrupted() -> Error {
-    let detail = "the append was not stored, because the store's leader is changing: retry";
-    Error::new(Kind::Unavailable, Code::NOT_READY, detail)
-}
-
-fn postponed() -> Error {
-    let detail = "the append was not stored, because the store is busy with tag conditions: retry";
-    Error::new(Kind::Unavailable, Code::NOT_READY, detail)
 }

@@ -1,4 +1,4 @@
-//! The errors for conditions that do not hold.
+//! The errors of appends: conditions that do not hold, and interruptions that a retry overcomes.
 
 use kontiki_shards::{Code, Error, Kind};
 
@@ -31,6 +31,23 @@ pub fn conflict_error(conflicts: &[Conflict]) -> Error {
 pub fn tombstoned_error(stream: &str) -> Error {
     let detail = format!("stream {stream:?} is permanently deleted: use another stream name");
     Error::new(Kind::Conflict, Code::STREAM_TOMBSTONED, detail)
+}
+
+/// Whether a change of the store's leader caused an error.
+pub(super) fn is_interruption(error: &Error) -> bool {
+    let codes = [Code::NOT_READY, Code::SHARD_FAILED, Code::OUTCOME_UNKNOWN];
+    error.kind == Kind::NotLeader || codes.contains(&error.code)
+}
+
+/// Returns the error for an append that was not stored, and that the next appender can decide.
+pub(super) fn interrupted() -> Error {
+    let detail = "the append was not stored, because the store's leader is changing: retry";
+    Error::new(Kind::Unavailable, Code::NOT_READY, detail)
+}
+
+pub(super) fn postponed() -> Error {
+    let detail = "the append was not stored, because the store is busy with tag conditions: retry";
+    Error::new(Kind::Unavailable, Code::NOT_READY, detail)
 }
 
 /// Replaces the advice for producers in a timeout with that for appends.

@@ -11,6 +11,7 @@ use minicbor::{Decode, Encode};
 use tokio::time::Instant;
 
 use super::appender::{Appends, Results};
+use super::errors::{interrupted, is_interruption};
 use crate::Events;
 use crate::event::NewEvent;
 use crate::request::{Append, AppendOutcome};
@@ -62,13 +63,18 @@ impl Events {
         if let Some(replica) = self.node.raft.shard(shard).filter(is_ready_leader) {
             return self.appenders.submit(self, &replica, appends, deadline).await;
         }
-        let (mut results, mut rest) = (Vec::new(), &*appends.list);
+        let (mut results, mut rest) = (Results::new(), &*appends.list);
         while !rest.is_empty() {
             let (list, later) = rest.split_at(message_length(rest));
             let request = (appends.partition.0, appends.unit, list);
             let forwarded = Box::pin(self.forward(shard, request, deadline)).await;
             results.extend(forwarded.unwrap_or_else(|error| vec![Err(error); list.len()]));
             rest = later;
+            // The caller repeats interrupted appends, which later ones must not overtake.
+            if results.last().is_some_and(|it| it.as_ref().is_err_and(is_interruption)) {
+                results.resize(appends.list.len(), Err(interrupted()));
+                break;
+            }
         }
         results
     }

@@ -4,7 +4,7 @@
 //! * `appender`: that task; it proposes batches and answers once they are committed
 //! * `decide`: checks ids and conditions; `tags`: tag conditions
 //! * `pending`: the appends that are decided but not applied yet
-//! * `forward`: requests between nodes; `errors`: the messages for conflicts
+//! * `forward`: requests between nodes; `errors`: conflicts and interruptions
 
 mod appender;
 mod decide;
@@ -22,8 +22,8 @@ use tokio::time::Instant;
 
 pub(crate) use self::appender::Appenders;
 use self::appender::{Appends, Results};
-use self::errors::explain_unknown;
 pub use self::errors::{conflict_error, tombstoned_error};
+use self::errors::{explain_unknown, is_interruption};
 use crate::event::NewEvent;
 use crate::request::{Append, AppendOutcome, Expected, IdCheck};
 use crate::{Events, validate};
@@ -159,12 +159,6 @@ impl Events {
 }
 
 type AppendResult = Result<AppendOutcome, Error>;
-
-/// Whether a change of the store's leader caused an error.
-fn is_interruption(error: &Error) -> bool {
-    let codes = [Code::NOT_READY, Code::SHARD_FAILED, Code::OUTCOME_UNKNOWN];
-    error.kind == Kind::NotLeader || codes.contains(&error.code)
-}
 
 fn should_retry(append: &Append, result: &AppendResult) -> bool {
     let is_safe = |error: &Error| error.kind != Kind::Unknown || append.ids != IdCheck::None;
