@@ -163,7 +163,8 @@ async fn a_tombstone_survives_cleanup_and_restore() {
         let appends = vec![Append { events: vec![event("a")], ..Append::default() }];
         let outcome = node.session.append_events(STORE, appends).await.unwrap().remove(0);
         assert!(matches!(outcome, Ok(AppendOutcome::Conflict(_))), "{outcome:?}");
-        append(node, "b").await;
+        // Both test nodes generate the same sequence of ids.
+        append_all(node, vec![NewEvent { id: "new".to_owned(), ..event("b") }]).await;
         assert_eq!(found(node, stream("b")).await, "b0 b1 b2");
     }
 }

@@ -108,19 +108,24 @@ async fn an_append_to_a_metadata_stream_needs_alter_and_is_denied_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn a_revoked_right_ends_a_waiting_poll_and_later_ones() {
-    let node = node().await;
-    node.session.create_event_store("store").await.unwrap();
-    let ann = ann(&node, &["allow read topic store"]).await;
+    // Only the node's own authenticator notices a change of the rules.
+    let file = AuditFile::default();
+    let node = start_audited(&file).await;
+    node.session().create_event_store("store").await.unwrap();
+    let (name, roles) = ("ann".to_owned(), vec!["reader".to_owned()]);
+    node.session().create_user(NewUser { name, roles, ..NewUser::default() }).await.unwrap();
+    let login = node.broker.authenticator().authenticate(Credentials::Certificate("ann"), None);
+    let ann = node.broker.session(Listener::unnamed(Protocol::Grpc), login.await.unwrap().client);
     let revoke = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        node.session.add_rule(rule("deny read topic store")).await.unwrap();
-        node.session.append_events("store", vec![append(Expected::Any)]).await.unwrap();
+        node.session().add_rule(rule("deny read topic store")).await.unwrap();
+        node.session().append_events("store", vec![append(Expected::Any)]).await.unwrap();
     };
     let (waiting, ()) = tokio::join!(ann.poll_events("store", poll(0)), Box::pin(revoke));
     assert_eq!(waiting.unwrap_err().code, Code::PERMISSIONS_CHANGED);
     let later = ann.poll_events("store", poll(0)).await;
     assert_eq!(later.unwrap_err().code, Code::PERMISSIONS_CHANGED);
-    assert_eq!(node.session.poll_events("store", poll(0)).await.unwrap().events.len(), 1);
+    assert_eq!(node.session().poll_events("store", poll(0)).await.unwrap().events.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

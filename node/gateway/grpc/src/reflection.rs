@@ -274,7 +274,7 @@ mod tests {
                 "5: extension of \"\" not found",
                 "kontiki/v1/queue.proto",
                 "kontiki/v1/errors.proto",
-                "12",
+                "15",
                 "3: message_request is not set",
             ]
         );

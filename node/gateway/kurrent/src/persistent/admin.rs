@@ -135,7 +135,8 @@ impl Admin {
     }
 
     fn queue_name(&self, key: &Key) -> String {
-        format!("{}q{:.8}", key.prefix(&self.store), self.session.unique_name())
+        let unique = self.session.unique_name();
+        format!("{}q{}", key.prefix(&self.store), &unique[unique.len().saturating_sub(8)..])
     }
 
     /// Returns the start of the next generation, if the new settings need one.

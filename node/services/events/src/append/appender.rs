@@ -203,7 +203,7 @@ impl<'a> Appender<'a> {
 
     /// Returns the error for the requests that are still queued when the appender ends.
     async fn run(mut self, jobs: &mut mpsc::Receiver<Job>) -> Error {
-        let target = self.target;
+        let node = &self.target.node;
         loop {
             let has_room = self.proposals.len() + self.answers.len() < IN_FLIGHT_MAX;
             let is_idle = self.proposals.is_empty();
@@ -212,7 +212,7 @@ impl<'a> Appender<'a> {
                 biased;
                 Some(reply) = OptionFuture::from(oldest) => self.complete(reply),
                 Some(job) = jobs.recv(), if has_room => self.decide_round(job, jobs).await,
-                _ = timeout(IDLE_TIMEOUT, target.node.stopped()), if is_idle => return interrupted(),
+                _ = timeout(IDLE_TIMEOUT, node.stopped()), if is_idle => return interrupted(),
             };
             let step = match step {
                 Ok(()) => self.answer().await,

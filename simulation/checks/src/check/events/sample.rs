@@ -95,7 +95,13 @@ impl Sample {
     }
 
     pub(super) fn events_at(&self, positions: &[u64]) -> Vec<StoredEvent> {
-        let find = |at: &u64| self.last.events.iter().find(|event| event.position == *at).unwrap();
+        let find = |at: &u64| {
+            self.last
+                .events
+                .iter()
+                .find(|event| event.position == *at)
+                .expect("the position is stored")
+        };
         positions.iter().map(find).cloned().collect()
     }
 
