@@ -47,10 +47,10 @@ fn refusal(mismatch: &Mismatch) -> Status {
     }
     let expected = mismatch.expected_number().to_string();
     let actual = mismatch.actual_number().to_string();
-    // Clients search the message for the first word and for the actual version.
+    // Clients parse this message with a regular expression.
     let message = format!(
-        "WrongExpectedVersion: Expected version: {expected}, Actual version: {actual}, in stream \
-         {stream:?}"
+        "Delete failed due to WrongExpectedVersion. Stream: {stream}, Expected version: \
+         {expected}, Actual version: {actual}"
     );
     let trailers = [
         ("stream-name", stream.as_str()),
