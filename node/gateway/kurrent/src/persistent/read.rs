@@ -182,7 +182,8 @@ impl<'a> Reader<'a> {
                 }
                 permit = responses.reserve(), if next.is_some() => {
                     if let Ok(permit) = permit
-                        && let Some((id, event, retries)) = next.and_then(|at| self.unsent.remove(at))
+                        && let Some(index) = next
+                        && let Some((id, event, retries)) = self.unsent.remove(index)
                         && self.deliveries.mark_sent(id, event.position)
                     {
                         let resolves = member.subscription.definition.settings.resolve_links;
