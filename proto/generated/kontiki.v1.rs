@@ -11065,6 +11065,1483 @@ pub mod requests_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A schema's definition.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Schema {
+    #[prost(enumeration = "SchemaFormat", tag = "1")]
+    pub format: i32,
+    /// The source. For Protobuf, also a `FileDescriptorProto` in base64.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    /// The registered schemas that it uses.
+    #[prost(message, repeated, tag = "3")]
+    pub references: ::prost::alloc::vec::Vec<SchemaReference>,
+}
+/// Resolves a name in a schema to another registered schema.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaReference {
+    /// The Avro type name, the target of a JSON `$ref`, or the path of a Protobuf import.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub version: u32,
+}
+/// One version of a subject.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaVersion {
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// Counts from 1 in its subject.
+    #[prost(uint32, tag = "2")]
+    pub version: u32,
+    /// The schema's id, which is the same in every subject and is never reused.
+    #[prost(uint32, tag = "3")]
+    pub id: u32,
+    /// The name by which messages and converters refer to this version, such as "2.0"; may be empty.
+    #[prost(string, tag = "4")]
+    pub label: ::prost::alloc::string::String,
+    /// Whether it is soft-deleted.
+    #[prost(bool, tag = "5")]
+    pub deleted: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegisterSchemaRequest {
+    /// 1 to 255 bytes.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<Schema>,
+    /// The version's label, unique in its subject; at most 64 bytes. Empty: none.
+    #[prost(string, tag = "3")]
+    pub label: ::prost::alloc::string::String,
+    /// Store the schema in its normal form.
+    #[prost(bool, tag = "4")]
+    pub normalize: bool,
+    /// The id to keep, in the mode IMPORT; otherwise 0.
+    #[prost(uint32, tag = "5")]
+    pub id: u32,
+    /// The version to keep, in the mode IMPORT; otherwise 0.
+    #[prost(uint32, tag = "6")]
+    pub version: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegisterSchemaResponse {
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckSchemaRequest {
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<Schema>,
+    /// The only version to compare with. 0: those that the compatibility level requires.
+    #[prost(uint32, tag = "3")]
+    pub version: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckSchemaResponse {
+    /// Each names a field and the reason. Empty: the schema is compatible.
+    #[prost(string, repeated, tag = "1")]
+    pub incompatibilities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LookupSchemaRequest {
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<Schema>,
+    /// Compare normal forms.
+    #[prost(bool, tag = "3")]
+    pub normalize: bool,
+    /// Also find soft-deleted versions.
+    #[prost(bool, tag = "4")]
+    pub deleted: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LookupSchemaResponse {
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSchemaRequest {
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetSchemaResponse {
+    #[prost(message, optional, tag = "1")]
+    pub schema: ::core::option::Option<Schema>,
+    /// Those in subjects that the caller may describe, including soft-deleted ones.
+    #[prost(message, repeated, tag = "2")]
+    pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSchemaVersionRequest {
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// 0: the latest.
+    #[prost(uint32, tag = "2")]
+    pub version: u32,
+    /// Also find soft-deleted versions.
+    #[prost(bool, tag = "3")]
+    pub deleted: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetSchemaVersionResponse {
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<Schema>,
+    /// The ids of the schemas that refer to this version.
+    #[prost(uint32, repeated, tag = "3")]
+    pub referenced_by: ::prost::alloc::vec::Vec<u32>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSubjectsRequest {
+    /// Only names with this prefix.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Only names after this one.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// Maximum number of names, at most 1,000; 0 means 1,000.
+    #[prost(uint32, tag = "3")]
+    pub limit: u32,
+    /// Also list subjects that have only soft-deleted versions.
+    #[prost(bool, tag = "4")]
+    pub deleted: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSubjectsResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub subjects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether more names follow.
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeSubjectRequest {
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// Also return soft-deleted versions.
+    #[prost(bool, tag = "2")]
+    pub deleted: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeSubjectResponse {
+    /// Oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
+    /// Oldest first.
+    #[prost(message, repeated, tag = "2")]
+    pub converters: ::prost::alloc::vec::Vec<Converter>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSchemasRequest {
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version to delete. Absent: all. 0: the latest.
+    #[prost(uint32, optional, tag = "2")]
+    pub version: ::core::option::Option<u32>,
+    /// Remove versions that are already soft-deleted. Otherwise the versions are hidden, and their
+    /// schemas can still be read by id.
+    #[prost(bool, tag = "3")]
+    pub permanent: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSchemasResponse {
+    /// The versions that were deleted.
+    #[prost(uint32, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<u32>,
+}
+/// The settings that are in effect for a subject or for the registry.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaConfig {
+    /// NONE, BACKWARD, FORWARD or FULL; or one of the last three followed by \_TRANSITIVE.
+    #[prost(string, tag = "1")]
+    pub compatibility: ::prost::alloc::string::String,
+    /// READWRITE, READONLY, READONLY_OVERRIDE or IMPORT.
+    #[prost(string, tag = "2")]
+    pub mode: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSchemaConfigRequest {
+    /// Empty: the registry, whose settings are the default of each subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterSchemaConfigRequest {
+    /// Empty: the registry.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// Absent: unchanged. Empty: the default.
+    #[prost(string, optional, tag = "2")]
+    pub compatibility: ::core::option::Option<::prost::alloc::string::String>,
+    /// Absent: unchanged. Empty: the default.
+    #[prost(string, optional, tag = "3")]
+    pub mode: ::core::option::Option<::prost::alloc::string::String>,
+    /// Enter the mode IMPORT although schemas exist.
+    #[prost(bool, tag = "4")]
+    pub force: bool,
+}
+/// Converts JSON messages from one version to another. A message's version is its header "version",
+/// else its member "version", else "1.0".
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Converter {
+    /// The label of the version that it reads.
+    #[prost(string, tag = "1")]
+    pub from_version: ::prost::alloc::string::String,
+    /// The label of the version that it produces.
+    #[prost(string, tag = "2")]
+    pub to_version: ::prost::alloc::string::String,
+    /// A JSON Patch (RFC 6902).
+    #[prost(string, tag = "3")]
+    pub patch: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetConverterRequest {
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub converter: ::core::option::Option<Converter>,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetConverterResponse {}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteConverterRequest {
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub from_version: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub to_version: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteConverterResponse {}
+/// The language of a schema.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SchemaFormat {
+    Unspecified = 0,
+    Avro = 1,
+    /// JSON Schema.
+    Json = 2,
+    Protobuf = 3,
+}
+impl SchemaFormat {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SCHEMA_FORMAT_UNSPECIFIED",
+            Self::Avro => "SCHEMA_FORMAT_AVRO",
+            Self::Json => "SCHEMA_FORMAT_JSON",
+            Self::Protobuf => "SCHEMA_FORMAT_PROTOBUF",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SCHEMA_FORMAT_UNSPECIFIED" => Some(Self::Unspecified),
+            "SCHEMA_FORMAT_AVRO" => Some(Self::Avro),
+            "SCHEMA_FORMAT_JSON" => Some(Self::Json),
+            "SCHEMA_FORMAT_PROTOBUF" => Some(Self::Protobuf),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod schemas_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The schema registry, which Confluent's REST API also serves. Any node can handle any call.
+    ///
+    /// A call that reads records, messages or events accepts this request metadata. It changes what the
+    /// call returns, never what is stored:
+    ///
+    /// * "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
+    ///  JSON value to that version with the subject's converters.
+    /// * "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
+    ///
+    /// A value that cannot be converted or decoded is returned unchanged, with the reason in the header
+    /// "kontiki.convert.error".
+    #[derive(Debug, Clone)]
+    pub struct SchemasClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> SchemasClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SchemasClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SchemasClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Adds a schema to a subject as its next version, unless the subject already has it. Fails with
+        /// FAILED_PRECONDITION (code 1144) if it violates the subject's compatibility level.
+        pub async fn register_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RegisterSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/RegisterSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "RegisterSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Checks whether a schema could be added to a subject.
+        pub async fn check_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/CheckSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "CheckSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the version of a subject that has a given schema.
+        pub async fn lookup_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LookupSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LookupSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/LookupSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "LookupSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a schema by its id, and the versions that have it.
+        pub async fn get_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/GetSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "GetSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns one version of a subject.
+        pub async fn get_schema_version(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSchemaVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaVersionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/GetSchemaVersion",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "GetSchemaVersion"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists subjects by name.
+        pub async fn list_subjects(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSubjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubjectsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/ListSubjects",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "ListSubjects"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a subject's versions and converters.
+        pub async fn describe_subject(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeSubjectRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeSubjectResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/DescribeSubject",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "DescribeSubject"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes one version of a subject, or all of them.
+        pub async fn delete_schemas(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteSchemasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSchemasResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/DeleteSchemas",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "DeleteSchemas"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the compatibility level and mode of a subject or of the registry.
+        pub async fn get_schema_config(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSchemaConfigRequest>,
+        ) -> std::result::Result<tonic::Response<super::SchemaConfig>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/GetSchemaConfig",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "GetSchemaConfig"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes the compatibility level or mode of a subject or of the registry.
+        pub async fn alter_schema_config(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterSchemaConfigRequest>,
+        ) -> std::result::Result<tonic::Response<super::SchemaConfig>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/AlterSchemaConfig",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "AlterSchemaConfig"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Adds a converter to a subject, or replaces the one between the same versions.
+        pub async fn set_converter(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetConverterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetConverterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/SetConverter",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "SetConverter"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a converter.
+        pub async fn delete_converter(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteConverterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteConverterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Schemas/DeleteConverter",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Schemas", "DeleteConverter"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod schemas_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with SchemasServer.
+    #[async_trait]
+    pub trait Schemas: std::marker::Send + std::marker::Sync + 'static {
+        /// Adds a schema to a subject as its next version, unless the subject already has it. Fails with
+        /// FAILED_PRECONDITION (code 1144) if it violates the subject's compatibility level.
+        async fn register_schema(
+            &self,
+            request: tonic::Request<super::RegisterSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterSchemaResponse>,
+            tonic::Status,
+        >;
+        /// Checks whether a schema could be added to a subject.
+        async fn check_schema(
+            &self,
+            request: tonic::Request<super::CheckSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckSchemaResponse>,
+            tonic::Status,
+        >;
+        /// Returns the version of a subject that has a given schema.
+        async fn lookup_schema(
+            &self,
+            request: tonic::Request<super::LookupSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LookupSchemaResponse>,
+            tonic::Status,
+        >;
+        /// Returns a schema by its id, and the versions that have it.
+        async fn get_schema(
+            &self,
+            request: tonic::Request<super::GetSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaResponse>,
+            tonic::Status,
+        >;
+        /// Returns one version of a subject.
+        async fn get_schema_version(
+            &self,
+            request: tonic::Request<super::GetSchemaVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaVersionResponse>,
+            tonic::Status,
+        >;
+        /// Lists subjects by name.
+        async fn list_subjects(
+            &self,
+            request: tonic::Request<super::ListSubjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubjectsResponse>,
+            tonic::Status,
+        >;
+        /// Returns a subject's versions and converters.
+        async fn describe_subject(
+            &self,
+            request: tonic::Request<super::DescribeSubjectRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeSubjectResponse>,
+            tonic::Status,
+        >;
+        /// Deletes one version of a subject, or all of them.
+        async fn delete_schemas(
+            &self,
+            request: tonic::Request<super::DeleteSchemasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSchemasResponse>,
+            tonic::Status,
+        >;
+        /// Returns the compatibility level and mode of a subject or of the registry.
+        async fn get_schema_config(
+            &self,
+            request: tonic::Request<super::GetSchemaConfigRequest>,
+        ) -> std::result::Result<tonic::Response<super::SchemaConfig>, tonic::Status>;
+        /// Changes the compatibility level or mode of a subject or of the registry.
+        async fn alter_schema_config(
+            &self,
+            request: tonic::Request<super::AlterSchemaConfigRequest>,
+        ) -> std::result::Result<tonic::Response<super::SchemaConfig>, tonic::Status>;
+        /// Adds a converter to a subject, or replaces the one between the same versions.
+        async fn set_converter(
+            &self,
+            request: tonic::Request<super::SetConverterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetConverterResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a converter.
+        async fn delete_converter(
+            &self,
+            request: tonic::Request<super::DeleteConverterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteConverterResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The schema registry, which Confluent's REST API also serves. Any node can handle any call.
+    ///
+    /// A call that reads records, messages or events accepts this request metadata. It changes what the
+    /// call returns, never what is stored:
+    ///
+    /// * "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
+    ///  JSON value to that version with the subject's converters.
+    /// * "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
+    ///
+    /// A value that cannot be converted or decoded is returned unchanged, with the reason in the header
+    /// "kontiki.convert.error".
+    #[derive(Debug)]
+    pub struct SchemasServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> SchemasServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for SchemasServer<T>
+    where
+        T: Schemas,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/kontiki.v1.Schemas/RegisterSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct RegisterSchemaSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::RegisterSchemaRequest>
+                    for RegisterSchemaSvc<T> {
+                        type Response = super::RegisterSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RegisterSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::register_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RegisterSchemaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Schemas/CheckSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckSchemaSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::CheckSchemaRequest>
+                    for CheckSchemaSvc<T> {
+                        type Response = super::CheckSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::check_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckSchemaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Schemas/LookupSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct LookupSchemaSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::LookupSchemaRequest>
+                    for LookupSchemaSvc<T> {
+                        type Response = super::LookupSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LookupSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::lookup_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LookupSchemaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Schemas/GetSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSchemaSvc<T: Schemas>(pub Arc<T>);
+                    impl<T: Schemas> tonic::server::UnaryService<super::GetSchemaRequest>
+                    for GetSchemaSvc<T> {
+                        type Response = super::GetSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::get_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSchemaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Schemas/GetSchemaVersion" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSchemaVersionSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::GetSchemaVersionRequest>
+                    for GetSchemaVersionSvc<T> {
+                        type Response = super::GetSchemaVersionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSchemaVersionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::get_schema_version(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSchemaVersionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Schemas/ListSubjects" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSubjectsSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::ListSubjectsRequest>
+                    for ListSubjectsSvc<T> {
+                        type Response = super::ListSubjectsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSubjectsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::list_subjects(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSubjectsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Schemas/DescribeSubject" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeSubjectSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::DescribeSubjectRequest>
+                    for DescribeSubjectSvc<T> {
+                        type Response = super::DescribeSubjectResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeSubjectRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::describe_subject(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeSubjectSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Schemas/DeleteSchemas" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSchemasSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::DeleteSchemasRequest>
+                    for DeleteSchemasSvc<T> {
+                        type Response = super::DeleteSchemasResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteSchemasRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::delete_schemas(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSchemasSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Schemas/GetSchemaConfig" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSchemaConfigSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::GetSchemaConfigRequest>
+                    for GetSchemaConfigSvc<T> {
+                        type Response = super::SchemaConfig;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSchemaConfigRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::get_schema_config(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSchemaConfigSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Schemas/AlterSchemaConfig" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterSchemaConfigSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::AlterSchemaConfigRequest>
+                    for AlterSchemaConfigSvc<T> {
+                        type Response = super::SchemaConfig;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterSchemaConfigRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::alter_schema_config(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterSchemaConfigSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Schemas/SetConverter" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetConverterSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::SetConverterRequest>
+                    for SetConverterSvc<T> {
+                        type Response = super::SetConverterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetConverterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::set_converter(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetConverterSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Schemas/DeleteConverter" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteConverterSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::DeleteConverterRequest>
+                    for DeleteConverterSvc<T> {
+                        type Response = super::DeleteConverterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteConverterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::delete_converter(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteConverterSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for SchemasServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Schemas";
+    impl<T> tonic::server::NamedService for SchemasServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Topic settings are name/value pairs:
 ///
 /// retention_ms        Delete batches whose largest timestamp is older than this; -1: never.
@@ -11923,6 +13400,620 @@ pub mod topics_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "kontiki.v1.Topics";
     impl<T> tonic::server::NamedService for TopicsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindMessageRequest {
+    /// At most 1,024 bytes. One of:
+    ///
+    /// * a queue's own message id;
+    /// * in queues with the setting `track_ms`: an SQS or SNS MessageId, an AMQP message-id, the
+    ///   header "message-id", a deduplication id, or the id of an event that a feed copied;
+    /// * a record, as TOPIC/PARTITION/OFFSET;
+    /// * an event, as STORE@POSITION;
+    /// * with `topic`: a record's header "message-id", or an event's id.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// A topic or event store whose newest records are also searched.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// A stream of the store `topic` (default `_events`), in which an event's id is found at any age.
+    #[prost(string, tag = "3")]
+    pub stream: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindMessageResponse {
+    /// The message in each queue that it has been in, oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<TrackedMessage>,
+    /// The records and events with this id.
+    #[prost(message, repeated, tag = "2")]
+    pub records: ::prost::alloc::vec::Vec<TrackedRecord>,
+    /// Reasons why the result may be incomplete, such as a limit or an unavailable shard.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A message in one queue. A message that moves to another queue gets a new id there.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TrackedMessage {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The message's id in this queue.
+    #[prost(string, tag = "2")]
+    pub message_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "MessageState", tag = "3")]
+    pub state: i32,
+    /// Whether `steps` is a recorded history. Otherwise it has only what the message's state shows.
+    #[prost(bool, tag = "4")]
+    pub tracked: bool,
+    /// Oldest first.
+    #[prost(message, repeated, tag = "5")]
+    pub steps: ::prost::alloc::vec::Vec<MessageStep>,
+    /// The number of steps that are left out of a long history.
+    #[prost(uint32, tag = "6")]
+    pub steps_omitted: u32,
+}
+/// One thing that happened to a message.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessageStep {
+    /// Milliseconds since 1970; 0 if unknown.
+    #[prost(int64, tag = "1")]
+    pub time_ms: i64,
+    #[prost(enumeration = "StepKind", tag = "2")]
+    pub kind: i32,
+    /// DELIVERED: the consumer's name, or else its user, protocol and address.
+    #[prost(string, tag = "3")]
+    pub consumer: ::prost::alloc::string::String,
+    /// FAILED and REJECTED: the consumer's error class. DEAD_LETTERED and DROPPED: the cause, such as
+    /// "delivery_limit" or "expired".
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+    /// FAILED and REJECTED: the consumer's error text.
+    #[prost(string, tag = "5")]
+    pub error: ::prost::alloc::string::String,
+    /// STORED: the queue that it came from. DEAD_LETTERED and REDRIVEN: the queue that it went to.
+    /// Empty if there is none, it is unknown, or the caller may not describe it.
+    #[prost(string, tag = "6")]
+    pub other_queue: ::prost::alloc::string::String,
+}
+/// A record of a topic, or an event.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TrackedRecord {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// False if retention, compaction or a deletion has removed it.
+    #[prost(bool, tag = "4")]
+    pub stored: bool,
+    /// The record's timestamp in milliseconds since 1970; 0 if it was removed.
+    #[prost(int64, tag = "5")]
+    pub timestamp_ms: i64,
+    /// The event's stream; empty for other records.
+    #[prost(string, tag = "6")]
+    pub stream: ::prost::alloc::string::String,
+    /// The consumer groups and durable subscriptions that have a position in its partition.
+    #[prost(message, repeated, tag = "7")]
+    pub readers: ::prost::alloc::vec::Vec<RecordReader>,
+}
+/// A consumer group or durable subscription.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordReader {
+    /// "group" or "subscription".
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The next offset that it reads. It has passed the record if this exceeds the record's offset.
+    #[prost(uint64, tag = "3")]
+    pub next_offset: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeProcessingRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+}
+/// Totals since the queue was created. Failures and times are counted from feature level 8 on.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct DescribeProcessingResponse {
+    /// Messages stored, excluding duplicates.
+    #[prost(uint64, tag = "1")]
+    pub sent: u64,
+    /// Messages acknowledged.
+    #[prost(uint64, tag = "2")]
+    pub processed: u64,
+    /// Deliveries that failed: rejected, released as failed, or with an expired lease.
+    #[prost(uint64, tag = "3")]
+    pub failed: u64,
+    /// `processed` divided by `sent`; 0 if nothing was sent.
+    #[prost(double, tag = "4")]
+    pub success_rate: f64,
+    /// The mean time from a message's last delivery to its acknowledgement.
+    #[prost(double, tag = "5")]
+    pub average_processing_ms: f64,
+}
+/// The state of a message in one queue.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MessageState {
+    Unspecified = 0,
+    Available = 1,
+    Scheduled = 2,
+    Leased = 3,
+    /// It is being moved to another queue.
+    Moving = 4,
+    /// It has left the queue. The last step of a tracked message says how.
+    Removed = 5,
+}
+impl MessageState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MESSAGE_STATE_UNSPECIFIED",
+            Self::Available => "MESSAGE_STATE_AVAILABLE",
+            Self::Scheduled => "MESSAGE_STATE_SCHEDULED",
+            Self::Leased => "MESSAGE_STATE_LEASED",
+            Self::Moving => "MESSAGE_STATE_MOVING",
+            Self::Removed => "MESSAGE_STATE_REMOVED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MESSAGE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "MESSAGE_STATE_AVAILABLE" => Some(Self::Available),
+            "MESSAGE_STATE_SCHEDULED" => Some(Self::Scheduled),
+            "MESSAGE_STATE_LEASED" => Some(Self::Leased),
+            "MESSAGE_STATE_MOVING" => Some(Self::Moving),
+            "MESSAGE_STATE_REMOVED" => Some(Self::Removed),
+            _ => None,
+        }
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StepKind {
+    Unspecified = 0,
+    Stored = 1,
+    Delivered = 2,
+    /// The consumer returned it without reporting a failure.
+    Released = 3,
+    /// The consumer returned it as failed.
+    Failed = 4,
+    LeaseExpired = 5,
+    Rejected = 6,
+    Acknowledged = 7,
+    DeadLettered = 8,
+    Redriven = 9,
+    /// It was removed without being processed or moved.
+    Dropped = 10,
+    Purged = 11,
+}
+impl StepKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STEP_KIND_UNSPECIFIED",
+            Self::Stored => "STEP_KIND_STORED",
+            Self::Delivered => "STEP_KIND_DELIVERED",
+            Self::Released => "STEP_KIND_RELEASED",
+            Self::Failed => "STEP_KIND_FAILED",
+            Self::LeaseExpired => "STEP_KIND_LEASE_EXPIRED",
+            Self::Rejected => "STEP_KIND_REJECTED",
+            Self::Acknowledged => "STEP_KIND_ACKNOWLEDGED",
+            Self::DeadLettered => "STEP_KIND_DEAD_LETTERED",
+            Self::Redriven => "STEP_KIND_REDRIVEN",
+            Self::Dropped => "STEP_KIND_DROPPED",
+            Self::Purged => "STEP_KIND_PURGED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STEP_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "STEP_KIND_STORED" => Some(Self::Stored),
+            "STEP_KIND_DELIVERED" => Some(Self::Delivered),
+            "STEP_KIND_RELEASED" => Some(Self::Released),
+            "STEP_KIND_FAILED" => Some(Self::Failed),
+            "STEP_KIND_LEASE_EXPIRED" => Some(Self::LeaseExpired),
+            "STEP_KIND_REJECTED" => Some(Self::Rejected),
+            "STEP_KIND_ACKNOWLEDGED" => Some(Self::Acknowledged),
+            "STEP_KIND_DEAD_LETTERED" => Some(Self::DeadLettered),
+            "STEP_KIND_REDRIVEN" => Some(Self::Redriven),
+            "STEP_KIND_DROPPED" => Some(Self::Dropped),
+            "STEP_KIND_PURGED" => Some(Self::Purged),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod tracking_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Reports what happened to messages. Any node can handle any call.
+    #[derive(Debug, Clone)]
+    pub struct TrackingClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> TrackingClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TrackingClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TrackingClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Finds a message, record or event by its id, and follows it to other queues. It searches only
+        /// the queues and topics that the caller may read. Finding nothing is not an error.
+        pub async fn find_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Tracking/FindMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Tracking", "FindMessage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns how many of a queue's messages were sent, processed and failed.
+        pub async fn describe_processing(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeProcessingRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeProcessingResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Tracking/DescribeProcessing",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Tracking", "DescribeProcessing"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod tracking_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with TrackingServer.
+    #[async_trait]
+    pub trait Tracking: std::marker::Send + std::marker::Sync + 'static {
+        /// Finds a message, record or event by its id, and follows it to other queues. It searches only
+        /// the queues and topics that the caller may read. Finding nothing is not an error.
+        async fn find_message(
+            &self,
+            request: tonic::Request<super::FindMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindMessageResponse>,
+            tonic::Status,
+        >;
+        /// Returns how many of a queue's messages were sent, processed and failed.
+        async fn describe_processing(
+            &self,
+            request: tonic::Request<super::DescribeProcessingRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeProcessingResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Reports what happened to messages. Any node can handle any call.
+    #[derive(Debug)]
+    pub struct TrackingServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> TrackingServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for TrackingServer<T>
+    where
+        T: Tracking,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/kontiki.v1.Tracking/FindMessage" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindMessageSvc<T: Tracking>(pub Arc<T>);
+                    impl<
+                        T: Tracking,
+                    > tonic::server::UnaryService<super::FindMessageRequest>
+                    for FindMessageSvc<T> {
+                        type Response = super::FindMessageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindMessageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tracking>::find_message(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindMessageSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Tracking/DescribeProcessing" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeProcessingSvc<T: Tracking>(pub Arc<T>);
+                    impl<
+                        T: Tracking,
+                    > tonic::server::UnaryService<super::DescribeProcessingRequest>
+                    for DescribeProcessingSvc<T> {
+                        type Response = super::DescribeProcessingResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeProcessingRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tracking>::describe_processing(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeProcessingSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for TrackingServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Tracking";
+    impl<T> tonic::server::NamedService for TrackingServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -13459,6 +15550,8 @@ pub enum ResourceKind {
     Access = 7,
     /// A Kafka transactional id or an idempotency key. Requires feature level 8.
     Transaction = 8,
+    /// A subject of the schema registry. Requires feature level 8.
+    Subject = 9,
 }
 impl ResourceKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -13476,6 +15569,7 @@ impl ResourceKind {
             Self::Cluster => "RESOURCE_KIND_CLUSTER",
             Self::Access => "RESOURCE_KIND_ACCESS",
             Self::Transaction => "RESOURCE_KIND_TRANSACTION",
+            Self::Subject => "RESOURCE_KIND_SUBJECT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -13490,6 +15584,7 @@ impl ResourceKind {
             "RESOURCE_KIND_CLUSTER" => Some(Self::Cluster),
             "RESOURCE_KIND_ACCESS" => Some(Self::Access),
             "RESOURCE_KIND_TRANSACTION" => Some(Self::Transaction),
+            "RESOURCE_KIND_SUBJECT" => Some(Self::Subject),
             _ => None,
         }
     }

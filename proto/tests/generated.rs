@@ -5,7 +5,7 @@ use std::path::Path;
 
 use prost::Message as _;
 
-const FILES: [&str; 16] = [
+const FILES: [&str; 18] = [
     "kontiki/v1/backup.proto",
     "kontiki/v1/errors.proto",
     "kontiki/v1/events.proto",
@@ -17,7 +17,9 @@ const FILES: [&str; 16] = [
     "kontiki/v1/pubsub.proto",
     "kontiki/v1/queue.proto",
     "kontiki/v1/requests.proto",
+    "kontiki/v1/schemas.proto",
     "kontiki/v1/topics.proto",
+    "kontiki/v1/tracking.proto",
     "kontiki/v1/transactions.proto",
     "kontiki/v1/access.proto",
     "kontiki/v1/cluster.proto",

@@ -187,6 +187,30 @@ impl Code {
     pub const CONDITION_SCAN_LIMIT: Self = Self(1137);
     /// The events of an append exceed the store's size limit.
     pub const APPEND_TOO_LARGE: Self = Self(1138);
+    /// The schema registry has no such subject.
+    pub const SUBJECT_NOT_FOUND: Self = Self(1140);
+    /// The subject has no such version.
+    pub const SCHEMA_VERSION_NOT_FOUND: Self = Self(1141);
+    /// No schema has this id, or the subject does not have this schema.
+    pub const SCHEMA_NOT_FOUND: Self = Self(1142);
+    /// A schema or converter is invalid, or exceeds a limit.
+    pub const INVALID_SCHEMA: Self = Self(1143);
+    /// The schema violates the subject's compatibility level.
+    pub const INCOMPATIBLE_SCHEMA: Self = Self(1144);
+    /// Another schema refers to the version, or a topic or queue requires the subject.
+    pub const SCHEMA_IN_USE: Self = Self(1145);
+    /// The registry's mode forbids the change, or an imported id or version is taken.
+    pub const SCHEMA_NOT_PERMITTED: Self = Self(1146);
+    /// A permanent deletion requires a soft deletion first.
+    pub const SCHEMA_NOT_SOFT_DELETED: Self = Self(1147);
+    /// The subject or version is already soft-deleted.
+    pub const SCHEMA_SOFT_DELETED: Self = Self(1148);
+    /// The schema registry has reached a limit.
+    pub const REGISTRY_FULL: Self = Self(1149);
+    /// The subject has no converter between the two versions.
+    pub const CONVERTER_NOT_FOUND: Self = Self(1150);
+    /// A value does not match the schema that its topic or queue requires.
+    pub const SCHEMA_VIOLATION: Self = Self(1151);
     /// An internal error, which indicates a bug.
     pub const INTERNAL: Self = Self(1060);
 }

@@ -73,6 +73,11 @@ impl FeatureLevel {
     pub const TRANSACTIONS: Self = Self(8);
     /// The feature level that introduces event stores, lookups by key and feeds.
     pub const EVENTS: Self = Self(8);
+    /// The feature level that introduces the schema registry and the setting `schema_subject`.
+    pub const SCHEMAS: Self = Self(8);
+    /// The feature level that introduces the queue setting `track_ms`, and the totals of failed
+    /// deliveries and processing times.
+    pub const TRACKING: Self = Self(8);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(8);
 }

@@ -1,0 +1,1 @@
+//! Parses, compares and applies Avro, JSON and Protobuf schemas.

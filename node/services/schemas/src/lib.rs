@@ -1,0 +1,1 @@
+//! The schema registry: subjects, compatibility checks and converters.

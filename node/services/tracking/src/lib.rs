@@ -1,0 +1,1 @@
+//! Finds a message by its id and reports its history.
