@@ -6,16 +6,16 @@
 //! | module | purpose |
 //! |---|---|
 //! | `state` | a node's in-memory queue state, and events from its replicas |
-//! | `message`, `send`, `rates` | encode messages as a record batch with delivery attributes |
+//! | `send`, `rates` | encode messages as a record batch with delivery attributes |
 //! | `calls`, `pending_calls`, `batcher` | coalesce sends and settlements into shared commands |
-//! | `receive`, `settle`, `receipt`, `peek` | lease and settle messages, or read without a lease |
+//! | `receive`, `settle`, `peek` | lease and settle messages, or read without a lease |
 //! | `leased` | releases leases that a receive did not deliver |
 //! | `admin`, `info`, `list`, `lookup` | create, alter, describe, purge, list and find queues |
 //! | `waiter`, `dispatcher`, `prepared` | coalesce a queue's receives into shared commands |
 //! | `consumers`, `presence`, `cleanup` | track consumers and delete unused queues |
 //! | `breaker` | circuit breaker for delivery |
 //! | `timers`, `ticks` | schedule and run time-based work |
-//! | `outbox`, `transfers`, `envelope`, `path`, `deaths` | transfer messages to other queues |
+//! | `outbox`, `transfers` | transfer messages to other queues |
 //! | `redrive`, `redrive_runner`, `redrive_step` | move messages at an operator's request |
 //! | [`exchanges`], [`requests`] | publish and bind; request/reply |
 //! | [`staging`] | the steps of sends and settlements, for transactions that propose them |
@@ -31,9 +31,7 @@ mod breaker;
 mod calls;
 mod cleanup;
 mod consumers;
-mod deaths;
 mod dispatcher;
-mod envelope;
 pub mod exchanges;
 mod gauges;
 mod info;
@@ -41,17 +39,14 @@ mod leased;
 mod limits;
 mod list;
 mod lookup;
-mod message;
 mod metrics;
 mod origins;
 mod outbox;
-mod path;
 mod peek;
 mod pending_calls;
 mod prepared;
 mod presence;
 mod rates;
-mod receipt;
 mod receive;
 mod redrive;
 mod redrive_runner;
@@ -68,6 +63,7 @@ mod traffic;
 mod transfers;
 mod waiter;
 
+use kontiki_messages::{deaths, envelope, message, path, receipt};
 pub use kontiki_records::Header;
 pub use kontiki_state::queue::{
     AttemptCounter, Backoff, Deduplication, LengthCounted, LimitScope, Overflow, PriorityOrder,

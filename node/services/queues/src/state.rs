@@ -19,6 +19,7 @@ use crate::metrics::Metrics;
 use crate::pending_calls::PendingCalls;
 use crate::prepared::PreparedLeases;
 use crate::rates::SendRates;
+use crate::receipt::Ids;
 use crate::requests::callers::Callers;
 use crate::timers::{PendingWork, QueueTimers};
 use crate::traffic::Traffic;
@@ -105,6 +106,12 @@ impl Queues {
             node: Arc::clone(node),
             topics: Arc::clone(topics),
         })
+    }
+
+    /// Returns the builder of a queue's message ids and receipts. This call locks the catalog, so
+    /// make it once per batch, not per message.
+    pub(crate) fn ids(&self, queue: PartitionId) -> Ids {
+        self.node.catalog.read(|catalog| Ids::new(catalog, queue))
     }
 
     /// Returns a queue's location and settings.

@@ -3,21 +3,12 @@
 //! Each CC key is stored in a header of the message. BCC keys are used only when the message is
 //! published, and are not stored.
 
-use bytes::Bytes;
-use kontiki_records::Header;
+pub(crate) use kontiki_messages::keys::{CC, EXCHANGE, ROUTING_KEY, cc_keys};
 use kontiki_routing::limits::KEY_BYTES_MAX;
 use kontiki_shards::Error;
 use kontiki_shards::options::bounds::EXTRA_KEYS_MAX;
 
 use crate::exchanges::publish::Publication;
-
-/// Header with the exchange that a message was published to.
-pub(crate) const EXCHANGE: &str = "kontiki.exchange";
-/// Header with the routing key that a message was published with.
-pub(crate) const ROUTING_KEY: &str = "kontiki.routing-key";
-
-/// Header with a CC key; repeated for each key.
-pub(crate) const CC: &str = "kontiki.cc";
 
 impl Publication {
     /// Returns the routing key, followed by the CC and BCC keys.
@@ -52,11 +43,4 @@ fn check_length(field: &str, key: &str) -> Result<(), Error> {
     }
     let (length, expected) = (format!("{} bytes", key.len()), format!("at most {KEY_BYTES_MAX}"));
     Err(Error::invalid(&format!("the length of {field}"), length, &expected))
-}
-
-/// Returns the CC keys stored in a message's headers, in order.
-pub(crate) fn cc_keys(headers: &[Header]) -> Vec<String> {
-    let kept = headers.iter().filter(|header| header.name == CC.as_bytes());
-    let text = |value: &Bytes| String::from_utf8_lossy(value).into_owned();
-    kept.filter_map(|header| header.value.as_ref().map(text)).collect()
 }

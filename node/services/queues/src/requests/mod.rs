@@ -4,7 +4,6 @@
 //! Any node can accept the reply and forward it to that address. Waiting callers are tracked in
 //! memory only: if their node fails, they must retry.
 
-mod address;
 pub(crate) mod callers;
 mod guard;
 mod mailbox;
@@ -13,6 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_messages::address::Address;
+pub use kontiki_messages::address::REPLY_TO;
+pub(crate) use kontiki_messages::address::caller_deadline;
 use kontiki_records::Header;
 use kontiki_shards::memory::Share;
 use kontiki_shards::options::bounds;
@@ -20,16 +22,13 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 
-use crate::message::{EXPIRES_AT, NewMessage};
-use crate::requests::address::Address;
+use crate::message::NewMessage;
 pub use crate::requests::callers::ReplyMessage;
 use crate::requests::guard::RequestGuard;
 pub use crate::requests::mailbox::Mailbox;
 use crate::send::Send;
 use crate::state::Queues;
 
-/// Request header with the reply address.
-pub const REPLY_TO: &str = "kontiki.reply-to";
 /// Header that identifies a request; also set on a reply that is sent to a queue.
 pub const CORRELATION_ID: &str = "kontiki.correlation-id";
 /// The header that carries the error text of a failed request, when the reply is sent to a queue.
@@ -196,19 +195,6 @@ impl Queues {
              it is safe to send the reply again"
         );
         Err(Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail))
-    }
-}
-
-/// Returns when the sender of a request message stops waiting for the reply, in milliseconds
-/// since 1970. Returns `None` if no caller waits for a reply to the message.
-pub(crate) fn caller_deadline(headers: &[Header]) -> Option<i64> {
-    let text = |name: &str| {
-        let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;
-        std::str::from_utf8(header.value.as_deref()?).ok()
-    };
-    match Address::parse(text(REPLY_TO)?) {
-        Ok(Address::Caller { .. }) => text(EXPIRES_AT)?.parse().ok(),
-        Ok(Address::Queue(_)) | Err(_) => None,
     }
 }
 

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::Catalog;
 use kontiki_state::era::{Era, EraStarts};
 use kontiki_storage::id::{Offset, PartitionId};
-
-use crate::state::Queues;
 
 /// Version byte and length (excluding the checksum) of the basic receipt format. Used for messages
 /// that were not stored after a backup restore.
@@ -19,10 +18,14 @@ const PLAIN: (u8, usize) = (1, 25);
 const WITH_ERA: (u8, usize) = (2, 33);
 const CHECKSUM_BYTES: usize = 4;
 
+/// The contents of a receipt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Receipt {
+pub struct Receipt {
+    /// The queue's partition.
     pub queue: PartitionId,
+    /// The message's offset.
     pub offset: Offset,
+    /// The lease's id.
     pub lease: u64,
     /// Identifies the last backup restore before the message was stored. Offsets are reused after a
     /// restore, so the offset alone is ambiguous.
@@ -30,7 +33,8 @@ pub(super) struct Receipt {
 }
 
 impl Receipt {
-    pub(super) fn encode(&self) -> String {
+    /// Returns the text that clients see.
+    pub fn encode(&self) -> String {
         let (version, length) = if self.era == Era::FIRST { PLAIN } else { WITH_ERA };
         let mut bytes = [0; WITH_ERA.1 + CHECKSUM_BYTES];
         bytes[0] = version;
@@ -43,9 +47,11 @@ impl Receipt {
         BASE64.encode(&bytes[..length + CHECKSUM_BYTES])
     }
 
+    /// Parses a receipt.
+    ///
     /// # Errors
     /// Fails if `text` is not a valid receipt, for example because it was truncated or modified.
-    pub(super) fn decode(text: &str) -> Result<Self, Error> {
+    pub fn decode(text: &str) -> Result<Self, Error> {
         let decoded = BASE64.decode(text).unwrap_or_default();
         let checked = decoded.split_last_chunk::<CHECKSUM_BYTES>().filter(|(bytes, sum)| {
             let form = (bytes.first().copied().unwrap_or(0), bytes.len());
@@ -67,43 +73,39 @@ impl Receipt {
 
 /// Builds the message ids and receipts of one queue. A restore from a backup causes offsets to be
 /// reused, so both also identify the last restore before the message was stored.
-pub(crate) struct Ids {
+pub struct Ids {
     queue: PartitionId,
     eras: Option<Arc<EraStarts>>,
 }
 
-impl Queues {
-    /// Returns the builder of a queue's message ids and receipts. This call locks the catalog, so
-    /// make it once per batch, not per message.
-    pub(crate) fn ids(&self, queue: PartitionId) -> Ids {
-        let eras = self
-            .node
-            .catalog
-            .read(|catalog| catalog.topic(catalog.partition(queue)?.topic)?.eras.clone());
-        Ids { queue, eras }
-    }
-}
-
 impl Ids {
+    /// Creates the builder of a queue's message ids and receipts.
+    pub fn new(catalog: &Catalog, queue: PartitionId) -> Self {
+        let topic = catalog.partition(queue).and_then(|partition| catalog.topic(partition.topic));
+        Self { queue, eras: topic.and_then(|topic| topic.eras.clone()) }
+    }
+
     /// Creates the message id builder for an AMQP stream. Unlike a queue's ids, a stream's ids do
     /// not identify backup restores.
-    pub(crate) fn without_eras(queue: PartitionId) -> Self {
+    pub fn without_eras(queue: PartitionId) -> Self {
         Self { queue, eras: None }
     }
 
-    pub(crate) fn era_of(&self, offset: Offset) -> Era {
+    /// Returns the era in which a message was stored.
+    pub fn era_of(&self, offset: Offset) -> Era {
         self.eras.as_ref().map_or(Era::FIRST, |eras| eras.era_of(offset))
     }
 
     /// Returns a message's id, which is stable while the message is in its queue.
-    pub(crate) fn message_id(&self, offset: Offset) -> String {
+    pub fn message_id(&self, offset: Offset) -> String {
         match self.era_of(offset) {
             Era::FIRST => format!("{:x}-{:x}", self.queue.0, offset.0),
             Era(era) => format!("{:x}.{era:x}-{:x}", self.queue.0, offset.0),
         }
     }
 
-    pub(crate) fn receipt(&self, offset: Offset, lease: u64) -> String {
+    /// Returns the receipt of a lease.
+    pub fn receipt(&self, offset: Offset, lease: u64) -> String {
         Receipt { queue: self.queue, offset, lease, era: self.era_of(offset) }.encode()
     }
 }

@@ -9,7 +9,8 @@ use std::fmt::Write as _;
 use kontiki_records::Header;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
-pub(super) const PATH: &str = "kontiki.dlq.path";
+/// The header's name.
+pub const PATH: &str = "kontiki.dlq.path";
 /// Maximum number of (queue, reason) entries in a message's dead-letter path. Longer cycles are not
 /// detected.
 const STEPS_MAX: usize = 32;
@@ -19,29 +20,33 @@ const CONSUMER_REASONS: [&str; 2] = ["rejected", "delivery_limit"];
 
 /// The queues that have dead-lettered a message, most recent first.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Path(pub(crate) Vec<Step>);
+pub struct Path(pub Vec<Step>);
 
+/// One entry of a [`Path`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Step {
-    pub(crate) queue: String,
-    pub(crate) reason: String,
-    pub(crate) count: u64,
+pub struct Step {
+    /// The queue that dead-lettered the message.
+    pub queue: String,
+    /// The reason, such as `expired`.
+    pub reason: String,
+    /// The number of times.
+    pub count: u64,
 }
 
 /// Percent-encodes a name so that it contains no list separators.
-pub(crate) fn escape(name: &str) -> Cow<'_, str> {
+pub fn escape(name: &str) -> Cow<'_, str> {
     const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b',').add(b'%');
     utf8_percent_encode(name, ESCAPED).into()
 }
 
 /// Reverses [`escape`].
-pub(crate) fn unescape(word: &str) -> String {
+pub fn unescape(word: &str) -> String {
     percent_decode_str(word).decode_utf8_lossy().into_owned()
 }
 
 impl Path {
     /// Parses the path from a message's headers, skipping malformed steps.
-    pub(crate) fn of(headers: &[Header]) -> Self {
+    pub fn of(headers: &[Header]) -> Self {
         let header = headers.iter().rev().find(|header| header.name == PATH.as_bytes());
         let text = header.and_then(|header| std::str::from_utf8(header.value.as_deref()?).ok());
         let steps = text.into_iter().flat_map(|text| text.split(", ")).filter_map(|step| {
@@ -53,7 +58,7 @@ impl Path {
     }
 
     /// Records that a queue has dead-lettered the message.
-    pub(super) fn record(&mut self, queue: &str, reason: &str) {
+    pub fn record(&mut self, queue: &str, reason: &str) {
         let known = self.0.iter().position(|step| step.queue == queue && step.reason == reason);
         let before = known.map_or(0, |at| self.0.remove(at).count);
         let (queue, reason) = (queue.to_owned(), reason.to_owned());
@@ -63,12 +68,13 @@ impl Path {
 
     /// Whether dead-lettering the message to `queue` would loop forever: it has been there before,
     /// and no consumer has rejected or failed it since.
-    pub(crate) fn is_cycle(&self, queue: &str) -> bool {
+    pub fn is_cycle(&self, queue: &str) -> bool {
         let Some(last) = self.0.iter().position(|step| step.queue == queue) else { return false };
         self.0[..=last].iter().all(|step| !CONSUMER_REASONS.contains(&step.reason.as_str()))
     }
 
-    pub(super) fn header(&self) -> Header {
+    /// Returns the path as a header.
+    pub fn header(&self) -> Header {
         let mut text = String::new();
         for (number, Step { queue, reason, count }) in self.0.iter().enumerate() {
             let comma = if number > 0 { ", " } else { "" };

@@ -8,13 +8,13 @@ use kontiki_shards::batch::Record;
 use kontiki_state::queue::read::OutboxRow;
 use kontiki_state::queue::{FailedAttempt, FailureHistory, FailureKind, RedriveSpec, Transfer};
 
+use crate::address::caller_deadline;
 use crate::deaths;
 use crate::message::{DELIVER_AT, EXPIRES_AT, SENT_AT};
 use crate::receipt::Ids;
-use crate::requests::caller_deadline;
 
 /// Header that names the queue from which a message was first dead-lettered.
-pub(super) const ORIGINAL_QUEUE: &[u8] = b"kontiki.dlq.original-queue";
+pub const ORIGINAL_QUEUE: &[u8] = b"kontiki.dlq.original-queue";
 /// Headers that are set when a message is first dead-lettered, and kept afterwards.
 const FIRST: [&str; 4] = [
     "kontiki.dlq.original-id",
@@ -38,14 +38,14 @@ const ATTEMPTS: &str = "kontiki.dlq.attempts";
 const ERROR: &str = "kontiki.dlq.error";
 
 /// Converts a stored record without changing it.
-pub(crate) fn unchanged(record: kontiki_records::Record) -> Record {
+pub fn unchanged(record: kontiki_records::Record) -> Record {
     let kontiki_records::Record { key, value, headers, timestamp, .. } = record;
     let headers = headers.iter().collect();
     Record { key, value, headers, timestamp_ms: timestamp.max(0) }
 }
 
 /// Prepares a record for a move to another queue. Adds no headers, so the record does not grow.
-pub(crate) fn bare(record: kontiki_records::Record) -> Record {
+pub fn bare(record: kontiki_records::Record) -> Record {
     let mut record = unchanged(record);
     // Remove the timing headers, which apply only to the source queue. A request keeps its expiry,
     // because that is when its sender stops waiting for a reply.
@@ -61,7 +61,7 @@ pub(crate) fn bare(record: kontiki_records::Record) -> Record {
 
 /// Adds the dead-letter headers to a record that moves to another queue. `direct` means that the
 /// move bypasses exchanges.
-pub(crate) fn envelope(
+pub fn envelope(
     source: &str,
     ids: &Ids,
     direct: bool,

@@ -5,11 +5,18 @@
 
 use std::fmt;
 
+use kontiki_records::Header;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::NodeId;
 
+use crate::message::EXPIRES_AT;
+
+/// Request header with the reply address.
+pub const REPLY_TO: &str = "kontiki.reply-to";
+
+/// The destination of a reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Address {
+pub enum Address {
     /// A caller that is waiting for the reply.
     Caller {
         /// The node on which the caller waits.
@@ -33,9 +40,11 @@ impl fmt::Display for Address {
 }
 
 impl Address {
+    /// Parses an address.
+    ///
     /// # Errors
     /// The text is not a valid address.
-    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
+    pub fn parse(text: &str) -> Result<Self, Error> {
         let found = match text.split_once(':') {
             Some(("queue", name)) if !name.is_empty() => Some(Self::Queue(name.to_owned())),
             Some(("node", rest)) => caller(rest),
@@ -49,6 +58,19 @@ impl Address {
             );
             Error::new(Kind::Invalid, Code::INVALID_FIELD, detail)
         })
+    }
+}
+
+/// Returns when the sender of a request message stops waiting for the reply, in milliseconds
+/// since 1970. Returns `None` if no caller waits for a reply to the message.
+pub fn caller_deadline(headers: &[Header]) -> Option<i64> {
+    let text = |name: &str| {
+        let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;
+        std::str::from_utf8(header.value.as_deref()?).ok()
+    };
+    match Address::parse(text(REPLY_TO)?) {
+        Ok(Address::Caller { .. }) => text(EXPIRES_AT)?.parse().ok(),
+        Ok(Address::Queue(_)) | Err(_) => None,
     }
 }
 

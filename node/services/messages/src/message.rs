@@ -4,16 +4,19 @@ use bytes::Bytes;
 use kontiki_records::{BatchBuilder, Header};
 use sha2::{Digest as _, Sha256};
 
-/// Name of the record header that stores a message's group. The constants below name the headers
-/// for its other delivery options.
-pub(crate) const GROUP: &str = "kontiki.group";
-pub(crate) const DEDUPLICATION: &str = "kontiki.dedup-id";
-pub(crate) const PRIORITY: &str = "kontiki.priority";
-pub(crate) const DELIVER_AT: &str = "kontiki.deliver-at";
-pub(crate) const EXPIRES_AT: &str = "kontiki.expires-at";
+/// Header with a message's group.
+pub const GROUP: &str = "kontiki.group";
+/// Header with a message's deduplication id.
+pub const DEDUPLICATION: &str = "kontiki.dedup-id";
+/// Header with a message's priority.
+pub const PRIORITY: &str = "kontiki.priority";
+/// Header with a message's earliest delivery time.
+pub const DELIVER_AT: &str = "kontiki.deliver-at";
+/// Header with a message's expiry time.
+pub const EXPIRES_AT: &str = "kontiki.expires-at";
 /// Header with the wall-clock time at which a message was sent; consumers see it as `sent_ms`. Set
 /// only if the wall clocks are ahead of the cluster's monotonic clock.
-pub(crate) const SENT_AT: &str = "kontiki.sent-at";
+pub const SENT_AT: &str = "kontiki.sent-at";
 
 /// Upper bound on the size of a batch without its records.
 pub const BATCH_BYTES: usize = 128;
@@ -65,7 +68,7 @@ pub fn bytes_of(message: &NewMessage) -> usize {
 }
 
 /// Returns the first 16 bytes of the SHA-256 of `kind` followed by `bytes`.
-pub(crate) fn digest(kind: &[u8], bytes: &[u8]) -> [u8; 16] {
+pub fn digest(kind: &[u8], bytes: &[u8]) -> [u8; 16] {
     let mut sha = Sha256::new();
     sha.update(kind);
     sha.update(bytes);
@@ -74,7 +77,7 @@ pub(crate) fn digest(kind: &[u8], bytes: &[u8]) -> [u8; 16] {
 
 /// Hashes a message group name. A collision is harmless: the two groups are then treated as one
 /// group.
-pub(crate) fn group_hash(name: &str) -> u64 {
+pub fn group_hash(name: &str) -> u64 {
     let digest = digest(b"group", name.as_bytes());
     u64::from_be_bytes(digest[..8].try_into().expect("the slice has 8 bytes"))
 }

@@ -7,7 +7,7 @@
 
 use kontiki_records::Header;
 
-use crate::exchanges::keys::{self, EXCHANGE, ROUTING_KEY};
+use crate::keys::{self, EXCHANGE, ROUTING_KEY};
 use crate::path::{PATH, Path, Step, escape, unescape};
 
 const ROUTES: &str = "kontiki.dlq.routes";
@@ -53,18 +53,12 @@ pub fn deaths(headers: &[Header]) -> Vec<Death> {
 }
 
 /// Removes a message's dead-letter history.
-pub(crate) fn clear(headers: &mut Vec<Header>) {
+pub fn clear(headers: &mut Vec<Header>) {
     headers.retain(|header| header.name != PATH.as_bytes() && header.name != ROUTES.as_bytes());
 }
 
 /// Adds an entry to a message's dead-letter history.
-pub(crate) fn add(
-    headers: &mut Vec<Header>,
-    queue: &str,
-    reason: &str,
-    time_ms: i64,
-    direct: bool,
-) {
+pub fn add(headers: &mut Vec<Header>, queue: &str, reason: &str, time_ms: i64, direct: bool) {
     let mut former = deaths(headers);
     let came_direct = former.first().is_some_and(|last| last.direct);
     let (exchange, routing_keys) = match text(headers, ROUTING_KEY).filter(|_| !came_direct) {
