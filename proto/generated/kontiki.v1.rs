@@ -1091,6 +1091,9 @@ pub struct Event {
     /// Append time, in milliseconds since 1970. It never decreases with the position.
     #[prost(int64, tag = "10")]
     pub time_ms: i64,
+    /// The reason why `data` is unchanged, if the read asked for a conversion; see `Schemas`.
+    #[prost(string, tag = "11")]
+    pub convert_error: ::prost::alloc::string::String,
 }
 /// A condition on one stream, which the append need not write to.
 #[non_exhaustive]
@@ -11401,11 +11404,11 @@ pub mod schemas_client {
     /// call returns, never what is stored:
     ///
     /// * "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
-    ///  JSON value to that version with the subject's converters.
+    ///  JSON value to that version with the subject's converters. The result is plain JSON.
     /// * "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
     ///
     /// A value that cannot be converted or decoded is returned unchanged, with the reason in the header
-    /// "kontiki.convert.error".
+    /// "kontiki.convert.error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
     #[derive(Debug, Clone)]
     pub struct SchemasClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -11883,11 +11886,11 @@ pub mod schemas_server {
     /// call returns, never what is stored:
     ///
     /// * "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
-    ///  JSON value to that version with the subject's converters.
+    ///  JSON value to that version with the subject's converters. The result is plain JSON.
     /// * "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
     ///
     /// A value that cannot be converted or decoded is returned unchanged, with the reason in the header
-    /// "kontiki.convert.error".
+    /// "kontiki.convert.error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
     #[derive(Debug)]
     pub struct SchemasServer<T> {
         inner: Arc<T>,

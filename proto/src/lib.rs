@@ -8,6 +8,7 @@
 #![allow(missing_docs, clippy::all, clippy::pedantic)]
 
 pub mod codec;
+pub mod conversion;
 pub mod details;
 pub mod isolation;
 

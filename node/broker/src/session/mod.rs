@@ -12,6 +12,7 @@
 //! | `exchanges` | exchanges, bindings and publishing |
 //! | `transactions` | units of work and Kafka transactions |
 //! | `events` | event stores and their streams |
+//! | `conversion` | converted and decoded values for readers |
 //! | `hosts` | virtual hosts, their permissions and policies |
 //! | `cluster` | nodes and shards |
 //! | `access` | users, roles and rules |
@@ -28,6 +29,7 @@ mod audit;
 mod backup;
 mod caller;
 mod cluster;
+mod conversion;
 mod events;
 mod exchanges;
 mod feeds;

@@ -11,6 +11,7 @@
 //! | `requests` | request/reply messaging |
 //! | `transactions` | units of work, and the administration of transactions |
 //! | `events` | event stores |
+//! | `schemas`, `conversion` | the schema registry, and converted values for readers |
 //! | `topics`, `cluster`, `access`, `backup` | administration |
 //! | `authentication` | credentials and sessions |
 //! | `fields`, `deadline` | field validation and call deadlines |
@@ -31,6 +32,7 @@ mod access;
 mod authentication;
 mod backup;
 mod cluster;
+mod conversion;
 mod deadline;
 mod error;
 mod events;
@@ -48,6 +50,7 @@ mod queue;
 mod reflection;
 mod requests;
 mod routes;
+mod schemas;
 mod size;
 mod topics;
 mod transactions;

@@ -20,8 +20,9 @@ impl Lookups for Service {
         request: Request<v1::GetRecordsRequest>,
     ) -> Result<Response<v1::GetRecordsResponse>, Status> {
         let deadline = Deadline::from_metadata(request.metadata());
-        let response = deadline.within("Get", self.handle_get(request.into_inner())).await;
-        response.map(Response::new).map_err(|error| self.status(error))
+        let conversion = self.conversion(request.metadata()).await?;
+        let found = deadline.within("Get", self.handle_get(request.into_inner())).await;
+        conversion.truncated(found.map_err(|error| self.status(error))?).await.map(Response::new)
     }
 
     async fn list(
@@ -29,9 +30,17 @@ impl Lookups for Service {
         request: Request<v1::ListRecordsRequest>,
     ) -> Result<Response<v1::ListRecordsResponse>, Status> {
         let deadline = Deadline::from_metadata(request.metadata());
-        let response =
-            deadline.within("List", self.handle_list_records(request.into_inner())).await;
-        response.map(Response::new).map_err(|error| self.status(error))
+        let mut conversion = self.conversion(request.metadata()).await?;
+        let mut request = request.into_inner();
+        loop {
+            let page = deadline.within("List", self.handle_list_records(request.clone())).await;
+            let mut page = page.map_err(|error| self.status(error))?;
+            if conversion.page(&mut page).await?.is_none() {
+                return Ok(Response::new(page));
+            }
+            // The converted records exceed the size limit. Each attempt lists fewer, down to one.
+            request.limit = u32::try_from(page.records.len()).unwrap_or(1);
+        }
     }
 }
 

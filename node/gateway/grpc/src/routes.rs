@@ -16,6 +16,7 @@ use kontiki_proto::v1::lookups_server::LookupsServer;
 use kontiki_proto::v1::pub_sub_server::PubSubServer;
 use kontiki_proto::v1::queue_server::QueueServer;
 use kontiki_proto::v1::requests_server::RequestsServer;
+use kontiki_proto::v1::schemas_server::SchemasServer;
 use kontiki_proto::v1::topics_server::TopicsServer;
 use kontiki_proto::v1::transactions_server::TransactionsServer;
 use tonic::service::Routes;
@@ -57,6 +58,7 @@ pub fn routes(broker: Broker, options: &Options, listener: Option<&str>) -> Rout
         .add_service(service!(layers, GroupsServer, admin_bytes_max))
         .add_service(service!(layers, ClusterServer, admin_bytes_max))
         .add_service(service!(layers, AccessServer, admin_bytes_max))
+        .add_service(service!(layers, SchemasServer, options.message_bytes_max))
         .add_service(service!(layers, BackupServer, options.message_bytes_max));
     add_standard_services(routes, &layers, options).prepare()
 }

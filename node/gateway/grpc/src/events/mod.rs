@@ -56,15 +56,18 @@ impl Events for Service {
         request: Request<v1::ReadEventsRequest>,
     ) -> RpcResult<v1::ReadEventsResponse> {
         let deadline = Deadline::from_metadata(request.metadata());
-        let response = deadline.within("Read", self.handle_read_events(request.into_inner())).await;
-        response.map(Response::new).map_err(|error| self.status(error))
+        let conversion = self.conversion(request.metadata()).await?;
+        let page = deadline.within("Read", self.handle_read_events(request.into_inner())).await;
+        let page = page.map_err(|error| self.status(error))?;
+        conversion.of_stream(page.stream.is_some()).truncated(page).await.map(Response::new)
     }
 
     async fn subscribe(
         &self,
         request: Request<v1::SubscribeEventsRequest>,
     ) -> RpcResult<Self::SubscribeStream> {
-        let stream = self.handle_subscribe_events(request.into_inner());
+        let conversion = self.conversion(request.metadata()).await?;
+        let stream = self.handle_subscribe_events(request.into_inner(), conversion);
         stream.map(Response::new).map_err(|error| self.status(error))
     }
 

@@ -13,6 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::wire::{description_to_wire, event_to_wire, selection_from_wire};
+use crate::conversion::Conversion;
 use crate::{Service, size};
 
 /// Maximum number of responses buffered for a subscriber.
@@ -58,9 +59,11 @@ impl Service {
     pub(super) fn handle_subscribe_events(
         &self,
         request: v1::SubscribeEventsRequest,
+        conversion: Conversion,
     ) -> Result<ReceiverStream<SubscribeResult>, Error> {
         let (store, source, filter) = selection_from_wire(request.selection);
         self.session.open_event_subscription(&store)?;
+        let conversion = conversion.of_stream(stream_of(&source).is_some());
         let poll = Poll { source, filter, start: request.start, ..Poll::default() };
         let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
         let service = self.clone();
@@ -76,7 +79,7 @@ impl Service {
                 let _ = responses.send(Err(service.status(error))).await;
             }
         });
-        Ok(ReceiverStream::new(receiver))
+        Ok(conversion.stream(ReceiverStream::new(receiver)))
     }
 
     /// Sends one response for each poll, until the client disconnects or a poll fails.

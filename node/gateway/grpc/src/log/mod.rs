@@ -59,7 +59,9 @@ impl Log for Service {
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> RpcResult<v1::FetchResponse> {
         let deadline = Deadline::from_metadata(request.metadata());
         let isolation = isolation::parse(request.metadata()).map_err(|error| self.status(error))?;
-        self.handle_fetch(request.into_inner(), deadline, isolation).await.map(Response::new)
+        let conversion = self.conversion(request.metadata()).await?;
+        let fetched = self.handle_fetch(request.into_inner(), deadline, isolation).await?;
+        conversion.truncated(fetched).await.map(Response::new)
     }
 
     type FetchStreamStream = ReceiverStream<Result<v1::FetchStreamResponse, Status>>;
@@ -69,7 +71,9 @@ impl Log for Service {
         request: Request<Streaming<v1::FetchStreamRequest>>,
     ) -> RpcResult<Self::FetchStreamStream> {
         let isolation = isolation::parse(request.metadata()).map_err(|error| self.status(error))?;
-        Ok(Response::new(self.handle_fetch_stream(request.into_inner(), isolation)))
+        let conversion = self.conversion(request.metadata()).await?;
+        let responses = self.handle_fetch_stream(request.into_inner(), isolation);
+        Ok(Response::new(conversion.stream(responses)))
     }
 
     async fn list_offsets(

@@ -28,7 +28,8 @@ impl PubSub for Service {
         &self,
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> RpcResult<Self::SubscribeStream> {
-        Ok(Response::new(stream::serve(self.clone(), request.into_inner())))
+        let conversion = self.conversion(request.metadata()).await?;
+        Ok(Response::new(conversion.stream(stream::serve(self.clone(), request.into_inner()))))
     }
 
     async fn create_subscription(

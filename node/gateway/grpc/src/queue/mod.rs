@@ -22,6 +22,7 @@ pub(super) use self::messages::{
 };
 pub(super) use self::stream::settlement_from_wire;
 use super::Service;
+use super::conversion::Conversion;
 use super::deadline::Deadline;
 use super::metering::Reservations;
 
@@ -163,8 +164,8 @@ impl Queue for Service {
         request: Request<v1::ReceiveRequest>,
     ) -> RpcResult<v1::ReceiveResponse> {
         let deadline = Deadline::from_metadata(request.metadata());
-        let received = self.receive_messages(request.into_inner(), String::new(), deadline).await;
-        received.map(Response::new).map_err(|error| self.status(error))
+        let conversion = self.conversion(request.metadata()).await?;
+        self.receive_converted(request.into_inner(), String::new(), deadline, conversion).await
     }
 
     async fn receive_attempt(
@@ -172,10 +173,9 @@ impl Queue for Service {
         request: Request<v1::ReceiveAttemptRequest>,
     ) -> RpcResult<v1::ReceiveResponse> {
         let deadline = Deadline::from_metadata(request.metadata());
+        let conversion = self.conversion(request.metadata()).await?;
         let v1::ReceiveAttemptRequest { receive, attempt_id } = request.into_inner();
-        let received =
-            self.receive_messages(receive.unwrap_or_default(), attempt_id, deadline).await;
-        received.map(Response::new).map_err(|error| self.status(error))
+        self.receive_converted(receive.unwrap_or_default(), attempt_id, deadline, conversion).await
     }
 
     type StreamingReceiveStream = ReceiverStream<Result<v1::StreamingReceiveResponse, Status>>;
@@ -184,7 +184,8 @@ impl Queue for Service {
         &self,
         request: Request<Streaming<v1::StreamingReceiveRequest>>,
     ) -> RpcResult<Self::StreamingReceiveStream> {
-        Ok(Response::new(stream::serve(self.clone(), request.into_inner())))
+        let conversion = self.conversion(request.metadata()).await?;
+        Ok(Response::new(conversion.stream(stream::serve(self.clone(), request.into_inner()))))
     }
 
     async fn acknowledge(
@@ -229,7 +230,31 @@ impl Queue for Service {
 
     async fn peek(&self, request: Request<v1::PeekRequest>) -> RpcResult<v1::PeekResponse> {
         let deadline = Deadline::from_metadata(request.metadata());
+        let conversion = self.conversion(request.metadata()).await?;
         let peeked = self.peek_messages(request.into_inner(), deadline).await;
-        peeked.map(Response::new).map_err(|error| self.status(error))
+        conversion.truncated(peeked.map_err(|error| self.status(error))?).await.map(Response::new)
+    }
+}
+
+impl Service {
+    /// Receives messages, and returns to the queue those that no longer fit into the response after
+    /// their conversion.
+    async fn receive_converted(
+        &self,
+        request: v1::ReceiveRequest,
+        attempt_id: String,
+        deadline: Deadline,
+        mut conversion: Conversion,
+    ) -> RpcResult<v1::ReceiveResponse> {
+        let queue = conversion.is_active().then(|| request.queue.clone());
+        let received = self.receive_messages(request, attempt_id, deadline).await;
+        let mut received = received.map_err(|error| self.status(error))?;
+        if let (Some(rest), Some(queue)) = (conversion.page(&mut received).await?, queue) {
+            let receipts = rest.messages.into_iter().map(|message| message.receipt).collect();
+            let action = Ok(kontiki_broker::queues::Action::Return);
+            // If this fails, the messages are delivered again when their leases expire.
+            let _ = self.settle_all("Receive", queue, receipts, action, None, deadline).await;
+        }
+        Ok(Response::new(received))
     }
 }

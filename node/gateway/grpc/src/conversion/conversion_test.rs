@@ -1,0 +1,204 @@
+//! Tests of converted and decoded reads.
+
+use std::sync::Arc;
+
+use kontiki_broker::testing::{self, Disk, TestNode};
+use kontiki_proto::conversion::ERROR_HEADER;
+use kontiki_proto::v1;
+use prost::Message as _;
+use tokio_stream::StreamExt as _;
+use tonic::{Code, Request};
+use v1::events_server::Events;
+use v1::queue_server::Queue;
+use v1::schemas_server::Schemas;
+
+use super::*;
+use crate::Options;
+
+const RESPONSE_BYTES: usize = 64 << 10;
+const ADD_SOURCE: &str = r#"[{"op":"add","path":"/source","value":"unknown"}]"#;
+
+async fn register(service: &Service, subject: &str, format: v1::SchemaFormat, text: &str) -> u32 {
+    let mut schema = v1::Schema::default();
+    (schema.format, schema.text) = (format.into(), text.to_owned());
+    let mut request = v1::RegisterSchemaRequest::default();
+    (request.subject, request.schema) = (subject.to_owned(), Some(schema));
+    service.register_schema(Request::new(request)).await.unwrap().into_inner().version.unwrap().id
+}
+
+/// Starts a node with the queue `q` and the subject `s`. Version 2.0 has one more member than 1.0,
+/// and 3.0 is so large that a response holds only two values.
+async fn start() -> Service {
+    let node = TestNode::start(testing::start(&Disk::new(), 1_700_000_000_000)).await;
+    let options = Arc::new(Options { answer_bytes_max: RESPONSE_BYTES, ..Options::default() });
+    let service = Service { session: node.session(), options, fetch_count: Arc::default() };
+    let queue = v1::CreateQueueRequest { queue: "q".to_owned(), ..Default::default() };
+    service.create_queue(Request::new(queue)).await.unwrap();
+    register(&service, "s", v1::SchemaFormat::Json, "{}").await;
+    let pad = format!(r#"[{{"op":"add","path":"/pad","value":"{}"}}]"#, "x".repeat(25_000));
+    for (from, to, patch) in [("1.0", "2.0", ADD_SOURCE), ("2.0", "3.0", &pad)] {
+        let mut converter = v1::Converter::default();
+        (converter.from_version, converter.to_version) = (from.to_owned(), to.to_owned());
+        converter.patch = patch.to_owned();
+        let mut request = v1::SetConverterRequest::default();
+        (request.subject, request.converter) = ("s".to_owned(), Some(converter));
+        service.set_converter(Request::new(request)).await.unwrap();
+    }
+    service
+}
+
+fn with<T>(message: T, metadata: &[(&'static str, &str)]) -> Request<T> {
+    let mut request = Request::new(message);
+    for (key, value) in metadata {
+        request.metadata_mut().insert(*key, value.parse().unwrap());
+    }
+    request
+}
+
+fn to<T>(version: &str, message: T) -> Request<T> {
+    with(message, &[(SUBJECT_KEY, "s"), (VERSION_KEY, version)])
+}
+
+fn message(body: impl Into<bytes::Bytes>) -> v1::OutgoingMessage {
+    v1::OutgoingMessage { body: body.into(), ..Default::default() }
+}
+
+async fn send(service: &Service, messages: Vec<v1::OutgoingMessage>) {
+    let request = v1::SendRequest { queue: "q".to_owned(), messages, ..Default::default() };
+    service.send(Request::new(request)).await.unwrap();
+}
+
+fn peek(from: u64) -> v1::PeekRequest {
+    v1::PeekRequest { queue: "q".to_owned(), from, max_messages: 10 }
+}
+
+/// Returns each message as its body, followed by its headers.
+async fn peeked(service: &Service, request: Request<v1::PeekRequest>) -> Vec<String> {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let show = |peeked: v1::peek_response::Peeked| {
+        let message = peeked.message.unwrap();
+        message.headers.iter().fold(text(&message.body), |all, header| {
+            format!("{all} {}={}", header.name, text(header.value.as_deref().unwrap()))
+        })
+    };
+    service.peek(request).await.unwrap().into_inner().messages.into_iter().map(show).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_gets_its_version_or_the_stored_value_with_the_reason() {
+    let service = start().await;
+    let mut by_header = message(r#"{"n":1}"#);
+    by_header.headers.push(v1::Header { name: "version".to_owned(), value: Some("1.0".into()) });
+    let bodies =
+        [r#"{"version":"1.0"}"#, r#"{ "version": "2.0" }"#, r#"{"version":"0.9"}"#, "text"];
+    send(&service, bodies.map(message).into_iter().chain([by_header]).collect()).await;
+
+    let converted = peeked(&service, to("2.0", peek(0))).await;
+    assert_eq!(converted[0], r#"{"source":"unknown","version":"2.0"}"#);
+    assert_eq!(converted[1], bodies[1]);
+    let missing = format!("{} {ERROR_HEADER}=No converter found from 0.9 to 2.0", bodies[2]);
+    assert!(converted[2].starts_with(&missing), "{}", converted[2]);
+    assert!(converted[3].starts_with(&format!("text {ERROR_HEADER}=only JSON")), "{converted:?}");
+    assert_eq!(converted[4], r#"{"n":1,"source":"unknown"} version=2.0"#);
+    assert_eq!(peeked(&service, Request::new(peek(0))).await[..4], bodies);
+}
+
+#[tokio::test(start_paused = true)]
+async fn registered_formats_are_decoded_and_other_values_are_not_touched() {
+    let service = start().await;
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"n","type":"int"}]}"#;
+    let id = register(&service, "a", v1::SchemaFormat::Avro, avro).await;
+    let framed = |id: u32| message([&[0][..], &id.to_be_bytes(), &[14]].concat());
+    send(&service, vec![framed(id), message("text"), framed(99)]).await;
+    let decoded = peeked(&service, with(peek(0), &[(DECODE_KEY, DECODE_JSON)])).await;
+    assert_eq!(decoded[..2], [r#"{"n":7}"#, "text"]);
+    assert!(decoded[2].ends_with("no schema that you may read has the id 99"), "{decoded:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_metadata_and_an_unknown_subject_are_refused() {
+    let service = start().await;
+    for (metadata, code) in [
+        (&[(SUBJECT_KEY, "s")][..], Code::InvalidArgument),
+        (&[(VERSION_KEY, "2.0")], Code::InvalidArgument),
+        (&[(DECODE_KEY, "xml")], Code::InvalidArgument),
+        (&[(SUBJECT_KEY, "other"), (VERSION_KEY, "2.0")], Code::NotFound),
+    ] {
+        let status = service.peek(with(peek(0), metadata)).await.unwrap_err();
+        assert_eq!(status.code(), code, "{metadata:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_outgrow_a_response_come_in_the_next_one() {
+    let service = start().await;
+    send(&service, vec![message("{}"); 3]).await;
+    let first = service.peek(to("3.0", peek(0))).await.unwrap().into_inner();
+    assert!(first.encoded_len() <= RESPONSE_BYTES);
+    assert_eq!((first.messages.len(), first.next, first.more), (2, 2, true));
+
+    let receive =
+        v1::ReceiveRequest { queue: "q".to_owned(), max_messages: 10, ..Default::default() };
+    for expected in [&[(25_029, 1); 2][..], &[(25_029, 1)]] {
+        let received = service.receive(to("3.0", receive.clone())).await.unwrap().into_inner();
+        let got: Vec<_> =
+            received.messages.iter().map(|it| (it.body.len(), it.deliveries)).collect();
+        assert_eq!(got, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_that_outgrow_a_response_keep_their_cursors() {
+    let service = start().await;
+    let event = |stream: &str| {
+        let mut event = v1::NewEvent::default();
+        (event.stream, event.r#type, event.data) = (stream.into(), "T".into(), "{}".into());
+        event
+    };
+    let mut append = v1::AppendRequest::default();
+    append.events = ["other", "a", "a", "a"].map(event).to_vec();
+    for (number, event) in append.events.iter_mut().enumerate() {
+        event.id = number.to_string();
+    }
+    service.append(Request::new(append)).await.unwrap();
+    let mut selection = v1::EventSelection::default();
+    selection.source = Some(v1::event_selection::Source::Stream("a".to_owned()));
+
+    let mut read = v1::ReadEventsRequest::default();
+    read.selection = Some(selection.clone());
+    let page = service.read(to("3.0", read)).await.unwrap().into_inner();
+    assert_eq!((page.events.len(), page.next), (2, Some(2)));
+
+    let mut subscribe = v1::SubscribeEventsRequest::default();
+    (subscribe.selection, subscribe.start) = (Some(selection), Some(0));
+    let mut stream = Events::subscribe(&service, to("3.0", subscribe)).await.unwrap().into_inner();
+    for expected in [(2, 2, false), (1, 3, true)] {
+        let response = stream.next().await.unwrap().unwrap();
+        assert!(response.events.iter().all(|event| event.data.len() == 25_029));
+        assert_eq!((response.events.len(), response.next, response.caught_up), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn split_streams_of_records_report_the_position_after_each_part() {
+    let service = start().await;
+    let record = |offset| v1::Record { offset, value: Some("{}".into()), ..Default::default() };
+    let records = [4, 5, 7].map(record).to_vec();
+    let mut conversion = service.conversion(to("3.0", ()).metadata()).await.unwrap();
+
+    let partition =
+        v1::FetchedPartition { records: records.clone(), next_offset: 9, ..Default::default() };
+    let mut first = v1::FetchStreamResponse { partition: Some(partition), credit_used: 30 };
+    let rest = conversion.page(&mut first).await.unwrap().unwrap();
+    let summary = |part: v1::FetchStreamResponse| {
+        let partition = part.partition.unwrap();
+        (partition.records.len(), partition.next_offset, part.credit_used)
+    };
+    assert_eq!([first, rest].map(summary), [(2, 7, 0), (1, 9, 30)]);
+
+    let positions = vec![v1::SubscriptionPosition { offset: 9, ..Default::default() }];
+    let mut first = v1::SubscribeResponse { records, positions, ..Default::default() };
+    let rest = conversion.page(&mut first).await.unwrap().unwrap();
+    let summary = |part: v1::SubscribeResponse| (part.records.len(), part.positions[0].offset);
+    assert_eq!([first, rest].map(summary), [(2, 7), (1, 9)]);
+}

@@ -1,0 +1,176 @@
+//! Converts and decodes values for a reader. Stored bytes never change.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use kontiki_formats::convert::DEFAULT_VERSION;
+use kontiki_formats::frame::{self, HeaderId};
+use kontiki_formats::{Format, JsonValue, Schema};
+use kontiki_shards::NameFilter;
+
+use crate::{SchemaKey, Schemas, SubjectView};
+
+/// The version that a reader wants.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Target {
+    /// The subject whose converters apply.
+    pub subject: String,
+    /// The version's label.
+    pub version: String,
+}
+
+/// A stored value, and the headers that describe it.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct StoredValue<'a> {
+    /// The value.
+    pub bytes: &'a [u8],
+    /// The header `version`.
+    pub version: Option<&'a [u8]>,
+    /// The header that carries the schema's id instead of the value.
+    pub schema_id: Option<&'a [u8]>,
+}
+
+/// Returns values in a registered format as plain JSON, optionally in another version.
+pub struct ValueReader {
+    schemas: Arc<Schemas>,
+    target: Option<Target>,
+    /// The subjects whose schemas the client may read.
+    readable: NameFilter,
+    bytes_max: usize,
+    view: Option<Arc<SubjectView>>,
+    /// The last schema that was used. Consecutive values usually have the same one.
+    last: Option<WriterSchema>,
+}
+
+/// The schema with which a value was written.
+struct WriterSchema {
+    key: SchemaKey,
+    schema: Arc<Schema>,
+    /// Its label in the target's subject.
+    label: Option<String>,
+}
+
+/// A value as JSON text.
+struct Decoded<'a> {
+    json: Cow<'a, [u8]>,
+    label: Option<String>,
+}
+
+impl ValueReader {
+    /// Creates a reader whose results have at most `bytes_max` bytes.
+    #[must_use]
+    pub fn new(
+        schemas: &Arc<Schemas>,
+        target: Option<Target>,
+        readable: NameFilter,
+        bytes_max: usize,
+    ) -> Self {
+        let schemas = Arc::clone(schemas);
+        let mut reader = Self { schemas, target, readable, bytes_max, view: None, last: None };
+        reader.refresh();
+        reader
+    }
+
+    /// Reads the registry's current converters and labels. Call it before each group of values.
+    pub fn refresh(&mut self) {
+        self.view = self.target.as_ref().and_then(|to| self.schemas.subject_view(&to.subject));
+        self.last = None;
+    }
+
+    /// Returns the version that values are converted to.
+    #[must_use]
+    pub fn version(&self) -> Option<&str> {
+        self.target.as_ref().map(|target| target.version.as_str())
+    }
+
+    /// Returns a value as plain JSON in the target version; `None` if it needs no change.
+    ///
+    /// # Errors
+    /// The reason why the value cannot be decoded or converted.
+    pub fn value(&mut self, stored: StoredValue<'_>) -> Result<Option<Vec<u8>>, String> {
+        let decoded = self.decode(stored)?;
+        let Some(target) = &self.target else {
+            return Ok(decoded.map(|decoded| decoded.json.into_owned()));
+        };
+        let json = decoded.as_ref().map_or(stored.bytes, |decoded| &*decoded.json);
+        let value = JsonValue::parse(json)
+            .map_err(|violation| format!("only JSON values can be converted: {violation}"))?;
+        let from = (decoded.as_ref().and_then(|decoded| decoded.label.clone()))
+            .or_else(|| stored.version.map(|text| String::from_utf8_lossy(text).into_owned()))
+            .or_else(|| value.version().map(Cow::into_owned))
+            .unwrap_or_else(|| DEFAULT_VERSION.to_owned());
+        if from == target.version {
+            return Ok(decoded.map(|decoded| decoded.json.into_owned()));
+        }
+        let Some(view) = &self.view else {
+            return Err(format!("the subject {:?} has been deleted", target.subject));
+        };
+        let converted = view.converters.convert(value, &from, &target.version, self.bytes_max);
+        converted.map(Some).map_err(|error| error.0)
+    }
+
+    /// Returns a key as plain JSON; `None` unless it is valid in a registered format. Other keys,
+    /// such as small integers, often begin like a schema id, so they are not errors.
+    pub fn key(&mut self, stored: StoredValue<'_>) -> Option<Vec<u8>> {
+        // Keys have their own schema, which would evict that of the values.
+        let values = self.last.take();
+        let decoded = self.decode(stored).ok().flatten();
+        self.last = values;
+        decoded.map(|decoded| decoded.json.into_owned())
+    }
+
+    /// Decodes a value that names its schema. Returns `None` for any other value.
+    fn decode<'a>(&mut self, stored: StoredValue<'a>) -> Result<Option<Decoded<'a>>, String> {
+        let (key, indexes, payload) = match stored.schema_id.and_then(frame::header_id) {
+            Some(HeaderId::Id(id, indexes)) => (SchemaKey::Id(id), indexes, stored.bytes),
+            Some(HeaderId::Guid(guid, indexes)) => (SchemaKey::Guid(guid), indexes, stored.bytes),
+            None => match frame::split(stored.bytes) {
+                Some((id, payload)) => (SchemaKey::Id(id), &[][..], payload),
+                None => return Ok(None),
+            },
+        };
+        let bytes_max = self.bytes_max;
+        let WriterSchema { schema, label, .. } = self.writer_schema(key)?;
+        let label = label.clone();
+        if schema.format() == Format::Json {
+            return Ok(Some(Decoded { json: Cow::Borrowed(payload), label }));
+        }
+        let json = match indexes {
+            [] => schema.to_json(payload),
+            _ => schema.to_json(&[indexes, payload].concat()),
+        };
+        let json = json.map_err(|violation| format!("the value cannot be decoded: {violation}"))?;
+        if json.len() > bytes_max {
+            let bytes = json.len();
+            return Err(format!("the decoded value has {bytes} bytes, more than {bytes_max}"));
+        }
+        Ok(Some(Decoded { json: Cow::Owned(json.into_bytes()), label }))
+    }
+
+    fn writer_schema(&mut self, key: SchemaKey) -> Result<&WriterSchema, String> {
+        let schema = match self.last.take().filter(|last| last.key == key) {
+            Some(last) => last,
+            None => self.load(key)?,
+        };
+        Ok(self.last.insert(schema))
+    }
+
+    fn load(&self, key: SchemaKey) -> Result<WriterSchema, String> {
+        let found = self.schemas.find(key).filter(|found| {
+            found.versions.iter().any(|version| self.readable.allows(&version.subject))
+        });
+        let found = found.ok_or_else(|| {
+            let name = match key {
+                SchemaKey::Id(id) => format!("the id {id}"),
+                SchemaKey::Guid(guid) => format!("the GUID {:032x}", u128::from_be_bytes(guid)),
+            };
+            format!("no schema that you may read has {name}")
+        })?;
+        let subject = self.target.as_ref().map(|target| target.subject.as_str());
+        let label = (found.versions.iter().rev())
+            .find(|version| Some(version.subject.as_str()) == subject && !version.label.is_empty())
+            .map(|version| version.label.clone());
+        let schema = self.schemas.compiled(found.id).map_err(|error| error.detail)?;
+        Ok(WriterSchema { key, schema, label })
+    }
+}
