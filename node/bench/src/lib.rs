@@ -27,7 +27,9 @@ mod restart;
 mod security;
 mod sqs;
 pub mod stats;
+mod tracking;
 mod transactions;
+mod validation;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -157,6 +159,10 @@ enum Workload {
     /// Measure the event store: appends, reads among many streams, and a projector. Not part of
     /// `all`.
     Events(events::EventsArgs),
+    /// Compare producing JSON with and without a required schema. Not part of `all`.
+    Validation,
+    /// Compare a tracked queue with an untracked one. Not part of `all`.
+    Tracking,
     /// Run all standard workloads and print one table.
     All,
 }
@@ -195,6 +201,12 @@ pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Resul
     }
     if let Workload::Events(params) = &args.workload {
         return Box::pin(events::run(&args, params, environment)).await;
+    }
+    if let Workload::Validation = &args.workload {
+        return Box::pin(validation::run(&args, environment)).await;
+    }
+    if let Workload::Tracking = &args.workload {
+        return Box::pin(tracking::run(&args, environment)).await;
     }
     let repetitions = args.repetitions();
     let systems = args.systems();
@@ -235,7 +247,9 @@ async fn run_once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
         Workload::Aged(_)
         | Workload::Transactions(_)
         | Workload::Compaction(_)
-        | Workload::Events(_) => {
+        | Workload::Events(_)
+        | Workload::Validation
+        | Workload::Tracking => {
             unreachable!("`run` handles the workloads that have their own baseline")
         }
         Workload::All => run_all(args).await?,

@@ -108,6 +108,11 @@ impl Load {
         Self { topic: topic.into(), keys: Some(keys), ..self }
     }
 
+    /// Sends `value` to `topic` instead.
+    pub fn with_value(self, topic: &str, value: Bytes) -> Self {
+        Self { topic: topic.into(), value, ..self }
+    }
+
     /// Sends `records` records, at most `window` in flight, and waits until all are acknowledged.
     pub async fn send(
         &mut self,

@@ -52,6 +52,12 @@ pub struct QueueArgs {
     /// then, and latencies are measured from then.
     #[arg(long, conflicts_with_all = ["rate", "depth"])]
     due_in: Option<u64>,
+    /// The queue's setting `track_ms`.
+    #[arg(skip)]
+    track_ms: Option<u64>,
+    /// Whether each message has its own header `message-id`.
+    #[arg(skip)]
+    message_ids: bool,
 }
 
 impl Default for QueueArgs {
@@ -66,7 +72,16 @@ impl Default for QueueArgs {
             rate: 0,
             depth: 0,
             due_in: None,
+            track_ms: None,
+            message_ids: false,
         }
+    }
+}
+
+impl QueueArgs {
+    /// Returns the default workload with the options of `bench tracking`.
+    pub fn tracked(track_ms: Option<u64>, message_ids: bool) -> Self {
+        Self { track_ms, message_ids, ..Self::default() }
     }
 }
 
@@ -96,6 +111,7 @@ struct Load {
     messages: u64,
     rate: u64,
     due: Option<DeliveryTime>,
+    message_ids: bool,
     next: AtomicU64,
     received: AtomicU64,
     latencies: Mutex<Latencies>,
@@ -105,7 +121,10 @@ pub async fn run(args: &BenchArgs, params: &QueueArgs) -> anyhow::Result<Report>
     let messages = args.records(params.messages, 200_000, 1_000_000);
     let cluster = args.cluster().await?;
     let client = cluster.client()?;
-    let request = v1::CreateQueueRequest { queue: QUEUE.to_owned(), ..Default::default() };
+    let settings =
+        params.track_ms.iter().map(|ms| ("track_ms".to_owned(), ms.to_string())).collect();
+    let request =
+        v1::CreateQueueRequest { queue: QUEUE.to_owned(), settings, ..Default::default() };
     client.admin().create_queue(request).await?;
     let filler = Bytes::from(random_bytes(args.record_bytes));
     let due = params.due_in.map(DeliveryTime::from_now).transpose()?;
@@ -121,6 +140,7 @@ pub async fn run(args: &BenchArgs, params: &QueueArgs) -> anyhow::Result<Report>
         messages,
         rate,
         due,
+        message_ids: params.message_ids,
         next: AtomicU64::new(0),
         received: AtomicU64::new(0),
         latencies: Mutex::new(Latencies::default()),
@@ -193,12 +213,22 @@ async fn send(load: Arc<Load>, batch: u32) -> anyhow::Result<()> {
             }
         }
         let due = load.due.map_or(due, |all| all.after);
-        let message = |_| {
+        let message = |number: u64| {
             let mut body = BytesMut::with_capacity(load.filler.len().max(8));
             body.put_u64(u64::try_from(due.as_nanos()).unwrap_or(u64::MAX));
             body.extend_from_slice(load.filler.get(8..).unwrap_or_default());
             let deliver_at_ms = load.due.map(|due| due.at_ms);
-            v1::OutgoingMessage { body: body.freeze(), deliver_at_ms, ..Default::default() }
+            let id = || v1::Header {
+                name: "message-id".to_owned(),
+                value: Some(format!("{number:036}").into()),
+            };
+            let headers = load.message_ids.then(id).into_iter().collect();
+            v1::OutgoingMessage {
+                body: body.freeze(),
+                headers,
+                deliver_at_ms,
+                ..Default::default()
+            }
         };
         let messages = (first..last).map(message).collect();
         let queue = QUEUE.to_owned();
