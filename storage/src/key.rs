@@ -42,7 +42,7 @@
 //!   28 aborted     [partition u64][marker offset u64] the range of an aborted transaction
 //!   29 index       [partition u64]... event streams and lookups by key; see [`index`]
 //!   31 floor       [] no partition with a lower id can be created any more
-//!   32 to 48: message state of a queue, see [`queue`]; each [partition u64]...
+//!   32 to 51: message state of a queue, see [`queue`]; each [partition u64]...
 //!   52 to 59: transactions, their parts and idempotency keys, see [`transaction`]
 //!   shard u32::MAX, generation 0: node-local rows
 //!   64 identity    [] this node's identity

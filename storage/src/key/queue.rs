@@ -20,6 +20,9 @@
 //! 47 parked       [target u64][number u64]          a transfer that its target does not accept
 //! 48 renumbered   [partition u64]                   like origin, for messages that were parked for
 //!                                                   another queue before
+//! 49 track        [bucket u64][page u64]            steps of the tracked messages in a bucket
+//! 50 alias        [alias 16 bytes][offset u64]      another id of a tracked message
+//! 51 removal      [time u64][bucket u64]            tracked messages left the queue by this time
 //! ```
 
 use std::ops::Range;
@@ -46,6 +49,9 @@ const HISTORY: u8 = 45;
 const REDRIVE: u8 = 46;
 const PARKED: u8 = 47;
 const RENUMBERED: u8 = 48;
+const TRACK: u8 = 49;
+const ALIAS: u8 = 50;
+const REMOVAL: u8 = 51;
 
 /// Length in bytes of the part that all these keys start with, which ends with the queue's
 /// partition id.
@@ -155,7 +161,7 @@ pub fn expiries(
     KeyRange { start: expiry(space, queue, from.0, from.1), end }
 }
 
-/// Returns the time and offset in a [`due`] or [`expiry`] key.
+/// Returns the time and offset in a [`due`], [`expiry`] or [`track_removal`] key.
 #[must_use]
 pub fn time_of(key: &[u8]) -> Option<(i64, Offset)> {
     let time = i64::try_from(u64_at(key, PREFIX_BYTES)?).ok()?;
@@ -353,6 +359,61 @@ pub fn all_redrives(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, REDRIVE, 0))
 }
 
+/// Key of a row with steps of tracked messages. `bucket` is the first of a fixed number of offsets.
+#[must_use]
+pub fn track_page(space: Space, queue: PartitionId, bucket: Offset, page: u64) -> Bytes {
+    let mut key = queue_prefix(space, TRACK, queue, 16);
+    key.put_u64(bucket.0);
+    key.put_u64(page);
+    key.freeze()
+}
+
+/// Key range of the [`track_page`] rows of one bucket.
+#[must_use]
+pub fn track_pages(space: Space, queue: PartitionId, bucket: Offset) -> KeyRange {
+    KeyRange::prefix(&with_u64(space, TRACK, queue, bucket.0))
+}
+
+/// Whether this is the key of a [`track_page`].
+#[must_use]
+pub fn is_track_page(key: &[u8]) -> bool {
+    key.get(super::SPACE_BYTES) == Some(&TRACK)
+}
+
+/// Key of the row that lists a tracked message under the digest of one of its other ids.
+#[must_use]
+pub fn alias(space: Space, queue: PartitionId, alias: [u8; 16], offset: Offset) -> Bytes {
+    let mut key = queue_prefix(space, ALIAS, queue, 24);
+    key.put_slice(&alias);
+    key.put_u64(offset.0);
+    key.freeze()
+}
+
+/// Key range of the messages that have one [`alias`].
+#[must_use]
+pub fn alias_offsets(space: Space, queue: PartitionId, id: [u8; 16]) -> KeyRange {
+    let end = alias(space, queue, id, Offset(u64::MAX));
+    KeyRange { start: alias(space, queue, id, Offset(0)), end }
+}
+
+/// Key of the row that records that tracked messages of a bucket left the queue by `time_ms`.
+#[must_use]
+pub fn track_removal(space: Space, queue: PartitionId, time_ms: i64, bucket: Offset) -> Bytes {
+    with_time(space, REMOVAL, queue, time_ms, bucket)
+}
+
+/// Key range of a queue's [`track_removal`] rows, starting at a time and a bucket.
+#[must_use]
+pub fn track_removals(space: Space, queue: PartitionId, from: (i64, Offset)) -> KeyRange {
+    let all = KeyRange::prefix(&queue_prefix(space, REMOVAL, queue, 0));
+    KeyRange { start: track_removal(space, queue, from.0, from.1), ..all }
+}
+
+/// Key ranges of the rows that only a tracked queue has.
+pub fn tracking_rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
+    (TRACK..=REMOVAL).map(move |kind| KeyRange::prefix(&queue_prefix(space, kind, queue, 0)))
+}
+
 /// Key ranges of the rows that a queue may still have when it has no messages, such as
 /// deduplication ids. Its main row is not included.
 pub fn lasting_rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
@@ -360,7 +421,8 @@ pub fn lasting_rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item =
     kinds.into_iter().map(move |kind| KeyRange::prefix(&queue_prefix(space, kind, queue, 0)))
 }
 
-/// Key ranges that cover all rows of a queue except its record batches.
+/// Key ranges that cover all rows of a queue except its record batches and
+/// [`tracking_rows_of`].
 pub fn rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
     (QUEUE..=RENUMBERED).map(move |kind| KeyRange::prefix(&queue_prefix(space, kind, queue, 0)))
 }

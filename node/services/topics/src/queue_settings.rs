@@ -14,7 +14,7 @@ use crate::{error_classes as classes, settings as topics};
 
 /// The names of the queue settings in display order, except those with a user-defined part, such as
 /// `label.KEY`.
-const NAMES: [&str; 44] = [
+const NAMES: [&str; 45] = [
     "attempts_counted",
     "attempts_max",
     "auto_delete",
@@ -59,6 +59,7 @@ const NAMES: [&str; 44] = [
     "send_rate_scope",
     "single_active_consumer",
     "time_to_live_ms",
+    "track_ms",
 ];
 /// Prefix of the settings that store client-defined metadata (labels), as in `label.KEY`.
 const LABEL: &str = "label.";
@@ -148,6 +149,7 @@ pub fn set(
         "purge_interval_ms" => settings.purge_interval_ms = number(name, value)?,
         "purge_scope" => settings.purge_scope = parse_keyword(name, value, &PURGE)?,
         "send_rate_max" => settings.send_rate_max = number(name, value)?,
+        "track_ms" => settings.track_ms = number(name, value)?,
         "send_rate_scope" => settings.send_rate_scope = parse_keyword(name, value, &SCOPE)?,
         "retention_ms" => settings.retention_ms = number(name, value)?,
         "time_to_live_ms" => settings.time_to_live_ms = number(name, value)?,
@@ -286,6 +288,7 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
         "retention_ms" => settings.retention_ms.to_string(),
         "single_active_consumer" => settings.single_active_consumer.to_string(),
         "time_to_live_ms" => settings.time_to_live_ms.to_string(),
+        "track_ms" => settings.track_ms.to_string(),
         _ => unreachable!("every name in NAMES has a match arm"),
     };
     let named = NAMES.iter().map(|name| ((*name).to_owned(), one(name)));
@@ -412,6 +415,7 @@ mod tests {
             auto_delete: true,
             exclusive: true,
             expires_ms: Some(60_000),
+            track_ms: 3_600_000,
             breaker: Some(Breaker { failure_milli: 250, ..Breaker::default() }),
             ..QueueSettings::default()
         };

@@ -47,6 +47,8 @@ pub(super) struct ScanBounds {
     pub expiries: Bound<(i64, Offset)>,
     /// The expiry time at which the next scan for expired deduplication ids starts.
     pub deduplication: Bound<i64>,
+    /// The time and bucket at which the next scan for expired message history starts.
+    pub removals: Bound<(i64, Offset)>,
     /// Offset ranges known to have no record batches. New batches are always appended after these
     /// ranges.
     pub batch_gaps: Gaps,

@@ -7,6 +7,7 @@ use minicbor::{Decode, Encode};
 
 use super::redrive::{RedriveSpec, RedriveStep};
 use crate::partition::BatchHeader;
+use crate::tracking::Aliases;
 
 /// A command for a queue of a data shard.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -23,6 +24,9 @@ pub enum Command {
         /// One request per consumer.
         #[n(1)]
         requests: Vec<Acquire>,
+        /// In a tracked queue, the recipient of each request. Otherwise empty.
+        #[cbor(n(2), skip_if = "are_none")]
+        recipients: Vec<String>,
     },
     /// Settles or extends leases.
     #[n(2)]
@@ -244,11 +248,11 @@ impl Command {
     }
 }
 
-/// Whether there are no failure reports. Takes `&&Vec` because that is what the CBOR derive macro
+/// Whether an optional list is empty. Takes `&&Vec` because that is what the CBOR derive macro
 /// passes.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "the derive passes a reference to it")]
-fn are_none(reasons: &&Vec<FailureReport>) -> bool {
-    reasons.is_empty()
+fn are_none<T>(list: &&Vec<T>) -> bool {
+    list.is_empty()
 }
 
 /// The arguments of [`Command::Enqueue`].
@@ -274,6 +278,9 @@ pub struct Enqueue {
     /// [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub sizes: Vec<u32>,
+    /// The other ids of the messages, and their source. Set only for a tracked queue.
+    #[n(6)]
+    pub aliases: Option<Box<Aliases>>,
 }
 
 /// The delivery attributes of one message in a batch.
@@ -514,6 +521,18 @@ pub enum Transfer {
 }
 
 impl Transfer {
+    /// Returns the name of this reason in dead-letter headers and message histories.
+    #[must_use]
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Rejected => "rejected",
+            Self::Expired => "expired",
+            Self::MaxLength => "maxlen",
+            Self::AttemptsExhausted => "delivery_limit",
+            Self::Diverted { .. } | Self::Redriven { .. } => "moved",
+        }
+    }
+
     /// Returns the target queue chosen by an operator, or `None` for a dead letter.
     #[must_use]
     pub fn explicit_target(&self) -> Option<&str> {

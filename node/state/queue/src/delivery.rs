@@ -52,9 +52,23 @@ pub(super) struct DeliveryRow {
     /// lease does not expire, and nothing else may end it.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub is_pinned: bool,
+    /// The start of the lease, unless it is the message's first. Requires the feature level
+    /// [`TRACKING`](crate::level::FeatureLevel::TRACKING).
+    #[n(5)]
+    pub redelivered_ms: Option<i64>,
 }
 
 impl DeliveryRow {
+    /// Returns the start of the current lease, if it is known.
+    pub(super) fn leased_ms(&self) -> Option<i64> {
+        let Message { acquired, first_acquired_ms, .. } = self.message;
+        match self.state {
+            DeliveryState::Leased { .. } if acquired == 1 => first_acquired_ms,
+            DeliveryState::Leased { .. } => self.redelivered_ms,
+            DeliveryState::Returned { .. } => None,
+        }
+    }
+
     /// Whether the message is currently leased under the number `lease`.
     pub(super) fn has_lease(&self, lease: u64) -> bool {
         match self.state {

@@ -77,6 +77,13 @@ impl QueueHooks for Queues {
     ) -> Result<bool, Error> {
         let Some(queue) = self.queues.remove(&id) else { return Ok(false) };
         let (space, state) = (self.space, &queue.state);
+        if state.tracking.is_used() && end.0 > SCANNED_MESSAGES_MAX {
+            for range in keys::tracking_rows_of(space, id) {
+                batch.delete_range(Family::State, range);
+            }
+        } else if state.tracking.is_used() {
+            keys::tracking_rows_of(space, id).try_for_each(|range| self.clear(view, batch, range))?;
+        }
         if end.0 > SCANNED_MESSAGES_MAX {
             for range in keys::rows_of(space, id) {
                 batch.delete_range(Family::State, range);

@@ -26,7 +26,8 @@
 //! If the queue has a dead-letter queue, a history row records a message's failed deliveries. With
 //! fair delivery across message groups, a grouped message has a message row and a group row.
 //! Delivery may then skip a busy group, whose next message is remembered in memory (see the `fair`
-//! module).
+//! module). A queue with the setting `track_ms` also records every step of each message (see
+//! [`tracking`]).
 //!
 //! A redrive is a background task that moves a queue's messages to other queues. Its row holds its
 //! specification, progress and outcome. Each step moves messages and records its progress in the
@@ -61,6 +62,7 @@ mod reply;
 mod scans;
 mod search;
 mod state;
+pub mod tracking;
 mod weights;
 
 use kontiki_partition as partition;
@@ -89,7 +91,7 @@ pub use kontiki_state_core::queue_settings::{
     is_class,
 };
 
-pub use self::state::{Counts, Demand, QueueState, Reservation, Totals};
+pub use self::state::{Counts, Demand, QueueState, Reservation, Totals, TrackingState};
 
 #[cfg(test)]
 mod tests;

@@ -21,6 +21,7 @@ use crate::effect::Effect;
 use crate::level::FeatureLevel;
 use crate::partition::Partitions;
 use crate::stamp::Stamp;
+use crate::tracking::page::Page;
 
 /// Rows per scan while loading a shard.
 const LOAD_ROWS: usize = 4_096;
@@ -325,6 +326,8 @@ impl Queues {
             DeliveryRow::decode(shard, value).map(drop)
         } else if keys::all_redrives(space).contains(row_key) {
             RedriveTask::decode(shard, value).map(drop)
+        } else if keys::is_track_page(row_key) {
+            Page::decode(shard, value).map(drop)
         } else if keys::all_resume_points(space).contains(row_key) && value.len() != 8 {
             Err(Error::corrupt_row(shard, "group", "invalid length"))
         } else {

@@ -40,6 +40,9 @@ pub struct Message {
     /// already waiting, and at most once.
     #[cbor(n(7), with = "crate::codec::unset", has_nil)]
     pub immediate: bool,
+    /// Number of starts and ends of deliveries that were recorded while the queue was tracked.
+    #[cbor(n(8), with = "crate::codec::unset", has_nil)]
+    pub steps: u32,
 }
 
 /// The priority class (255 minus the priority) of messages without a priority. They are delivered
@@ -58,6 +61,7 @@ impl Message {
             history: false,
             first_acquired_ms: None,
             immediate: false,
+            steps: 0,
         }
     }
 }

@@ -126,6 +126,28 @@ pub struct QueueState {
     /// of any other counter.
     #[cbor(n(32), with = "crate::codec::unset", has_nil)]
     pub reserved: Reservation,
+    /// The state of the message histories, if the queue has the setting `track_ms`.
+    #[cbor(n(33), with = "crate::codec::unset", has_nil)]
+    pub tracking: TrackingState,
+}
+
+/// The state of a queue's [`tracking`](crate::tracking) rows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+pub struct TrackingState {
+    /// Number of pages written since tracking was turned on.
+    #[n(0)]
+    pub(crate) pages: u64,
+    /// A lower bound on the times under which removed messages are listed; `None` if there are
+    /// none.
+    #[n(1)]
+    pub(crate) oldest_removal_ms: Option<i64>,
+}
+
+impl TrackingState {
+    /// Whether the queue may have tracking rows.
+    pub(crate) fn is_used(&self) -> bool {
+        self.pages > 0
+    }
 }
 
 /// Capacity of a queue that is reserved for staged sends.
@@ -207,6 +229,13 @@ pub struct Totals {
     /// Deliveries that were released without a failure.
     #[cbor(n(9), skip_if = "is_zero")]
     pub released: u64,
+    /// Sum of the times from a message's last delivery to its acknowledgement. Counted from the
+    /// feature level [`TRACKING`](crate::level::FeatureLevel::TRACKING) on.
+    #[cbor(n(10), with = "crate::codec::unset", has_nil)]
+    pub processing_ms: u64,
+    /// Number of acknowledgements in `processing_ms`.
+    #[cbor(n(11), with = "crate::codec::unset", has_nil)]
+    pub timed: u64,
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -227,9 +256,10 @@ pub struct Counts {
 }
 
 impl QueueState {
-    /// Whether the queue has no messages and no deduplication ids, and therefore no timers.
+    /// Whether the queue has no messages, deduplication ids or expiring history, and therefore no
+    /// timers.
     pub(super) fn is_idle(&self) -> bool {
-        self.unsettled == 0 && self.deduplication_ids == 0
+        self.unsettled == 0 && self.deduplication_ids == 0 && self.tracking.oldest_removal_ms.is_none()
     }
 
     /// Returns the number of messages in each state.

@@ -51,5 +51,7 @@ Settings (durations in milliseconds or with a unit: 30s, 7d; sizes in bytes or w
   breaker_half_open_probes
                       circuit breaker: pause delivery if too many deliveries fail (default: off)
   in_flight_max       maximum number of leased messages (default 100000)
+  track_ms            record each message's history for `kontiki where`, and keep it this long after
+                      the message has left; 1s to 30d; 0: off (default), which deletes the history
   message_bytes_max, durability
                       same as for topics; see `kontiki topic create --help`";

@@ -33,6 +33,7 @@ impl QueueSettings {
             (("priority_min", self.priority_min > 0), FeatureLevel::PRIORITY_MIN),
             (("deduplication_header", has_header), FeatureLevel::DEDUPLICATION_HEADER),
             (("limit_scope", self.limit_scope != LimitScope::Stored), FeatureLevel::MESSAGE_LIMITS),
+            (("track_ms", self.track_ms != 0), FeatureLevel::TRACKING),
         ];
         let mut all = later.into_iter().chain(for_gateways.map(|it| (it, FeatureLevel::SQS_AMQP)));
         let too_new = all.find(|((_, used), needed)| *used && level < *needed);

@@ -27,6 +27,8 @@ pub const HORIZON_MS_MAX: i64 = 315_360_000_000;
 const IN_FLIGHT_MAX: u32 = 1_000_000;
 /// Maximum deduplication window: one day.
 const WINDOW_MS_MAX: i64 = 24 * 3_600_000;
+/// Maximum of the setting `track_ms`: 30 days.
+const TRACK_MS_MAX: i64 = 30 * 24 * 3_600_000;
 /// Maximum jitter, in thousandths.
 const JITTER_MAX: u16 = 1_000;
 /// Maximum backoff factor (100), in thousandths.
@@ -163,6 +165,10 @@ pub struct QueueSettings {
     /// The messages and bytes that count toward `length_max` and `bytes_max`.
     #[cbor(n(40), with = "crate::codec::unset", has_nil)]
     pub limit_scope: LimitScope,
+    /// How long a message's history is kept after it has left the queue, in milliseconds; 1 second
+    /// to 30 days. 0: no history is recorded.
+    #[cbor(n(42), with = "crate::codec::unset", has_nil)]
+    pub track_ms: i64,
 }
 
 /// How deliveries are divided among message priorities.
@@ -349,6 +355,7 @@ impl Default for QueueSettings {
             priority_min: 0,
             deduplication_header: None,
             limit_scope: LimitScope::Stored,
+            track_ms: 0,
         }
     }
 }
@@ -428,6 +435,10 @@ impl QueueSettings {
         check_range("consumer_timeout_ms", self.consumer_timeout_ms(), 100, SPAN_MS_MAX)?;
         check_range("expires_ms", self.expires_ms.unwrap_or(1), 1, HORIZON_MS_MAX)?;
         check_range("purge_interval_ms", self.purge_interval_ms, 0, SPAN_MS_MAX)?;
+        if self.track_ms != 0 && !(1_000..=TRACK_MS_MAX).contains(&self.track_ms) {
+            let expected = format!("0 (off), or 1000 to {TRACK_MS_MAX} (30 days)");
+            return Err(Rejection::invalid("track_ms", self.track_ms, &expected));
+        }
         self.validate_labels()?;
         self.breaker.unwrap_or_default().validate()?;
         if self.fifo && self.priority_max > 0 {

@@ -12,6 +12,8 @@ use crate::mutant::{self, Mutant};
 use crate::rejection::Rejection;
 use crate::search::{Detached, MessageSearch};
 use crate::settings::UNLIMITED;
+use crate::tracking::StepKind;
+use crate::tracking::page::NewStep;
 use crate::{Acquire, AttemptCounter, Grant, Message, PriorityOrder, Reply, Transfer};
 
 /// Maximum number of messages that one command skips, drops or dead-letters while searching for
@@ -34,6 +36,7 @@ pub(super) fn apply(
     context: Context<'_>,
     id: PartitionId,
     requests: &[Acquire],
+    recipients: &[String],
 ) -> Result<Reply, ApplyError> {
     for request in requests {
         if request.lease_ms < 0 {
@@ -50,12 +53,14 @@ pub(super) fn apply(
     let mut search = MessageSearch::for_delivery(end, &update.settings, SKIP_BUDGET);
     let mut current = CurrentBatch::default();
     let mut granted = Vec::with_capacity(requests.len());
-    for request in requests {
+    for (number, request) in requests.iter().enumerate() {
+        let consumer = recipients.get(number).map_or("", String::as_str);
+        let step = NewStep { consumer, ..NewStep::of(StepKind::Delivered) };
         search.begin_consumer();
         let mut grants = Vec::new();
         let max = consumer_quota(&update, request);
         while (grants.len() as u64) < max {
-            let Some(next) = next_deliverable(&mut update, &mut search, &mut current)? else {
+            let Some(mut next) = next_deliverable(&mut update, &mut search, &mut current)? else {
                 break;
             };
             if request.polls && update.is_immediate(&next) {
@@ -68,6 +73,7 @@ pub(super) fn apply(
             if !request.polls {
                 limits::meet_demand(&mut update.queue.state, size);
             }
+            update.track_delivery(&mut next, &step);
             grants.push(lease(&mut update, &current, next, request));
         }
         granted.push(grants);
@@ -173,8 +179,9 @@ fn lease(
             message.first_acquired_ms = Some(now_ms);
         }
     }
-    let delivery =
-        |state| DeliveryRow { message, base: current.base, state, attempt, is_pinned: false };
+    let is_timed = message.acquired > 1 && update.ctx.level >= FeatureLevel::TRACKING;
+    let (base, redelivered_ms) = (current.base, is_timed.then_some(now_ms));
+    let delivery = |state| DeliveryRow { message, base, state, attempt, is_pinned: false, redelivered_ms };
     grant(update, next.offset, lease, request.lease_ms, delivery)
 }
 

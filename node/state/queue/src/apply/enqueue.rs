@@ -120,6 +120,7 @@ fn store(
         append::perform(machine.partitions, context.reborrow(), &append_of(enqueue), new);
     let mut update =
         QueueUpdate { appended: true, ..QueueUpdate::of(machine, context.reborrow(), id)? };
+    update.track_stored(enqueue, appended.base_offset, duplicates);
     admit(&mut update, arrivals, appended.base_offset)?;
     if !has_sizes {
         overflow::trim_length(&mut update, &mut dropped_left)?;

@@ -20,6 +20,7 @@ mod spill;
 mod staged_send;
 mod staged_settle;
 mod tick;
+mod track;
 mod transferred;
 mod transition;
 
@@ -38,6 +39,7 @@ use crate::effect::Effect;
 use crate::partition::read::Batch;
 use crate::partition::{PartitionState, Partitions};
 use crate::rejection::Rejection;
+use crate::tracking::page::Page;
 
 /// Maximum length of a list in one command, which bounds the command's cost.
 pub const LIST_MAX: usize = 10_000;
@@ -61,10 +63,10 @@ impl Machine<'_> {
     fn dispatch(&mut self, context: Context<'_>, command: &Command) -> Result<Reply, ApplyError> {
         match command {
             Command::Enqueue(enqueue) => enqueue::apply(self, context, enqueue),
-            Command::Acquire { queue, requests } => {
+            Command::Acquire { queue, requests, recipients } => {
                 let messages = requests.iter().map(|request| u64::from(request.max)).sum();
                 check_list_len("the number of requested messages", messages)?;
-                acquire::apply(self, context, *queue, requests)
+                acquire::apply(self, context, *queue, requests, recipients)
             }
             Command::Settle { queue, settlements, reasons } => {
                 check_list_len("the number of settlements", settlements.len() as u64)?;
@@ -128,6 +130,8 @@ struct QueueUpdate<'a> {
     /// The partition's number of record batches when the update started, to detect whether it
     /// removed any.
     batches: u64,
+    /// The steps that this command has recorded in a tracked queue, by bucket.
+    pages: BTreeMap<Offset, Page>,
 }
 
 impl<'a> QueueUpdate<'a> {
@@ -163,7 +167,8 @@ impl<'a> QueueUpdate<'a> {
         let ctx = QueueContext { space, id, view, stamp, level, batch, pending, effects };
         let batches = partition.batches;
         let (settle_counts, loaded, appended) = (None, BTreeMap::new(), false);
-        Ok(Self { queue, partition, settings, ctx, settle_counts, loaded, appended, batches })
+        let pages = BTreeMap::new();
+        Ok(Self { queue, partition, settings, ctx, settle_counts, loaded, appended, batches, pages })
     }
 
     /// Defers storage updates for settled (for example acknowledged) messages until
@@ -220,7 +225,8 @@ impl<'a> QueueUpdate<'a> {
     }
 
     /// Writes the queue's state to storage, and also its partition's state if that has changed.
-    fn finish(self) {
+    fn finish(mut self) {
+        self.flush_tracking();
         let Self { queue, partition, mut ctx, appended, batches, .. } = self;
         if queue.state.is_idle() {
             // The queue is empty, so cancel its next scheduled timer.

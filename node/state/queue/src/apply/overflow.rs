@@ -204,7 +204,7 @@ impl QueueUpdate<'_> {
         match self.settings.overflow {
             Overflow::DeadLetterHead => self.dispose(next, Transfer::MaxLength),
             Overflow::DropHead | Overflow::Reject | Overflow::RejectDeadLetter => {
-                self.discard(next)
+                self.discard(next, Transfer::MaxLength.reason())
             }
         }
     }

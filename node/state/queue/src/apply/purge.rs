@@ -12,6 +12,8 @@ use crate::machine::Machine;
 use crate::message::{Location, MessageRow};
 use crate::rejection::Rejection;
 use crate::search::{self, Detached, MessageSearch};
+use crate::tracking::StepKind;
+use crate::tracking::page::NewStep;
 use crate::{PurgeScope, Reply};
 
 pub(super) fn begin(
@@ -78,7 +80,7 @@ pub(super) fn sweep(
 fn remove(update: &mut QueueUpdate<'_>, next: Detached, cause: RemovalCause) -> Result<(), Error> {
     match cause {
         RemovalCause::Purge => {
-            update.settle(&next)?;
+            update.settle(&next, &NewStep::of(StepKind::Purged))?;
             update.queue.state.totals.purged += 1;
             update.unblock(next.message.group)
         }

@@ -124,7 +124,7 @@ pub(super) fn step(
             for offset in &group.offsets {
                 let Some(next) = divert::detach_unleased(&mut update, *offset)? else { continue };
                 if mutant::is(Mutant::RedriveDrops) && offset.0 % 5 == 2 {
-                    update.discard(next)?;
+                    update.discard(next, "")?;
                     continue;
                 }
                 let target = group.target.clone();

@@ -6,10 +6,13 @@ use kontiki_storage::id::{Offset, PartitionId};
 
 use super::{QueueUpdate, divert, limits};
 use crate::delivery::{DeliveryRow, DeliveryState};
+use crate::level::FeatureLevel;
 use crate::machine::Machine;
 use crate::mutant::{self, Mutant};
 use crate::rejection::Rejection;
 use crate::search::Detached;
+use crate::tracking::StepKind;
+use crate::tracking::page::NewStep;
 use crate::{
     Action, CLASS_BYTES_MAX, ERROR_BYTES_MAX, FailureKind, FailureReport, Reply, SettleOutcome,
     Settlement, Transfer, is_class,
@@ -150,7 +153,7 @@ fn settle(
     }
     if action == Action::Withdraw {
         if let Some(next) = divert::detach_unleased(update, offset)? {
-            update.discard(next)?;
+            update.discard(next, "withdrawn")?;
         }
         return Ok(SettleOutcome::Done);
     }
@@ -172,7 +175,7 @@ fn settle(
         }
         Action::Acknowledge | Action::Delete | Action::Withdraw => {
             let next = update.detach_delivery(offset)?;
-            acknowledge(update, &next)?;
+            acknowledge(update, &next, delivery.leased_ms())?;
         }
         Action::Release { delay_ms, failed } => {
             let failure = Failure { kind: FailureKind::Released, reason };
@@ -180,12 +183,7 @@ fn settle(
             release(update, offset, end, delay_ms)?;
         }
         Action::Return => return_undelivered(update, offset)?,
-        Action::Reject => {
-            let mut next = update.detach_delivery(offset)?;
-            update.record_failure(&mut next, Failure { kind: FailureKind::Rejected, reason })?;
-            update.queue.state.totals.failed += 1;
-            update.dispose(next, Transfer::Rejected)?;
-        }
+        Action::Reject => reject(update, offset, reason)?,
         Action::Extend { lease_ms } => {
             let until_ms = update.ctx.stamp.time_ms.saturating_add(lease_ms);
             update.queue.remove_delivery(offset);
@@ -199,6 +197,15 @@ fn settle(
         }
     }
     Ok(SettleOutcome::Done)
+}
+
+fn reject(update: &mut QueueUpdate<'_>, offset: Offset, reason: Option<&FailureReport>) -> Result<(), Error> {
+    let mut next = update.detach_delivery(offset)?;
+    let failure = Failure { kind: FailureKind::Rejected, reason };
+    update.track_end(&mut next, DeliveryEnd::Failed(failure));
+    update.record_failure(&mut next, failure)?;
+    update.queue.state.totals.failed += 1;
+    update.dispose(next, Transfer::Rejected)
 }
 
 fn return_undelivered(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<(), Error> {
@@ -223,7 +230,7 @@ fn release(
 ) -> Result<(), Error> {
     let mut next = update.detach_delivery(offset)?;
     if mutant::is(Mutant::RequeueDrops) && offset.0 % 5 == 2 {
-        return update.discard(next);
+        return update.discard(next, "");
     }
     if mutant::is(Mutant::RequeueLooksNew) {
         next.message.acquired = 0;
@@ -231,9 +238,16 @@ fn release(
     update.requeue_or_dispose(next, end, delay_ms)
 }
 
-/// Counts a message as acknowledged and removes its remaining state.
-fn acknowledge(update: &mut QueueUpdate<'_>, next: &Detached) -> Result<(), Error> {
-    update.settle(next)?;
+/// Counts a message as acknowledged and removes its remaining state. `leased_ms` is the start of
+/// its lease, if it has one.
+fn acknowledge(update: &mut QueueUpdate<'_>, next: &Detached, leased_ms: Option<i64>) -> Result<(), Error> {
+    update.settle(next, &NewStep::of(StepKind::Acknowledged))?;
+    if let Some(leased_ms) = leased_ms.filter(|_| update.ctx.level >= FeatureLevel::TRACKING) {
+        let elapsed_ms = u64::try_from(update.ctx.stamp.time_ms.saturating_sub(leased_ms));
+        let totals = &mut update.queue.state.totals;
+        totals.processing_ms = totals.processing_ms.saturating_add(elapsed_ms.unwrap_or(0));
+        totals.timed += 1;
+    }
     if !mutant::is(Mutant::Miscount) || next.offset.0 % 5 != 2 {
         update.queue.state.totals.acknowledged += 1;
     }
@@ -242,8 +256,9 @@ fn acknowledge(update: &mut QueueUpdate<'_>, next: &Detached) -> Result<(), Erro
 
 /// Acknowledges a message regardless of its lease. Succeeds if the message was already removed.
 fn delete(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<SettleOutcome, Error> {
-    let leased =
-        update.queue.deliveries.get(&offset).is_some_and(|delivery| match delivery.state {
+    let delivery = update.queue.deliveries.get(&offset);
+    let leased_ms = delivery.and_then(DeliveryRow::leased_ms);
+    let leased = delivery.is_some_and(|delivery| match delivery.state {
             DeliveryState::Leased { .. } => true,
             DeliveryState::Returned { .. } => false,
         });
@@ -253,7 +268,7 @@ fn delete(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<SettleOutcome,
         divert::detach_unleased(update, offset)?
     };
     if let Some(next) = next {
-        acknowledge(update, &next)?;
+        acknowledge(update, &next, leased_ms)?;
     }
     Ok(SettleOutcome::Done)
 }

@@ -1,6 +1,8 @@
 //! Sends messages that a full queue has rejected to its dead-letter queue. The full queue never
 //! delivers them.
 
+use std::collections::BTreeMap;
+
 use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::id::Offset;
 
@@ -31,6 +33,7 @@ pub(super) fn apply(
     let messages = u64::from(header.record_count);
     update.queue.state.unsettled += messages;
     update.queue.state.totals.enqueued += messages;
+    update.track_stored(enqueue, base, &BTreeMap::new());
     for offset in (base.0..base.0 + messages).map(Offset) {
         let next = Detached { offset, message: Message::plain(), base: Some(base) };
         let size = update.size(&next)?;

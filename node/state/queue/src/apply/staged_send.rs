@@ -122,6 +122,7 @@ fn store(
         append::perform(machine.partitions, context.reborrow(), &append_of(enqueue), new);
     let mut update =
         QueueUpdate { appended: true, ..QueueUpdate::of(machine, context, enqueue.queue)? };
+    update.track_stored(enqueue, appended.base_offset, &duplicates);
     admit(&mut update, incoming_messages(enqueue, &duplicates), appended.base_offset)?;
     update.finish();
     Ok(Some(enqueued_reply(appended.base_offset, appended.append_time_ms, &duplicates)))

@@ -7,7 +7,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, queue as keys};
 
 use super::settle::{DeliveryEnd, Failure};
-use super::{QueueUpdate, deduplication, expiry, legacy_retention, limits, overflow, transferred};
+use super::{QueueUpdate, deduplication, expiry, legacy_retention, limits, overflow, track, transferred};
 use crate::delivery::{DeliveryRow, DeliveryState};
 use crate::fifo;
 use crate::machine::Machine;
@@ -51,9 +51,10 @@ pub(super) fn apply(
     };
     let more_abandoned = transferred::drop_orphans(&mut update, &mut left)?;
     deduplication::remove_expired(&mut update, &mut left)?;
+    track::remove_expired(&mut update, &mut left)?;
     let due = match next_due(&mut update)? {
         _ if more_abandoned => Some(update.ctx.stamp.time_ms),
-        due => due.into_iter().chain(trim_ms).min(),
+        due => due.into_iter().chain(trim_ms).chain(track::next_due(&update)).min(),
     };
     update.queue.state.due_ms = due;
     let more = due.is_some_and(|due| due <= update.ctx.stamp.time_ms);

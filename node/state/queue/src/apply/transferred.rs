@@ -9,6 +9,7 @@ use super::{LIST_MAX, QueueUpdate, park};
 use crate::machine::Machine;
 use crate::message::OutboxRow;
 use crate::search::{self, Detached};
+use crate::tracking::page::NewStep;
 use crate::{DropReason, ParkedRange, Reply, Transfer};
 
 pub(super) fn apply(
@@ -104,5 +105,6 @@ pub(super) fn finish_transfer(
         None => update.queue.state.totals.moved += 1,
         Some(DropReason::Unroutable) => update.queue.state.totals.dropped += 1,
     }
-    update.settle_moved(&Detached { offset, message: row.message, base: None })
+    let step = dropped.map(|DropReason::Unroutable| NewStep::dropped("unroutable"));
+    update.settle_moved(&Detached { offset, message: row.message, base: None }, step.as_ref())
 }

@@ -15,21 +15,26 @@ use crate::message::{Location, MessageRow, OutboxRow};
 use crate::mutant::{self, Mutant};
 use crate::search::{self, Detached};
 use crate::settings::UNLIMITED;
+use crate::tracking::page::NewStep;
 use crate::{AttemptCounter, Retry, Transfer, batches};
 use crate::{fair, fifo};
+
+/// The reason in the history of a message that exceeded the queue's retention.
+const RETENTION: &str = "retention";
 
 impl QueueUpdate<'_> {
     /// Removes a message for good, for example after an acknowledgment, and subtracts its size from
     /// the queue's byte count.
-    pub(super) fn settle(&mut self, next: &Detached) -> Result<(), Error> {
+    pub(super) fn settle(&mut self, next: &Detached, step: &NewStep<'_>) -> Result<(), Error> {
         self.release_bytes(next)?;
-        self.settle_moved(next)
+        self.settle_moved(next, Some(step))
     }
 
     /// Removes a message for good, but leaves the queue's byte count unchanged. Used when its size
     /// was subtracted earlier, as for a message moved to another queue.
-    pub(super) fn settle_moved(&mut self, next: &Detached) -> Result<(), Error> {
+    pub(super) fn settle_moved(&mut self, next: &Detached, step: Option<&NewStep<'_>>) -> Result<(), Error> {
         let offset = next.offset;
+        self.track_removal(offset, step);
         if next.message.history {
             self.ctx.delete(keys::history(self.ctx.space, self.ctx.id, offset));
         }
@@ -50,16 +55,17 @@ impl QueueUpdate<'_> {
             || self.settings.has_dead_letter() && !(exhausted && mutant::is(Mutant::DropExhausted));
         if moves {
             self.release_bytes(&next)?;
+            self.track_move(next.offset, &transfer);
             self.push_to_outbox(next, transfer);
             self.unblock(next.message.group)
         } else {
-            self.discard(next)
+            self.discard(next, transfer.reason())
         }
     }
 
     /// Drops a message that was already removed from the queue's indexes.
-    pub(super) fn discard(&mut self, next: Detached) -> Result<(), Error> {
-        self.settle(&next)?;
+    pub(super) fn discard(&mut self, next: Detached, reason: &str) -> Result<(), Error> {
+        self.settle(&next, &NewStep::dropped(reason))?;
         self.queue.state.totals.dropped += 1;
         self.unblock(next.message.group)
     }
@@ -86,7 +92,7 @@ impl QueueUpdate<'_> {
             let now_ms = self.ctx.stamp.time_ms;
             if retention_end_ms <= now_ms && own_ms.is_none_or(|own_ms| retention_end_ms <= own_ms)
             {
-                return self.discard(next);
+                return self.discard(next, RETENTION);
             }
         }
         self.dispose(next, Transfer::Expired)
@@ -96,7 +102,7 @@ impl QueueUpdate<'_> {
     /// time to live.
     pub(super) fn expire_by(&mut self, next: Detached, cause: ExpiryCause) -> Result<(), Error> {
         match cause {
-            ExpiryCause::Retention => self.discard(next),
+            ExpiryCause::Retention => self.discard(next, RETENTION),
             ExpiryCause::TimeToLive => self.dispose(next, Transfer::Expired),
         }
     }
@@ -165,6 +171,7 @@ impl QueueUpdate<'_> {
         end: DeliveryEnd<'_>,
         delay_ms: Option<i64>,
     ) -> Result<(), Error> {
+        self.track_end(&mut next, end);
         let totals = &mut self.queue.state.totals;
         let failure = match end {
             DeliveryEnd::Failed(failure) => Some(failure),
@@ -179,7 +186,7 @@ impl QueueUpdate<'_> {
         if legacy && next.offset.0 < self.queue.state.retained_to
             || cause == Some(ExpiryCause::Retention)
         {
-            return self.discard(next);
+            return self.discard(next, RETENTION);
         }
         let mut backoff = self.settings.backoff;
         if let Some(failure) = failure {
@@ -212,7 +219,12 @@ impl QueueUpdate<'_> {
             backoff.delay_ms(next.message.failed, seed)
         };
         let delay_ms = delay_ms.unwrap_or_else(|| if failed { backoff() } else { 0 });
-        let due_ms = (delay_ms > 0).then(|| now_ms.saturating_add(delay_ms));
+        self.requeue(next, (delay_ms > 0).then(|| now_ms.saturating_add(delay_ms)));
+        Ok(())
+    }
+
+    /// Makes a message available for redelivery, at `due_ms` if that is set.
+    fn requeue(&mut self, next: Detached, due_ms: Option<i64>) {
         match due_ms {
             Some(due_ms) if !self.settings.fifo => {
                 let row = MessageRow { message: next.message, location: Location::Due { due_ms } };
@@ -223,11 +235,10 @@ impl QueueUpdate<'_> {
                 let state = DeliveryState::Returned { due_ms };
                 self.queue.state.returned += 1;
                 let message = next.message;
-                let row = DeliveryRow { message, base, state, attempt: None, is_pinned: false };
+                let row = DeliveryRow { message, base, state, attempt: None, is_pinned: false, redelivered_ms: None };
                 self.queue.add_delivery(&mut self.ctx, next.offset, row);
             }
         }
-        Ok(())
     }
 
     /// Whether the delivery that just ended was the last attempt that `attempts_max` allows for
