@@ -250,7 +250,7 @@ impl Command {
 
 /// Whether an optional list is empty. Takes `&&Vec` because that is what the CBOR derive macro
 /// passes.
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "the derive passes a reference to it")]
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "the derive passes a reference to it")]
 fn are_none<T>(list: &&Vec<T>) -> bool {
     list.is_empty()
 }

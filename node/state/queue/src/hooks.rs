@@ -82,7 +82,8 @@ impl QueueHooks for Queues {
                 batch.delete_range(Family::State, range);
             }
         } else if state.tracking.is_used() {
-            keys::tracking_rows_of(space, id).try_for_each(|range| self.clear(view, batch, range))?;
+            keys::tracking_rows_of(space, id)
+                .try_for_each(|range| self.clear(view, batch, range))?;
         }
         if end.0 > SCANNED_MESSAGES_MAX {
             for range in keys::rows_of(space, id) {

@@ -259,7 +259,9 @@ impl QueueState {
     /// Whether the queue has no messages, deduplication ids or expiring history, and therefore no
     /// timers.
     pub(super) fn is_idle(&self) -> bool {
-        self.unsettled == 0 && self.deduplication_ids == 0 && self.tracking.oldest_removal_ms.is_none()
+        self.unsettled == 0
+            && self.deduplication_ids == 0
+            && self.tracking.oldest_removal_ms.is_none()
     }
 
     /// Returns the number of messages in each state.

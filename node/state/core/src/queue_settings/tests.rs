@@ -162,7 +162,8 @@ fn ready_limit_scope_requires_its_feature_level_and_allows_zero_bytes() {
 #[test]
 fn track_ms_has_bounds_and_a_feature_level() {
     let of = |track_ms| QueueSettings { track_ms, ..QueueSettings::default() };
-    let valid = [-1, 0, 999, 1_000, 2_592_000_000, 2_592_000_001].map(|ms| of(ms).validate().is_ok());
+    let valid =
+        [-1, 0, 999, 1_000, 2_592_000_000, 2_592_000_001].map(|ms| of(ms).validate().is_ok());
     assert_eq!(valid, [false, true, false, true, true, false]);
     let created = |level| crate::name::validate_new("q", Some(&of(1_000)), FeatureLevel(level));
     assert!(created(7).is_err() && created(8).is_ok());

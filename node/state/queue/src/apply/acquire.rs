@@ -181,7 +181,8 @@ fn lease(
     }
     let is_timed = message.acquired > 1 && update.ctx.level >= FeatureLevel::TRACKING;
     let (base, redelivered_ms) = (current.base, is_timed.then_some(now_ms));
-    let delivery = |state| DeliveryRow { message, base, state, attempt, is_pinned: false, redelivered_ms };
+    let delivery =
+        |state| DeliveryRow { message, base, state, attempt, is_pinned: false, redelivered_ms };
     grant(update, next.offset, lease, request.lease_ms, delivery)
 }
 

@@ -168,7 +168,17 @@ impl<'a> QueueUpdate<'a> {
         let batches = partition.batches;
         let (settle_counts, loaded, appended) = (None, BTreeMap::new(), false);
         let pages = BTreeMap::new();
-        Ok(Self { queue, partition, settings, ctx, settle_counts, loaded, appended, batches, pages })
+        Ok(Self {
+            queue,
+            partition,
+            settings,
+            ctx,
+            settle_counts,
+            loaded,
+            appended,
+            batches,
+            pages,
+        })
     }
 
     /// Defers storage updates for settled (for example acknowledged) messages until

@@ -199,7 +199,11 @@ fn settle(
     Ok(SettleOutcome::Done)
 }
 
-fn reject(update: &mut QueueUpdate<'_>, offset: Offset, reason: Option<&FailureReport>) -> Result<(), Error> {
+fn reject(
+    update: &mut QueueUpdate<'_>,
+    offset: Offset,
+    reason: Option<&FailureReport>,
+) -> Result<(), Error> {
     let mut next = update.detach_delivery(offset)?;
     let failure = Failure { kind: FailureKind::Rejected, reason };
     update.track_end(&mut next, DeliveryEnd::Failed(failure));
@@ -240,7 +244,11 @@ fn release(
 
 /// Counts a message as acknowledged and removes its remaining state. `leased_ms` is the start of
 /// its lease, if it has one.
-fn acknowledge(update: &mut QueueUpdate<'_>, next: &Detached, leased_ms: Option<i64>) -> Result<(), Error> {
+fn acknowledge(
+    update: &mut QueueUpdate<'_>,
+    next: &Detached,
+    leased_ms: Option<i64>,
+) -> Result<(), Error> {
     update.settle(next, &NewStep::of(StepKind::Acknowledged))?;
     if let Some(leased_ms) = leased_ms.filter(|_| update.ctx.level >= FeatureLevel::TRACKING) {
         let elapsed_ms = u64::try_from(update.ctx.stamp.time_ms.saturating_sub(leased_ms));
@@ -259,9 +267,9 @@ fn delete(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<SettleOutcome,
     let delivery = update.queue.deliveries.get(&offset);
     let leased_ms = delivery.and_then(DeliveryRow::leased_ms);
     let leased = delivery.is_some_and(|delivery| match delivery.state {
-            DeliveryState::Leased { .. } => true,
-            DeliveryState::Returned { .. } => false,
-        });
+        DeliveryState::Leased { .. } => true,
+        DeliveryState::Returned { .. } => false,
+    });
     let next = if leased {
         Some(update.detach_delivery(offset)?)
     } else {

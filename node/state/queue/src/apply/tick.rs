@@ -7,7 +7,9 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, queue as keys};
 
 use super::settle::{DeliveryEnd, Failure};
-use super::{QueueUpdate, deduplication, expiry, legacy_retention, limits, overflow, track, transferred};
+use super::{
+    QueueUpdate, deduplication, expiry, legacy_retention, limits, overflow, track, transferred,
+};
 use crate::delivery::{DeliveryRow, DeliveryState};
 use crate::fifo;
 use crate::machine::Machine;

@@ -32,7 +32,11 @@ impl QueueUpdate<'_> {
 
     /// Removes a message for good, but leaves the queue's byte count unchanged. Used when its size
     /// was subtracted earlier, as for a message moved to another queue.
-    pub(super) fn settle_moved(&mut self, next: &Detached, step: Option<&NewStep<'_>>) -> Result<(), Error> {
+    pub(super) fn settle_moved(
+        &mut self,
+        next: &Detached,
+        step: Option<&NewStep<'_>>,
+    ) -> Result<(), Error> {
         let offset = next.offset;
         self.track_removal(offset, step);
         if next.message.history {
@@ -235,7 +239,14 @@ impl QueueUpdate<'_> {
                 let state = DeliveryState::Returned { due_ms };
                 self.queue.state.returned += 1;
                 let message = next.message;
-                let row = DeliveryRow { message, base, state, attempt: None, is_pinned: false, redelivered_ms: None };
+                let row = DeliveryRow {
+                    message,
+                    base,
+                    state,
+                    attempt: None,
+                    is_pinned: false,
+                    redelivered_ms: None,
+                };
                 self.queue.add_delivery(&mut self.ctx, next.offset, row);
             }
         }

@@ -65,6 +65,9 @@ mod tests {
 
     #[test]
     fn an_sqs_alias_is_that_of_the_uuid_text() {
-        assert_eq!(sqs_alias("cluster", b"7-1f"), alias_of(b"bba5725d-42b9-30c1-8cf1-cba92792a3d8"));
+        assert_eq!(
+            sqs_alias("cluster", b"7-1f"),
+            alias_of(b"bba5725d-42b9-30c1-8cf1-cba92792a3d8")
+        );
     }
 }

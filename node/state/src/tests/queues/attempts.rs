@@ -19,8 +19,10 @@ fn received() -> (Fixture, Vec<Grant>) {
     let mut fixture = Fixture::new(QueueSettings { fifo: true, ..QueueSettings::default() });
     fixture.reload = true;
     fixture.send(3);
-    let first =
-        apply_acquire(&mut fixture, Command::Acquire { queue: QUEUE, requests: vec![request(7)] });
+    let first = apply_acquire(
+        &mut fixture,
+        Command::Acquire { queue: QUEUE, requests: vec![request(7)], recipients: Vec::new() },
+    );
     assert_eq!(first.len(), 2);
     (fixture, first)
 }

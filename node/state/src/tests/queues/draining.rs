@@ -64,6 +64,7 @@ fn a_draining_queue_rejects_clients_and_transfers_each_message_once() {
                 attributes,
                 origin,
                 sizes: Vec::new(),
+                aliases: None,
             })
             .unwrap();
     }

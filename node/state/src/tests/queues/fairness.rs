@@ -215,8 +215,10 @@ fn peers_get_equal_shares_of_the_available_messages() {
     let mut fixture = Fixture::new(QueueSettings::default());
     fixture.send(7);
     let wanted = [2, 1, 0].map(|peers| super::Acquire { max: 100, peers, ..Default::default() });
-    let reply =
-        fixture.apply(super::Command::Acquire { queue: QUEUE, requests: wanted.into() }, &[]);
+    let reply = fixture.apply(
+        super::Command::Acquire { queue: QUEUE, requests: wanted.into(), recipients: Vec::new() },
+        &[],
+    );
     let Ok(super::Reply::Acquired(granted)) = reply else { panic!("{reply:?}") };
     assert_eq!(granted.iter().map(Vec::len).collect::<Vec<_>>(), [3, 2, 2]);
 }

@@ -76,6 +76,7 @@ fn commands() -> Vec<(&'static str, Command)> {
         attributes: vec![Attributes { number: 1, ..relative }],
         origin: None,
         sizes: Vec::new(),
+        aliases: None,
     };
     let shared = Some(Origin { queue, first_sequence: 4, shared: Some(Shared::Yes), gapped: None });
     let dropped = Some(DropReason::Unroutable);
@@ -97,9 +98,10 @@ fn commands() -> Vec<(&'static str, Command)> {
                 attributes,
                 origin,
                 sizes: Vec::new(),
+                aliases: None,
             }),
         ),
-        ("acquire", Command::Acquire { queue, requests: wanted }),
+        ("acquire", Command::Acquire { queue, requests: wanted, recipients: Vec::new() }),
         ("settle", Command::Settle { queue, settlements, reasons: Vec::new() }),
         ("tick", Command::Tick { queue, limit: 10 }),
         ("purge", Command::Purge { queue, before: Offset(9), limit: 10 }),

@@ -19,7 +19,15 @@ impl Fixture {
     ) -> Result<EnqueueReply, Rejection> {
         let header = header(u32::try_from(sizes.len()).unwrap(), self.now());
         let sizes = sizes.to_vec();
-        self.enqueue(Enqueue { queue: QUEUE, payload: 0, header, attributes, origin: None, sizes })
+        self.enqueue(Enqueue {
+            queue: QUEUE,
+            payload: 0,
+            header,
+            attributes,
+            origin: None,
+            sizes,
+            aliases: None,
+        })
     }
 
     pub(super) fn set_demand(&mut self, messages: u64) {
@@ -193,7 +201,15 @@ fn an_upgrade_drops_nothing_and_counts_earlier_messages_by_average_size() {
 fn sizes_are_given_for_all_messages_or_for_none() {
     let mut fixture = Fixture::new(QueueSettings::default());
     let (header, attributes, sizes) = (header(2, fixture.now()), Vec::new(), vec![1]);
-    let enqueue = Enqueue { queue: QUEUE, payload: 0, header, attributes, origin: None, sizes };
+    let enqueue = Enqueue {
+        queue: QUEUE,
+        payload: 0,
+        header,
+        attributes,
+        origin: None,
+        sizes,
+        aliases: None,
+    };
     let payload = PayloadRef::Inline(vec![b'x'; 100].into());
     let error_text = fixture.apply(Command::Enqueue(enqueue), &[payload]).unwrap_err().to_string();
     assert!(error_text.contains("the number of sizes"), "{error_text}");

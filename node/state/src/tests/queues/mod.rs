@@ -23,6 +23,7 @@ mod retention;
 mod rules;
 mod settings_changes;
 mod staging;
+mod tracking;
 mod transfers;
 mod zero_ttl;
 
@@ -151,7 +152,9 @@ impl Fixture {
             .iter()
             .map(|max| Acquire { max: *max, lease_ms: 0, ..Acquire::default() })
             .collect();
-        let reply = self.apply(Command::Acquire { queue: QUEUE, requests: wanted }, &[]).unwrap();
+        let reply = self
+            .apply(Command::Acquire { queue: QUEUE, requests: wanted, recipients: Vec::new() }, &[])
+            .unwrap();
         let Reply::Acquired(granted) = reply else { panic!("{reply:?}") };
         granted
     }
@@ -228,7 +231,15 @@ fn reason(class: &str, error: &str) -> FailureReport {
 
 /// Returns a command that enqueues one batch to `QUEUE`.
 fn batch_of(header: BatchHeader, attributes: Vec<Attributes>) -> Enqueue {
-    Enqueue { queue: QUEUE, payload: 0, header, attributes, origin: None, sizes: Vec::new() }
+    Enqueue {
+        queue: QUEUE,
+        payload: 0,
+        header,
+        attributes,
+        origin: None,
+        sizes: Vec::new(),
+        aliases: None,
+    }
 }
 
 fn header(count: u32, now_ms: i64) -> BatchHeader {

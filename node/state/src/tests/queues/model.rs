@@ -8,7 +8,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use proptest::prelude::*;
 
 use super::reason;
-use super::{Fixture, QUEUE, batch_of};
+use super::{Fixture, QUEUE, batch_of, tracking};
 use crate::Rejection;
 use crate::catalog::FeatureLevel;
 use crate::queue::read::{self, MessageState};
@@ -35,6 +35,8 @@ enum Step {
     Park { count: u64, both: bool },
 }
 
+/// Longer than any run, so that no history expires before it is checked.
+const TRACK_MS: i64 = 2_000_000_000;
 /// Target queues that accept no messages.
 const FULL: [PartitionId; 2] = [PartitionId(8), PartitionId(9)];
 
@@ -218,6 +220,10 @@ fn run(settings: &QueueSettings, steps: &[Step], sized: bool, reload: bool) -> (
         assert!(fits, "the length exceeds length_max: {state:?}");
     }
     drain(&mut fixture, &mut model);
+    if settings.track_ms > 0 {
+        let offsets = model.sent.keys().copied();
+        tracking::check_drained(&mut fixture, offsets, &model.counted, settings.track_ms);
+    }
     (model.grants, fixture.shard.hash())
 }
 
@@ -529,7 +535,10 @@ proptest! {
         settings in settings(),
         steps in prop::collection::vec(step(), 1..60),
         sized in any::<bool>(),
+        tracked in any::<bool>(),
     ) {
+        let track_ms = if sized && tracked { TRACK_MS } else { 0 };
+        let settings = QueueSettings { track_ms, ..settings };
         let late = run(&settings, &steps, sized, false);
         let reload = run(&settings, &steps, sized, true);
         prop_assert_eq!(late, reload, "the outcome differs when reloading after each command");
@@ -540,7 +549,9 @@ proptest! {
         settings in settings(),
         steps in prop::collection::vec(step(), 1..30),
         limit in 1..4_u32,
+        tracked in any::<bool>(),
     ) {
+        let settings = QueueSettings { track_ms: if tracked { TRACK_MS } else { 0 }, ..settings };
         let mut fixture = Fixture::new(settings.clone());
         let mut model = Model { settings, ..Model::default() };
         for step in &steps {
@@ -552,5 +563,6 @@ proptest! {
             fixture.shard.reload();
         }
         prop_assert_eq!(fixture.batches(), 0);
+        prop_assert_eq!(fixture.tracking_rows(), 0);
     }
 }

@@ -72,8 +72,16 @@ impl Fixture {
         let shared = Some(Shared::Yes);
         let origin = Some(Origin { queue: QUEUE, first_sequence: number, shared, gapped });
         let (header, attributes) = (header(1, self.now()), Vec::new());
-        self.enqueue(Enqueue { queue, payload: 0, header, attributes, origin, sizes: Vec::new() })
-            .unwrap();
+        self.enqueue(Enqueue {
+            queue,
+            payload: 0,
+            header,
+            attributes,
+            origin,
+            sizes: Vec::new(),
+            aliases: None,
+        })
+        .unwrap();
         self.shard.machine.queues().unwrap().get(queue).unwrap().unsettled
     }
 }

@@ -184,7 +184,8 @@ fn a_retried_receive_leaves_out_pinned_messages() {
     let mut fixture = Fixture::new(with_dead_letter());
     fixture.send(2);
     let request = Acquire { max: 2, attempt: Some(9), ..Acquire::default() };
-    let acquire = Command::Acquire { queue: QUEUE, requests: vec![request] };
+    let acquire =
+        Command::Acquire { queue: QUEUE, requests: vec![request], recipients: Vec::new() };
     let Ok(Reply::Acquired(granted)) = fixture.apply(acquire, &[]) else { panic!("no leases") };
     fixture.pin(&stage_of(&granted[0][..1], Action::Acknowledge)).unwrap();
     let retried = fixture.apply(Command::Reacquire { queue: QUEUE, request }, &[]);
@@ -259,4 +260,18 @@ fn the_encoding_of_pins_and_reservations_is_frozen() {
         writeln!(text, "{} {}", hex(key), hex(value)).unwrap();
     }
     compare("pins and reservations", &text, include_str!("frozen/transactions_8.txt"));
+}
+
+#[test]
+fn only_a_committed_settlement_is_tracked() {
+    use crate::queue::tracking::StepKind::{Acknowledged, Delivered};
+
+    let settings = QueueSettings { track_ms: 60_000, ..with_dead_letter() };
+    let (mut fixture, _, stage) = pinned(settings, Action::Acknowledge);
+    let last = |fixture: &mut Fixture| fixture.track(0).unwrap().steps.pop().unwrap().kind;
+    fixture.abort_settle(&stage);
+    fixture.pin(&stage).unwrap();
+    assert_eq!(last(&mut fixture), Delivered);
+    fixture.commit_settle(&stage);
+    assert_eq!(last(&mut fixture), Acknowledged);
 }

@@ -163,7 +163,10 @@ impl Run {
             7..13 => {
                 let max = u32::try_from(1 + self.rng.below(3)).unwrap();
                 let requests = vec![Acquire { max, lease_ms: 0, ..Acquire::default() }; 2];
-                self.apply(Command::Acquire { queue: QUEUE, requests }, &[]);
+                self.apply(
+                    Command::Acquire { queue: QUEUE, requests, recipients: Vec::new() },
+                    &[],
+                );
             }
             13..19 => self.settle(),
             19..22 => {

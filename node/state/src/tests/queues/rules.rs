@@ -223,6 +223,7 @@ fn a_message_is_dead_lettered_once_after_its_last_attempt() {
         attributes: Vec::new(),
         origin: Some(Origin { queue: QUEUE, first_sequence, shared: None, gapped: None }),
         sizes: Vec::new(),
+        aliases: None,
     };
     fixture.enqueue(transfer(0, 1)).unwrap();
     assert_eq!(fixture.state().counts().moving, 1, "a local transfer takes one command");
@@ -258,6 +259,7 @@ fn a_message_with_several_targets_is_removed_when_all_have_it() {
             gapped: None,
         }),
         sizes: Vec::new(),
+        aliases: None,
     };
     // Move the first two messages to both target queues, twice. Each target must store them only
     // once.

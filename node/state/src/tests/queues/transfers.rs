@@ -27,6 +27,7 @@ fn offer(fixture: &mut Fixture, bytes: u32, origin: Option<Origin>) -> Result<Re
         attributes: Vec::new(),
         origin,
         sizes: Vec::new(),
+        aliases: None,
     };
     fixture.apply(Command::Enqueue(enqueue), &[payload])
 }
@@ -66,6 +67,7 @@ fn an_unroutable_message_returns_once_even_if_its_source_is_full() {
         attributes: vec![Attributes { expires_at_ms: Some(5_000), ..Attributes::default() }],
         origin: origin(first_sequence),
         sizes: Vec::new(),
+        aliases: None,
     };
     for first in [0, 0, 1] {
         fixture.enqueue(to_source(first)).unwrap();

@@ -27,7 +27,8 @@ fn a_waiting_consumer_receives_the_message_once() {
 fn a_polling_consumer_does_not_receive_the_message() {
     for mut fixture in fixtures() {
         let requests = vec![Acquire { max: 1, polls: true, ..Acquire::default() }];
-        let reply = fixture.apply(Command::Acquire { queue: QUEUE, requests }, &[]);
+        let reply =
+            fixture.apply(Command::Acquire { queue: QUEUE, requests, recipients: Vec::new() }, &[]);
         assert_eq!(reply, Ok(Reply::Acquired(vec![Vec::new()])));
         assert_eq!(fixture.state().totals.dropped, 1);
     }

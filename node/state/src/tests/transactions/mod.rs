@@ -151,7 +151,9 @@ impl Fixture {
     fn lease(&mut self) -> Write {
         self.enqueue(INPUT).unwrap();
         let requests = vec![Acquire { max: 1, lease_ms: 5_000, ..Acquire::default() }];
-        let reply = self.shard.apply(queue::Command::Acquire { queue: INPUT, requests }, &[]);
+        let reply = self
+            .shard
+            .apply(queue::Command::Acquire { queue: INPUT, requests, recipients: Vec::new() }, &[]);
         let Ok(shard::Reply::Queue(queue::Reply::Acquired(grants))) = reply else { panic!() };
         let queue::Grant { offset, lease, .. } = grants[0][0];
         let settlements = vec![Settlement { offset, lease, action: Action::Acknowledge }];
@@ -313,7 +315,15 @@ fn header(bytes: u32) -> BatchHeader {
 
 fn enqueue(queue: PartitionId, bytes: u32) -> Enqueue {
     let header = header(bytes);
-    Enqueue { queue, payload: 0, header, attributes: Vec::new(), origin: None, sizes: Vec::new() }
+    Enqueue {
+        queue,
+        payload: 0,
+        header,
+        attributes: Vec::new(),
+        origin: None,
+        sizes: Vec::new(),
+        aliases: None,
+    }
 }
 
 fn produce(partition: PartitionId, bytes: u32) -> Write {
