@@ -210,7 +210,8 @@ mod tests {
                 gapped: None,
             });
             let (queue, attributes, sizes) = (PartitionId(1), Vec::new(), Vec::new());
-            let enqueue = Enqueue { queue, payload: 0, header, attributes, origin, sizes };
+            let enqueue =
+                Enqueue { queue, payload: 0, header, attributes, origin, sizes, aliases: None };
             let command = shard::Command::from(queue::Command::Enqueue(enqueue)).encode();
             check_source(&command, |id| id == PartitionId(3)).err().map(|error| error.kind)
         };

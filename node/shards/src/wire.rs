@@ -185,6 +185,9 @@ pub struct Receive {
     /// Whether the consumer requires exclusive access to the queue.
     #[n(10)]
     pub sole: Option<bool>,
+    /// Describes the client for the history of a tracked queue.
+    #[n(11)]
+    pub recipient: Option<String>,
 }
 
 /// A report on a queue's consumer; see [`Request::Consumer`].
@@ -285,6 +288,9 @@ pub struct QueueCounts {
     /// The queue's consumers. `None` if unknown, or if the responding node runs an earlier release.
     #[n(8)]
     pub consumers: Option<QueueConsumers>,
+    /// The totals `failed`, `processing_ms` and `timed`. `None` from an earlier release.
+    #[n(9)]
+    pub processing: Option<[u64; 3]>,
 }
 
 /// The state of a queue's consumers.

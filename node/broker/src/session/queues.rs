@@ -1,9 +1,10 @@
 //! Queues, their messages, requests and replies.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_access::{Kind, Right};
+use kontiki_access::{Kind, Principal, Right};
 use kontiki_queues::requests::{Reply, ReplyMessage, Request};
 use kontiki_queues::{
     Create, Description, List, Message, PeekPage, QueueInfo, QueueListing, QueueSettings, Receive,
@@ -200,6 +201,11 @@ impl Session {
             // In AMQP, deliveries are spread evenly over consumers. A receive without a consumer id
             // is a `basic.get`, which does not register a consumer.
             (receive.unregistered, receive.evenly) = (receive.consumer.is_empty(), true);
+        }
+        receive.recipient.protocol = Some(self.caller.protocol.name());
+        receive.recipient.address = self.caller.client.from();
+        if let Principal::User(name) = self.caller.client.principal() {
+            receive.recipient.user = Some(Arc::clone(name));
         }
         let result = self.receive_while_permitted(receive).await;
         call.finish(result)

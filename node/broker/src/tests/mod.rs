@@ -6,6 +6,7 @@
 
 mod abandoned;
 mod activity;
+mod aliases;
 mod audit;
 mod background;
 mod backups;

@@ -61,7 +61,8 @@ impl Gateway {
     }
 
     /// Returns the SQS `MessageId` of a stored message. Applications deduplicate by it, so it is
-    /// unique across clusters and stays the same after a restore from a backup.
+    /// unique across clusters and stays the same after a restore from a backup. A tracked queue
+    /// derives the same id, in `tracking::sqs_alias`.
     pub(crate) fn message_id(&self, native: &[u8]) -> Uuid {
         // The cluster ID is always known here, because messages exist only after bootstrap.
         let cluster = self.cluster.get_or_init(|| self.catalog.origin_id().unwrap_or_default());

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kontiki_records::Header;
 use kontiki_shards::batch::Record;
 use kontiki_state::queue::read::OutboxRow;
-use kontiki_state::queue::{FailedAttempt, FailureHistory, FailureKind, RedriveSpec, Transfer};
+use kontiki_state::queue::{FailedAttempt, FailureHistory, FailureKind, RedriveSpec};
 
 use crate::address::caller_deadline;
 use crate::deaths;
@@ -87,13 +87,13 @@ pub fn envelope(
         headers.retain(|header| LATEST.iter().all(|name| header.name != name.as_bytes()));
         let latest = [
             source.to_owned(),
-            reason(&outgoing.transfer).to_owned(),
+            outgoing.transfer.reason().to_owned(),
             since,
             outgoing.message.acquired.to_string(),
             outgoing.message.failed.to_string(),
         ];
         headers.extend(LATEST.into_iter().zip(latest).map(|(name, text)| Header::new(name, text)));
-        deaths::add(headers, source, reason(&outgoing.transfer), outgoing.since_ms, direct);
+        deaths::add(headers, source, outgoing.transfer.reason(), outgoing.since_ms, direct);
         if let Some(FailureHistory { attempts, error }) = history {
             headers.push(Header::new(ATTEMPTS, json(attempts)));
             if !error.is_empty() {
@@ -122,16 +122,6 @@ fn edit(edits: &RedriveSpec, headers: &mut Vec<Header>) {
     headers.extend(own);
 }
 
-fn reason(transfer: &Transfer) -> &'static str {
-    match transfer {
-        Transfer::Rejected => "rejected",
-        Transfer::Expired => "expired",
-        Transfer::MaxLength => "maxlen",
-        Transfer::AttemptsExhausted => "delivery_limit",
-        Transfer::Diverted { .. } | Transfer::Redriven { .. } => "moved",
-    }
-}
-
 /// Formats attempts as `[{"at_ms":1700000000000,"how":"released","class":"timeout"}]`.
 fn json(attempts: &[FailedAttempt]) -> String {
     let mut text = String::from("[");
@@ -154,7 +144,7 @@ fn json(attempts: &[FailedAttempt]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_state::queue::Message;
+    use kontiki_state::queue::{Message, Transfer};
     use kontiki_storage::id::{Offset, PartitionId};
 
     use super::*;
@@ -170,6 +160,7 @@ mod tests {
             history: true,
             first_acquired_ms: None,
             immediate: false,
+            steps: 0,
         };
         OutboxRow { offset: Offset(7), transfer, message, since_ms: 9_000 }
     }

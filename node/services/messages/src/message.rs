@@ -48,6 +48,17 @@ pub struct NewMessage {
     /// The scope of the deduplication id: ids are compared only within one namespace. Each SNS
     /// topic has its own.
     pub deduplication_namespace: Option<[u8; 16]>,
+    /// The id that the sender is given instead of the queue's. Only a tracked queue records it.
+    pub gateway_id: Option<GatewayId>,
+}
+
+/// An id that a gateway returns for a message, and that is not among its headers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GatewayId {
+    /// An SQS `MessageId`, which is derived from the message's id in its queue.
+    Sqs,
+    /// An SNS `MessageId`: a UUID.
+    Sns([u8; 16]),
 }
 
 /// The result of sending one message.

@@ -51,6 +51,12 @@ pub struct Totals {
     pub purged: u64,
     /// Messages discarded by deduplication.
     pub duplicates: u64,
+    /// Deliveries that failed: rejected, released as failed, or with an expired lease.
+    pub failed: u64,
+    /// Sum of the times from a message's last delivery to its acknowledgement.
+    pub processing_ms: u64,
+    /// Number of acknowledgements in `processing_ms`.
+    pub timed: u64,
 }
 
 /// The settings and current statistics of a queue.
@@ -204,6 +210,7 @@ impl Queues {
         let counts = self.queue_counts(name, at.partition, at.shard).await?;
         let [sent, delivered, acknowledged, leases_ended, dropped, moved, purged, duplicates] =
             counts.totals;
+        let [failed, processing_ms, timed] = counts.processing.unwrap_or_default();
         let known = counts.consumers;
         let number = known.as_ref().map_or(0, |known| known.breaker);
         let mut breaker = BreakerState::from_number(number);
@@ -235,6 +242,9 @@ impl Queues {
                 moved,
                 purged,
                 duplicates,
+                failed,
+                processing_ms,
+                timed,
             },
         })
     }

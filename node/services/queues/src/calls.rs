@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kontiki_shards::batch::Record;
 use kontiki_shards::{Claim, Error, Share};
+use kontiki_state::queue::tracking::Aliases;
 use kontiki_state::queue::{self, Attributes, FailureReport, Settlement};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -19,6 +20,7 @@ pub(crate) struct SendCall {
     pub(crate) records: Vec<Record>,
     /// Delivery attributes, ordered by record number.
     pub(crate) attributes: Vec<Attributes>,
+    pub(crate) aliases: Option<Box<Aliases>>,
     pub(crate) bytes: usize,
     pub(crate) deadline: Instant,
     pub(crate) responder: SendResponder,

@@ -19,12 +19,14 @@
 //! | `redrive`, `redrive_runner`, `redrive_step` | move messages at an operator's request |
 //! | [`exchanges`], [`requests`] | publish and bind; request/reply |
 //! | [`staging`] | the steps of sends and settlements, for transactions that propose them |
+//! | `aliases`, `recipient` | the ids and consumers that a tracked queue records |
 //! | `serve`, `background` | request handling and background tasks on the leader |
 //! | `gauges`, `metrics`, `traffic` | metrics |
 
 #![recursion_limit = "256"]
 
 mod admin;
+mod aliases;
 mod background;
 mod batcher;
 mod breaker;
@@ -48,6 +50,7 @@ mod prepared;
 mod presence;
 mod rates;
 mod receive;
+mod recipient;
 mod redrive;
 mod redrive_runner;
 mod redrive_step;
@@ -77,10 +80,11 @@ pub use self::deaths::{Death, deaths};
 pub use self::info::QueueInfo;
 pub use self::limits::{CONSUMER_BYTES_MAX, ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
 pub use self::list::{Counts, List, QueueListing};
-pub use self::message::{NewMessage, SendOutcome};
+pub use self::message::{GatewayId, NewMessage, SendOutcome};
 pub use self::peek::{DeliveryState, PeekPage};
 pub use self::receipt::{offset_of, sequence_of};
 pub use self::receive::{Message, Receive};
+pub use self::recipient::Recipient;
 pub use self::redrive::{Language, Progress, Redrive, RedriveHandle, Status, Task};
 pub use self::send::Send;
 pub use self::serve::QueueRequest;

@@ -21,6 +21,7 @@ use crate::lookup::queue_error;
 use crate::message::{GROUP, PRIORITY, SENT_AT, group_hash};
 use crate::presence;
 use crate::receipt::Ids;
+use crate::recipient::Recipient;
 use crate::state::Queues;
 
 /// A request for messages.
@@ -54,6 +55,8 @@ pub struct Receive {
     pub fail_at_limit: bool,
     /// Whether the consumer is exclusive. Sent with each receive, so that a new leader learns it.
     pub sole: bool,
+    /// The client, as the history of a tracked queue's messages shows it.
+    pub recipient: Recipient,
 }
 
 /// A message that was received.
@@ -110,6 +113,7 @@ impl Queues {
         presence::check(&consumer, &settings)?;
         let margin = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT.into());
         let deadline = Instant::now() + Duration::from_millis(wait_ms.into()) + margin;
+        let recipient = (settings.track_ms > 0).then(|| receive.recipient.describe(&consumer));
         let request = wire::Receive {
             queue: location.partition.0,
             max,
@@ -122,6 +126,7 @@ impl Queues {
             fair_share: receive.evenly.then_some(true),
             refuse_at_limit: receive.fail_at_limit.then_some(true),
             sole: receive.sole.then_some(true),
+            recipient,
         };
         // Look up what is needed to build message ids now: the queue may be deleted while the
         // receive waits.

@@ -12,6 +12,7 @@ use kontiki_shards::batch::Record;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Claim, Error, Kind, PartitionLocation, ProposeOptions, Retries, Share};
 use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::tracking::Aliases;
 use kontiki_state::queue::{
     Attributes, Command, Deduplication, Enqueue, EnqueueReply, LimitScope, Overflow, QueueSettings,
     Reply, Scope,
@@ -20,6 +21,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::aliases;
 use crate::batcher::BatchedCall;
 use crate::calls::SendCall;
 use crate::calls::SendResponder;
@@ -127,17 +129,17 @@ impl Queues {
         share: Arc<Share>,
     ) -> Result<SendCall, Error> {
         let bytes = messages.iter().map(bytes_of).sum();
-        let (records, attributes) = self.queue_records(settings, messages)?;
+        let (records, attributes, aliases) = self.queue_records(settings, messages)?;
         let claim = Claim::default();
-        Ok(SendCall { records, attributes, bytes, deadline, responder, claim, share })
+        Ok(SendCall { records, attributes, aliases, bytes, deadline, responder, claim, share })
     }
 
-    /// Validates messages, and converts them to records and delivery attributes.
+    /// Validates messages, and converts them to records, delivery attributes and aliases.
     pub(crate) fn queue_records(
         &self,
         settings: &QueueSettings,
         messages: Vec<NewMessage>,
-    ) -> Result<(Vec<Record>, Vec<Attributes>), Error> {
+    ) -> Result<QueueRecords, Error> {
         let (now_ms, skew_ms) = (self.node.time_ms(), self.node.raft.clock_skew_ms());
         let mut attributes: Vec<Attributes> = Vec::new();
         for (number, message) in (0..).zip(&messages) {
@@ -151,9 +153,13 @@ impl Queues {
         // Add a header with the send time only once all nodes know it, because older releases would
         // show it to consumers.
         let has_sent_at = skew_ms > 0 && self.node.supports(FeatureLevel::WALL_TIME);
-        let records =
+        let is_tracked = settings.track_ms > 0;
+        let ids: Vec<_> =
+            messages.iter().take_while(|_| is_tracked).map(|it| it.gateway_id).collect();
+        let records: Vec<_> =
             messages.into_iter().map(|one| record(one, now_ms, skew_ms, has_sent_at)).collect();
-        Ok((records, attributes))
+        let aliases = aliases::of_sent(&records, &ids, settings);
+        Ok((records, attributes, aliases))
     }
 
     /// Builds the command that adds records to a queue as one batch, and its payload.
@@ -162,13 +168,15 @@ impl Queues {
         location: PartitionLocation,
         records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
         attributes: Vec<Attributes>,
+        aliases: Option<Box<Aliases>>,
     ) -> Result<(Enqueue, Bytes), Error> {
         let settings = self.node.catalog.settings_of(location.topic);
         let (records, queue) = (records.into_iter(), location.partition);
         let (header, payload) =
             batch::build_for_topic(records.clone(), &self.node.options.produce, &settings)?;
         let sizes = self.sizes(queue, records);
-        Ok((Enqueue { queue, payload: 0, header, attributes, origin: None, sizes }, payload))
+        let (origin, aliases) = (None, self.complete_aliases(queue, aliases)?);
+        Ok((Enqueue { queue, payload: 0, header, attributes, origin, sizes, aliases }, payload))
     }
 
     /// Proposes a Raft command that adds messages to a queue as one batch: all are stored, or none.
@@ -177,9 +185,10 @@ impl Queues {
         location: PartitionLocation,
         records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
         attributes: Vec<Attributes>,
+        aliases: Option<Box<Aliases>>,
         deadline: Instant,
     ) -> Result<StoreFuture, Error> {
-        let (enqueue, payload) = self.enqueue_command(location, records, attributes)?;
+        let (enqueue, payload) = self.enqueue_command(location, records, attributes, aliases)?;
         let count = enqueue.header.record_count;
         let retries = self.send_retries(enqueue.queue, count, &enqueue.attributes, deadline);
         let options = ProposeOptions::applied_by(deadline).with_retries(retries);
@@ -248,6 +257,7 @@ impl Queues {
     }
 }
 
+type QueueRecords = (Vec<Record>, Vec<Attributes>, Option<Box<Aliases>>);
 type StoreFuture = BoxFuture<'static, Result<EnqueueReply, Error>>;
 type SpillFuture = BoxFuture<'static, Result<Reply, Error>>;
 
@@ -274,15 +284,16 @@ async fn store_all(queues: Arc<Queues>, location: PartitionLocation, all: Vec<Se
         parcel.respond(&queues, location, Err(&error), 0);
     }
     let Some(deadline) = all.iter().map(|parcel| parcel.deadline).max() else { return };
-    let mut attributes = Vec::new();
+    let (mut attributes, mut aliases) = (Vec::new(), None);
     let mut count: u32 = 0;
     for parcel in &all {
         let moved = |one: &Attributes| Attributes { number: count + one.number, ..*one };
         attributes.extend(parcel.attributes.iter().map(moved));
+        aliases::append(&mut aliases, parcel.aliases.as_deref(), count);
         count += parcel.count();
     }
     let records = all.iter().flat_map(|parcel| &parcel.records);
-    let stored = match queues.store(location, records, attributes, deadline) {
+    let stored = match queues.store(location, records, attributes, aliases, deadline) {
         Ok(stored) => stored.await,
         Err(error) => Err(error),
     };
@@ -311,8 +322,9 @@ async fn store_all(queues: Arc<Queues>, location: PartitionLocation, all: Vec<Se
 async fn store_each(queues: Arc<Queues>, location: PartitionLocation, all: Vec<SendCall>) {
     let started: Vec<_> = (all.into_iter())
         .map(|parcel| {
-            let attributes = parcel.attributes.clone();
-            let stored = queues.store(location, &parcel.records, attributes, parcel.deadline);
+            let (attributes, aliases) = (parcel.attributes.clone(), parcel.aliases.clone());
+            let stored =
+                queues.store(location, &parcel.records, attributes, aliases, parcel.deadline);
             (parcel, stored)
         })
         .collect();
@@ -380,14 +392,10 @@ impl SendCall {
 
     /// Proposes a command that dead-letters the messages of this send request.
     fn spill(&self, queues: &Queues, location: PartitionLocation) -> Result<SpillFuture, Error> {
-        let (node, queue) = (&queues.node, location.partition);
-        let settings = node.catalog.settings_of(location.topic);
-        let (header, payload) =
-            batch::build_for_topic(&self.records, &node.options.produce, &settings)?;
-        let (attributes, sizes) = (Vec::new(), Vec::new());
-        let spill =
-            Command::Spill(Enqueue { queue, payload: 0, header, attributes, origin: None, sizes });
-        Ok(Box::pin(node.call_queue(location.shard, spill, vec![payload], self.deadline)))
+        let (enqueue, payload) =
+            queues.enqueue_command(location, &self.records, Vec::new(), self.aliases.clone())?;
+        let spill = Command::Spill(Enqueue { sizes: Vec::new(), ..enqueue });
+        Ok(Box::pin(queues.node.call_queue(location.shard, spill, vec![payload], self.deadline)))
     }
 
     /// Responds to this send request. Several requests may share one stored batch; `first` is the

@@ -154,6 +154,7 @@ async fn lease(
         sole: receive.sole == Some(true),
         until,
         consumer: Arc::from(receive.consumer.unwrap_or_default()),
+        recipient: receive.recipient,
         priority: receive.priority.unwrap_or(0),
         responder,
     };
@@ -495,7 +496,7 @@ fn count(
     let oldest = rows::batches(view, space, queue, partition.first_base_offset, 1)?;
     let counts = state.counts();
     let Totals { enqueued, acquired, acknowledged, leases_ended, dropped, .. } = state.totals;
-    let Totals { moved, purged, duplicates, .. } = state.totals;
+    let Totals { moved, purged, duplicates, failed, processing_ms, timed, .. } = state.totals;
     Ok(Some(QueueCounts {
         available: counts.available,
         leased: counts.leased,
@@ -515,5 +516,6 @@ fn count(
             duplicates,
         ],
         consumers: None,
+        processing: Some([failed, processing_ms, timed]),
     }))
 }

@@ -77,8 +77,8 @@ impl Queues {
         settings: &QueueSettings,
         messages: Vec<NewMessage>,
     ) -> Result<(Enqueue, Bytes), Error> {
-        let (records, attributes) = self.queue_records(settings, messages)?;
-        self.enqueue_command(location, &records, attributes)
+        let (records, attributes, aliases) = self.queue_records(settings, messages)?;
+        self.enqueue_command(location, &records, attributes, aliases)
     }
 
     /// Encodes published messages as one batch for a stream.

@@ -24,6 +24,8 @@ pub(crate) struct ReceiveWaiter {
     pub(crate) until: Instant,
     /// The consumer id; empty: anonymous.
     pub(crate) consumer: Arc<str>,
+    /// Describes the client, if the queue is tracked.
+    pub(crate) recipient: Option<String>,
     pub(crate) priority: i32,
     pub(crate) responder: oneshot::Sender<Result<LeaseGuard, Error>>,
 }

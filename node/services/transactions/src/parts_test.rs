@@ -10,7 +10,15 @@ fn send(shard: u32, queue: u64, payload: Vec<u8>) -> PlannedWrite {
     let records = [Record { key: None, value: None, headers: Vec::new(), timestamp_ms: 1 }];
     let (header, _) = batch::build_for_transfer(records.iter()).unwrap();
     let (queue, attributes, sizes) = (PartitionId(queue), Vec::new(), Vec::new());
-    let write = Write::Send(Enqueue { queue, payload: 0, header, attributes, origin: None, sizes });
+    let write = Write::Send(Enqueue {
+        queue,
+        payload: 0,
+        header,
+        attributes,
+        origin: None,
+        sizes,
+        aliases: None,
+    });
     PlannedWrite { source: 0, shard: ShardId(shard), write, payload: Some(payload.into()) }
 }
 

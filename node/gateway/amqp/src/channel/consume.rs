@@ -82,7 +82,7 @@ impl Channel {
         let memory = self.reserve_consumer_memory(&consume)?;
         let (origin, source) = match queue.as_str() {
             REPLY_QUEUE => self.open_replies(&consume)?,
-            name => self.open_queue(name, &consume).await?,
+            name => self.open_queue(name, &tag, &consume).await?,
         };
         let Consume { no_ack, exclusive, nowait, arguments, .. } = consume;
         let indexed = Some(self.conn.registration.index(&queue));
@@ -138,6 +138,7 @@ impl Channel {
     async fn open_queue(
         &mut self,
         name: &str,
+        tag: &str,
         consume: &Consume,
     ) -> Result<(DeliveryOrigin, FeedSource), AmqpError> {
         let host = self.conn.host();
@@ -150,7 +151,7 @@ impl Channel {
             return Ok((origin, FeedSource::Stream(Box::new(reader))));
         }
         let priority = integer_argument(consume, "x-priority")?.unwrap_or(0);
-        match QueueConsumer::new(session, &queue.native, priority, consume.exclusive).await {
+        match QueueConsumer::new(session, &queue.native, tag, priority, consume.exclusive).await {
             Ok(mut queue_consumer) => {
                 let credit = self.consumers.limits.credit_of(&origin, 0);
                 let lease_ms = self.conn.options.lease_ms;

@@ -314,3 +314,14 @@ async fn quorum_queue_has_default_priorities_from_the_feature_level_on() {
         client.expect(&expected).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn declaring_a_queue_again_keeps_its_tracking() {
+    let node = TestNode::start().await;
+    let (session, mut client) = (node.session(), node.connect().await);
+    client.declare("tracked", &[]).await;
+    let set = [("track_ms".to_owned(), "60000".to_owned())];
+    session.alter_queue("tracked", set.into(), Vec::new(), false).await.unwrap();
+    client.declare("tracked", &[]).await;
+    assert_eq!(session.queue_info("tracked").unwrap().settings.track_ms, 60_000);
+}

@@ -232,6 +232,7 @@ pub(crate) fn message_from_wire(message: v1::OutgoingMessage) -> Result<NewMessa
         group,
         deduplication_id,
         deduplication_namespace: None,
+        gateway_id: None,
     })
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kontiki_broker::exchanges::{Publication, Publish};
-use kontiki_broker::queues::{Header, NewMessage};
+use kontiki_broker::queues::{GatewayId, Header, NewMessage};
 use uuid::Uuid;
 
 use super::topics::AuthorizedTopic;
@@ -136,6 +136,7 @@ fn parse_message(
             group,
             deduplication_id,
             deduplication_namespace: topic.deduplication_namespace(call),
+            gateway_id: Some(GatewayId::Sns(id.into_bytes())),
             ..NewMessage::default()
         },
         envelope_header: notification::envelope_header(

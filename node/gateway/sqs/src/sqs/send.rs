@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use kontiki_broker::Principal;
-use kontiki_broker::queues::{Deduplication, Header, NewMessage, Send, SendOutcome};
+use kontiki_broker::queues::{Deduplication, GatewayId, Header, NewMessage, Send, SendOutcome};
 use md5::{Digest as _, Md5};
 
 use super::{DELAY_S_MAX, MESSAGE_BYTES_MAX, attributes::message_bytes_max, sequence_number};
@@ -149,6 +149,7 @@ fn parse_message(queue: &AuthorizedQueue<'_>, input: Input<'_>) -> Result<Valida
             delay_ms,
             group,
             deduplication_id,
+            gateway_id: Some(GatewayId::Sqs),
             ..NewMessage::default()
         },
     })

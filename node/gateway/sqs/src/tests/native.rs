@@ -150,3 +150,19 @@ async fn a_batch_fills_a_limited_queue_and_fails_only_for_the_other_entries() {
     let failed = &response["Failed"][0];
     assert_eq!([&failed["Id"], &failed["Code"]], ["c", "RequestThrottled"]);
 }
+
+#[tokio::test]
+async fn a_tracked_queue_knows_the_message_id_and_survives_a_repeated_create() {
+    use kontiki_state::queue::tracking::{alias_of, sqs_alias};
+
+    let node = TestNode::start(Options::default()).await;
+    let (session, set) = (node.session(), [("track_ms".to_owned(), "60000".to_owned())]);
+    session.alter_queue("jobs", set.into(), Vec::new(), false).await.unwrap();
+    node.call("CreateQueue", json!({"QueueName": "jobs"})).await.json();
+    assert_eq!(session.queue_info("jobs").unwrap().settings.track_ms, 60_000);
+    let sent = node.call("SendMessage", json!({"MessageBody": "tea"})).await.json();
+    let receive = Receive { queue: "jobs".to_owned(), max: 1, ..Receive::default() };
+    let native = session.receive(receive).await.unwrap().remove(0).message_id;
+    let derived = sqs_alias(&session.origin_id().unwrap(), native.as_bytes());
+    assert_eq!(derived, alias_of(sent["MessageId"].as_str().unwrap().as_bytes()));
+}

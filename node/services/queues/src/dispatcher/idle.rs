@@ -52,7 +52,7 @@ impl Dispatcher {
         let mut prepared = None;
         if let Some(order) = &mut order {
             let turns = snapshot.state.counts().available > 0;
-            let command = self.command(std::mem::take(&mut order.wanted));
+            let command = self.command(order);
             prepared = self.slot.prepare(command, turns);
             if prepared.is_none() {
                 self.acquire(plan, snapshot).await;

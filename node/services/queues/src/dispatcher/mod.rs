@@ -457,14 +457,22 @@ impl Dispatcher {
         batched
     }
 
-    fn command(&self, wanted: Vec<Acquire>) -> Bytes {
-        shard::Command::from(Command::Acquire { queue: self.queue, requests: wanted }).encode()
+    /// Encodes the lease command. The receive requests must still be in the waiting list.
+    fn command(&self, order: &mut LeaseBatch) -> Bytes {
+        let named = order.indexes.iter().map(|index| &self.waiting[*index].recipient);
+        let recipients = if named.clone().any(Option::is_some) {
+            named.map(|recipient| recipient.clone().unwrap_or_default()).collect()
+        } else {
+            Vec::new()
+        };
+        let requests = std::mem::take(&mut order.wanted);
+        shard::Command::from(Command::Acquire { queue: self.queue, requests, recipients }).encode()
     }
 
     async fn acquire(&mut self, plan: &DeliveryPlan, snapshot: QueueSnapshot) {
-        let order = self.lease_batch(plan, &snapshot);
+        let mut order = self.lease_batch(plan, &snapshot);
+        let command = self.command(&mut order);
         let batched = self.take_batched(&order);
-        let command = self.command(order.wanted);
         self.slot.clear_missed();
         let outcome = self.replica.submit(command, Vec::new()).await;
         self.finish_acquire(batched, outcome, snapshot.state);

@@ -8,6 +8,7 @@ use futures_util::stream::{self, StreamExt as _};
 use kontiki_shards::batch;
 use kontiki_shards::{Error, Kind, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::tracking::{self, Aliases};
 use kontiki_state::queue::{
     Attributes, Command, DropReason, Enqueue, Origin, ParkedRange, Reply, Shared, SparseRange,
 };
@@ -183,6 +184,24 @@ async fn remove_from_source(
     Ok(Step::done())
 }
 
+/// Returns the aliases of messages that move to the queue `target`; `None` if it is not tracked.
+fn aliases(
+    queues: &Queues,
+    source: &Source<'_>,
+    run: &TransferBatch,
+    target: PartitionId,
+) -> Result<Option<Box<Aliases>>, Error> {
+    let settings = queues.queue_settings(target).filter(|settings| settings.track_ms > 0);
+    let Some(settings) = settings else { return Ok(None) };
+    let (ids, (view, space)) = (queues.ids(source.queue), source.shard.view());
+    let offsets = run.messages.iter().map(|(message, _)| message.outgoing.offset);
+    let earlier = tracking::aliases(view.as_ref(), space, source.queue, offsets)?;
+    let messages = run.messages.iter().zip(earlier).map(|((message, record), earlier)| {
+        (record, ids.message_id(message.outgoing.offset), earlier)
+    });
+    queues.aliases_of_moved(&source.name, &settings, messages).map(Some)
+}
+
 async fn send_to_target(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -230,7 +249,9 @@ async fn send_to_target(
         shared: stays_in_source(route, run),
         gapped: route.parked.map(|_| gapped),
     });
-    let enqueue = Enqueue { queue: partition, payload: 0, header, attributes, origin, sizes };
+    let aliases = aliases(queues, source, run, partition)?;
+    let enqueue =
+        Enqueue { queue: partition, payload: 0, header, attributes, origin, sizes, aliases };
     let bytes = payload.len();
     let proposal =
         queues.node.call_queue(shard, Command::Enqueue(enqueue), vec![payload], deadline);

@@ -1,11 +1,12 @@
 //! Receives a queue's messages for an AMQP consumer, and registers the consumer again after leader
 //! changes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use kontiki_broker::queues::{MESSAGES_MAX, Message, Receive, WAIT_MS_MAX};
+use kontiki_broker::queues::{MESSAGES_MAX, Message, Receive, Recipient, WAIT_MS_MAX};
 use kontiki_broker::{Code, Error, Kind, Session};
 use kontiki_gateway::consumer::staggered_wait_ms;
 use tokio::time::{sleep, timeout};
@@ -28,6 +29,8 @@ pub(in crate::channel) struct QueueConsumer {
     /// name.
     queue_id: u64,
     consumer: String,
+    /// The consumer tag, which the history of a tracked queue shows.
+    tag: Arc<str>,
     priority: i32,
     exclusive: bool,
     /// The pending request for messages from the queue. It is awaited even after the consumer is
@@ -53,6 +56,7 @@ impl QueueConsumer {
     pub(in crate::channel) async fn new(
         session: &Session,
         queue: &str,
+        tag: &str,
         priority: i32,
         exclusive: bool,
     ) -> Result<Self, Error> {
@@ -61,6 +65,7 @@ impl QueueConsumer {
         Ok(Self {
             queue_id,
             consumer,
+            tag: tag.into(),
             priority,
             exclusive,
             pending_receive: None,
@@ -146,6 +151,7 @@ impl QueueConsumer {
             consumer: self.consumer.clone(),
             priority: self.priority,
             sole: self.exclusive,
+            recipient: Recipient { name: Some(Arc::clone(&self.tag)), ..Recipient::default() },
             ..Receive::default()
         }
     }
