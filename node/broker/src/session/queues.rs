@@ -66,6 +66,7 @@ impl Session {
         let detail = || audit::settings(&create.settings, &[], create.validate_only);
         let call = self.caller.start_with(Verb::CreateQueue, &name, detail)?;
         let call = call.ensure(self.check_labels(labels(&create.settings)))?;
+        let call = call.ensure(self.check_schema_subject(Verb::CreateQueue, &create.settings))?;
         let permit = |settings: &QueueSettings| permit((Kind::Queue, &name), settings);
         call.finish(Box::pin(self.services.queues.create_queue(create, permit)).await)
     }
@@ -84,6 +85,7 @@ impl Session {
         let detail = || audit::settings(&set, &reset, validate_only);
         let call = self.caller.start_with(Verb::AlterQueue, name, detail)?;
         let call = call.ensure(self.check_labels(labels(&set)))?;
+        let call = call.ensure(self.check_schema_subject(Verb::AlterQueue, &set))?;
         let permit = |old: &QueueSettings, new: &QueueSettings| {
             let [old, new] = [old, new].map(Destination::dead_letter);
             self.check_route(Verb::AlterQueue, (Kind::Queue, name), new.filter(|_| new != old))

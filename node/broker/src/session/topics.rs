@@ -22,6 +22,7 @@ impl Session {
     pub async fn create_topic(&self, create: NewTopic) -> Result<(u64, u32), Error> {
         let detail = || audit::settings(&create.settings, &[], create.validate_only);
         let call = self.caller.start_with(Verb::CreateTopic, &create.topic, detail)?;
+        let call = call.ensure(self.check_schema_subject(Verb::CreateTopic, &create.settings))?;
         let result = self.services.topics.create_topic(create).await;
         call.finish(result)
     }
@@ -55,8 +56,22 @@ impl Session {
     ) -> Result<SettingMap, Error> {
         let detail = || audit::settings(&set, &reset, validate_only);
         let call = self.caller.start_with(Verb::AlterTopic, topic, detail)?;
+        let call = call.ensure(self.check_schema_subject(Verb::AlterTopic, &set))?;
         let result = self.services.topics.alter_topic(topic, set, reset, validate_only).await;
         call.finish(result)
+    }
+
+    /// Checks that the client may read the subject that `settings` require, because the errors of
+    /// refused writes reveal its schemas.
+    pub(super) fn check_schema_subject(
+        &self,
+        verb: Verb,
+        settings: &SettingMap,
+    ) -> Result<(), Error> {
+        match settings.get("schema_subject").filter(|name| !name.is_empty()) {
+            Some(name) => self.caller.authorize_for(verb, Right::Read, Kind::Subject, name),
+            None => Ok(()),
+        }
     }
 
     /// Deletes a topic with its records. The name can be reused as soon as this returns.

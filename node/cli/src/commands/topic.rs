@@ -19,6 +19,7 @@ Settings (durations in milliseconds or with a unit: 12h, 7d; sizes in bytes or w
   cleanup_policy      delete (default) | compact (keep the newest record per key) | compact,delete
   producer_expiry_ms  expire an idempotent producer after this idle time (default 604800000)
   event_store         true: an event store, see `kontiki event`; only at creation (default false)
+  schema_subject      refuse values that do not match this subject, see `kontiki schema`
 
 Settings of compacted topics:
   delete_retention_ms    keep tombstones (null values) this long (default 86400000, 1 day)

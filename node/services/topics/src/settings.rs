@@ -179,6 +179,7 @@ fn set(overrides: &mut Overrides, name: SettingName, text: &str) -> Result<(), E
             overrides.event_store = Some(parse_keyword(name, text, &BOOLEAN)?);
         }
         SettingName::Lookups => overrides.lookups = Some(parse_keyword(name, text, &BOOLEAN)?),
+        SettingName::SchemaSubject => overrides.schema_subject = Some(text.to_owned()),
     }
     Ok(())
 }
@@ -202,6 +203,7 @@ fn show_one(settings: &Settings, name: SettingName) -> String {
         SettingName::DirtyRatioMin => settings.dirty_ratio_min.to_string(),
         SettingName::EventStore => settings.event_store.to_string(),
         SettingName::Lookups => settings.lookups.to_string(),
+        SettingName::SchemaSubject => settings.schema_subject.clone().unwrap_or_default(),
     }
 }
 

@@ -9,7 +9,7 @@ fn one(name: &str, value: &str) -> Result<Settings, Error> {
 }
 
 /// For each setting: name, valid values, invalid values, and the expectation in the error message.
-const TABLE: [(&str, &[&str], &[&str], &str); 17] = [
+const TABLE: [(&str, &[&str], &[&str], &str); 18] = [
     (
         "retention_ms",
         &["-1", "0", "9223372036854775807"],
@@ -63,6 +63,7 @@ const TABLE: [(&str, &[&str], &[&str], &str); 17] = [
     ("dirty_ratio_min", &["0", "0.01", "1"], &["-0.1", "1.1", "NaN", ""], "a number from 0 to 1"),
     ("event_store", &["true", "false"], &["1", "True", ""], "true or false"),
     ("lookups", &["false"], &["yes"], "true or false"),
+    ("schema_subject", &["", "orders-value"], &[], ""),
     (
         "producer_expiry_ms",
         &["60000", "9223372036854775807"],
@@ -180,6 +181,7 @@ fn all_settings_round_trip_through_text() {
         dirty_ratio_min: Some(Ratio(13)),
         event_store: Some(false),
         lookups: Some(true),
+        schema_subject: Some("orders-value".to_owned()),
     };
     for name in SettingName::ALL {
         assert!(overrides.is_set(name), "{name} is not overridden");

@@ -83,6 +83,11 @@ impl Topic {
         self.overrides.effective()
     }
 
+    /// Returns the subject of the schema registry that the topic or queue requires.
+    pub fn schema_subject(&self) -> Option<&str> {
+        schema_subject(&self.overrides, self.queue.as_deref())
+    }
+
     /// Whether the topic is usable, that is, not deleted.
     pub fn is_active(&self) -> bool {
         match self.state {
@@ -90,6 +95,15 @@ impl Topic {
             TopicState::Deleting { .. } => false,
         }
     }
+}
+
+/// Returns the subject that a topic or queue with these settings requires.
+pub(crate) fn schema_subject<'a>(
+    overrides: &'a Overrides,
+    queue: Option<&'a QueueSettings>,
+) -> Option<&'a str> {
+    let subject = queue.map_or(&overrides.schema_subject, |queue| &queue.schema_subject);
+    subject.as_deref().filter(|name| !name.is_empty())
 }
 
 /// Returns `name` with `.` replaced by `_`. As in Kafka, two topic names must not differ only in

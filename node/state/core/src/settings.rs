@@ -86,6 +86,10 @@ pub struct Settings {
     /// Whether the newest record of each key is indexed. Requires a policy that compacts.
     #[cbor(n(16), with = "crate::codec::unset", has_nil)]
     pub lookups: bool,
+    /// The subject of the schema registry that values must match. Enforced by the node that
+    /// receives a write. A queue has it in its queue settings instead.
+    #[n(17)]
+    pub schema_subject: Option<String>,
 }
 
 impl Default for Settings {
@@ -108,6 +112,7 @@ impl Default for Settings {
             dirty_ratio_min: Ratio::default(),
             event_store: false,
             lookups: false,
+            schema_subject: None,
         }
     }
 }
@@ -177,10 +182,13 @@ pub struct Overrides {
     /// See [`Settings::lookups`].
     #[n(16)]
     pub lookups: Option<bool>,
+    /// See [`Settings::schema_subject`]. An empty name means no subject.
+    #[n(17)]
+    pub schema_subject: Option<String>,
 }
 
-/// Passes the list of all settings to the macro `$apply`, so that the list exists in only one
-/// place.
+/// Passes the list of all settings that are `Copy` to the macro `$apply`, so that the list exists
+/// in only one place.
 macro_rules! each_setting {
     ($apply:ident) => {
         $apply!(
@@ -213,9 +221,10 @@ impl Overrides {
         if self.event_store == Some(true) {
             defaults.retention_ms = UNLIMITED;
         }
+        let schema_subject = self.schema_subject.clone().filter(|name| !name.is_empty());
         macro_rules! build {
             ($(($field:ident, $name:ident)),+) => {
-                Settings { $($field: self.$field.unwrap_or(defaults.$field)),+ }
+                Settings { $($field: self.$field.unwrap_or(defaults.$field),)+ schema_subject }
             };
         }
         each_setting!(build)
@@ -229,13 +238,19 @@ impl Overrides {
             };
         }
         each_setting!(merge);
+        if set.schema_subject.is_some() {
+            self.schema_subject.clone_from(&set.schema_subject);
+        }
     }
 
     /// Resets the setting `name` to its default.
     pub fn reset(&mut self, name: SettingName) {
         macro_rules! clear {
             ($(($field:ident, $name:ident)),+) => {
-                match name { $(SettingName::$name => self.$field = None),+ }
+                match name {
+                    $(SettingName::$name => self.$field = None,)+
+                    SettingName::SchemaSubject => self.schema_subject = None,
+                }
             };
         }
         each_setting!(clear);
@@ -245,7 +260,10 @@ impl Overrides {
     pub fn is_set(&self, name: SettingName) -> bool {
         macro_rules! is_set {
             ($(($field:ident, $name:ident)),+) => {
-                match name { $(SettingName::$name => self.$field.is_some()),+ }
+                match name {
+                    $(SettingName::$name => self.$field.is_some(),)+
+                    SettingName::SchemaSubject => self.schema_subject.is_some(),
+                }
             };
         }
         each_setting!(is_set)

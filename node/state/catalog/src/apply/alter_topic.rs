@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use kontiki_storage::batch::WriteBatch;
 
-use super::create_topic::{check_labels, check_overrides};
+use super::create_topic::{check_labels, check_overrides, check_subject};
 use crate::command::AlterTopic;
 use crate::rejection::Rejection;
+use crate::topic::schema_subject;
 use crate::{Catalog, Reply, Topic};
 
 pub(super) fn apply(
@@ -41,6 +42,7 @@ pub(super) fn apply(
         (None, Some(_)) => return Err(Rejection::TopicNotAQueue(alter.topic)),
         (current, None) => current.clone(),
     };
+    check_subject(catalog, schema_subject(&overrides, queue.as_deref()))?;
     if alter.validate_only {
         return Ok(Reply::Valid);
     }

@@ -12,6 +12,7 @@ use crate::era::EraStarts;
 use crate::rejection::{Rejection, StoreOperation};
 use crate::settings::Overrides;
 use crate::stamp::Stamp;
+use crate::topic::schema_subject;
 use crate::{
     Catalog, FeatureLevel, PartitionPlacement, Reply, Topic, TopicState, validate_name,
     validate_new,
@@ -62,6 +63,7 @@ pub(super) fn create(
             return Err(Rejection::invalid("partitions", create.partitions, expected));
         }
     }
+    check_subject(catalog, schema_subject(&create.overrides, create.queue.as_ref()))?;
     check_topics(catalog)?;
     check_partitions(catalog, create.partitions, create.partitions)?;
     if create.validate_only {
@@ -106,8 +108,21 @@ pub(super) fn check_overrides(
         let name = if settings.event_store { "setting event_store" } else { "setting lookups" };
         return Err(Rejection::invalid(name, true, "false: it applies only to topics"));
     }
+    if is_queue && settings.schema_subject.is_some() {
+        let expected = "none: a queue has it among its queue settings";
+        return Err(Rejection::invalid("the topic setting schema_subject", "set", expected));
+    }
     overrides.check_level(level)?;
     settings.validate()
+}
+
+/// Checks that the subject that a topic or queue requires has a schema to validate values with.
+pub(super) fn check_subject(catalog: &Catalog, subject: Option<&str>) -> Result<(), Rejection> {
+    let Some(missing) = subject.filter(|name| !catalog.has_live_subject(name)) else {
+        return Ok(());
+    };
+    let expected = "a subject of the schema registry: register a schema under it first";
+    Err(Rejection::invalid("setting schema_subject", format!("{missing:?}"), expected))
 }
 
 fn created_reply(topic: &Topic, existed: bool) -> Reply {

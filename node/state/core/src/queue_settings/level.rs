@@ -32,6 +32,7 @@ impl QueueSettings {
         let later = [
             (("priority_min", self.priority_min > 0), FeatureLevel::PRIORITY_MIN),
             (("deduplication_header", has_header), FeatureLevel::DEDUPLICATION_HEADER),
+            (("schema_subject", self.schema_subject.is_some()), FeatureLevel::SCHEMAS),
             (("limit_scope", self.limit_scope != LimitScope::Stored), FeatureLevel::MESSAGE_LIMITS),
             (("track_ms", self.track_ms != 0), FeatureLevel::TRACKING),
         ];

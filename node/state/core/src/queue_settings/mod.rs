@@ -162,6 +162,10 @@ pub struct QueueSettings {
     /// The header that supplies the deduplication id of a message without an explicit one.
     #[n(39)]
     pub deduplication_header: Option<String>,
+    /// The subject of the schema registry that bodies must match. Enforced by the node that
+    /// receives a message.
+    #[n(41)]
+    pub schema_subject: Option<String>,
     /// The messages and bytes that count toward `length_max` and `bytes_max`.
     #[cbor(n(40), with = "crate::codec::unset", has_nil)]
     pub limit_scope: LimitScope,
@@ -354,6 +358,7 @@ impl Default for QueueSettings {
             rejected_may_return: false,
             priority_min: 0,
             deduplication_header: None,
+            schema_subject: None,
             limit_scope: LimitScope::Stored,
             track_ms: 0,
         }
@@ -453,6 +458,9 @@ impl QueueSettings {
         if let Some(name) = self.deduplication_header.as_ref().filter(|name| name.len() > 255) {
             let value = format!("{} bytes", name.len());
             return Err(Rejection::invalid("deduplication_header", value, "at most 255 bytes"));
+        }
+        if let Some(subject) = &self.schema_subject {
+            check_long_name("setting schema_subject", subject)?;
         }
         self.validate_dead_letter()
     }

@@ -4,6 +4,7 @@ use super::{
     Compression, CompressionPolicy, Durability, Ratio, SettingName, Settings, TimestampType,
     UNLIMITED,
 };
+use crate::name::check_long_name;
 use crate::rejection::Rejection;
 
 /// Lower bound of `message_bytes_max`: a batch header plus a reasonably sized record.
@@ -55,6 +56,9 @@ pub(super) fn validate(settings: &Settings) -> Result<(), Rejection> {
     if (0..lag_min).contains(&lag_max) {
         let expected = format!("at least the value of setting compaction_lag_ms_min ({lag_min})");
         return Err(Rejection::invalid("setting compaction_lag_ms_max", lag_max, &expected));
+    }
+    if let Some(subject) = &settings.schema_subject {
+        check_long_name("setting schema_subject", subject)?;
     }
     if settings.event_store {
         check_event_store(settings)?;

@@ -149,11 +149,14 @@ pub enum SettingName {
     /// `lookups`
     #[n(16)]
     Lookups,
+    /// `schema_subject`
+    #[n(17)]
+    SchemaSubject,
 }
 
 impl SettingName {
     /// All setting names, in numeric order.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::RetentionMs,
         Self::RetentionBytes,
         Self::MessageBytesMax,
@@ -171,6 +174,7 @@ impl SettingName {
         Self::DirtyRatioMin,
         Self::EventStore,
         Self::Lookups,
+        Self::SchemaSubject,
     ];
 
     /// Returns the feature level that introduces the setting. Releases that do not support that
@@ -180,8 +184,10 @@ impl SettingName {
             FeatureLevel::OLDEST
         } else if self < Self::EventStore {
             FeatureLevel::COMPACTION
-        } else {
+        } else if self < Self::SchemaSubject {
             FeatureLevel::EVENTS
+        } else {
+            FeatureLevel::SCHEMAS
         }
     }
 
@@ -205,6 +211,7 @@ impl SettingName {
             Self::DirtyRatioMin => "dirty_ratio_min",
             Self::EventStore => "event_store",
             Self::Lookups => "lookups",
+            Self::SchemaSubject => "schema_subject",
         }
     }
 }

@@ -83,17 +83,19 @@ fn the_maximum_compaction_lag_is_at_least_the_minimum() {
 
 #[test]
 fn compaction_settings_are_stored_only_if_they_differ_from_the_defaults() {
-    let defaults = Overrides::default();
+    let defaults = Overrides::default;
     for (fields, overrides) in [
-        (11, Overrides { cleanup_policy: Some(CleanupPolicy::Compact), ..defaults }),
-        (12, Overrides { delete_retention_ms: Some(0), ..defaults }),
-        (13, Overrides { compaction_lag_ms_min: Some(1), ..defaults }),
-        (14, Overrides { compaction_lag_ms_max: Some(0), ..defaults }),
-        (15, Overrides { dirty_ratio_min: Some(Ratio(0)), ..defaults }),
-        (16, Overrides { event_store: Some(true), ..defaults }),
-        (17, Overrides { lookups: Some(true), ..defaults }),
-        (11, Overrides { event_store: Some(false), lookups: Some(false), ..defaults }),
-        (11, defaults),
+        (11, Overrides { cleanup_policy: Some(CleanupPolicy::Compact), ..defaults() }),
+        (12, Overrides { delete_retention_ms: Some(0), ..defaults() }),
+        (13, Overrides { compaction_lag_ms_min: Some(1), ..defaults() }),
+        (14, Overrides { compaction_lag_ms_max: Some(0), ..defaults() }),
+        (15, Overrides { dirty_ratio_min: Some(Ratio(0)), ..defaults() }),
+        (16, Overrides { event_store: Some(true), ..defaults() }),
+        (17, Overrides { lookups: Some(true), ..defaults() }),
+        (11, Overrides { event_store: Some(false), lookups: Some(false), ..defaults() }),
+        (18, Overrides { schema_subject: Some("orders".to_owned()), ..defaults() }),
+        (11, Overrides { schema_subject: Some(String::new()), ..defaults() }),
+        (11, defaults()),
     ] {
         let settings = overrides.effective();
         let bytes = minicbor::to_vec(&settings).unwrap();
@@ -104,18 +106,18 @@ fn compaction_settings_are_stored_only_if_they_differ_from_the_defaults() {
 
 #[test]
 fn an_event_store_refuses_settings_that_would_lose_or_alter_events() {
-    let store = Overrides { event_store: Some(true), ..Overrides::default() };
-    assert_eq!(store.effective().retention_ms, UNLIMITED);
-    assert_eq!(store.effective().validate(), Ok(()));
+    let store = || Overrides { event_store: Some(true), ..Overrides::default() };
+    assert_eq!(store().effective().retention_ms, UNLIMITED);
+    assert_eq!(store().effective().validate(), Ok(()));
     let gzip = CompressionPolicy::Only(Compression::Gzip);
     for (name, overrides) in [
-        ("retention_ms", Overrides { retention_ms: Some(1), ..store }),
-        ("retention_bytes", Overrides { retention_bytes: Some(1), ..store }),
-        ("cleanup_policy", Overrides { cleanup_policy: Some(CleanupPolicy::Compact), ..store }),
-        ("durability", Overrides { durability: Some(Durability::Leader), ..store }),
-        ("compression", Overrides { compression: Some(gzip), ..store }),
-        ("timestamp_type", Overrides { timestamp_type: Some(TimestampType::Append), ..store }),
-        ("lookups", Overrides { lookups: Some(true), ..store }),
+        ("retention_ms", Overrides { retention_ms: Some(1), ..store() }),
+        ("retention_bytes", Overrides { retention_bytes: Some(1), ..store() }),
+        ("cleanup_policy", Overrides { cleanup_policy: Some(CleanupPolicy::Compact), ..store() }),
+        ("durability", Overrides { durability: Some(Durability::Leader), ..store() }),
+        ("compression", Overrides { compression: Some(gzip), ..store() }),
+        ("timestamp_type", Overrides { timestamp_type: Some(TimestampType::Append), ..store() }),
+        ("lookups", Overrides { lookups: Some(true), ..store() }),
     ] {
         let message = overrides.effective().validate().unwrap_err().to_string();
         let start = format!("setting {name} is not supported by an event store, expected ");

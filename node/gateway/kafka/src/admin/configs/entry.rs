@@ -65,5 +65,6 @@ pub(in crate::admin) fn of_topic(settings: &[Setting], quorum: u32) -> Vec<Confi
             documentation,
         }
     };
-    table::TOPIC.iter().map(entry).filter(|one| !one.is_role() || one.value == "true").collect()
+    let is_described = |one: &ConfigEntry| !one.is_role() || one.value != one.default.1;
+    table::TOPIC.iter().map(entry).filter(is_described).collect()
 }

@@ -71,9 +71,9 @@ pub(super) const CLEANUP_POLICY: &str = "cleanup_policy";
 
 /// The Kontiki settings that give a topic a role that Kafka lacks. A copy of the topic must not get
 /// them: Kafka would refuse their names, and an event store would refuse the copied records. They
-/// are therefore described only while true, and as read-only, which tools such as MirrorMaker skip.
+/// are therefore described only while set, and as read-only, which tools such as MirrorMaker skip.
 /// Only a request that names them changes them.
-pub(super) const ROLE_SETTINGS: [&str; 2] = ["event_store", "lookups"];
+pub(super) const ROLE_SETTINGS: [&str; 3] = ["event_store", "lookups", "schema_subject"];
 
 /// Kafka uses `Long.MAX_VALUE` for "unlimited".
 const NO_LIMIT: &str = "9223372036854775807";
@@ -291,6 +291,13 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         Boolean,
         Native("lookups", &[]),
         "Whether the newest record of each key can be read over gRPC. Requires compaction.",
+    ),
+    row(
+        "kontiki.schema_subject",
+        "",
+        String,
+        Native("schema_subject", &[]),
+        "The subject of the schema registry that record values must match.",
     ),
 ];
 
