@@ -191,6 +191,7 @@ impl Broker {
             sampler,
         });
         services.node.attach(Arc::downgrade(&services) as _);
+        services.node.attach_validator(Arc::downgrade(&services.schemas) as _);
         Ok((
             Self { services, cluster, auth, counters: Arc::default(), responder: Arc::default() },
             committer,

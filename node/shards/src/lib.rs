@@ -14,6 +14,7 @@
 //! * `catalog_sync`, `catalog_lease`: keeping the catalog current on all nodes; `retry`: retries
 //! * [`memory`], `budget`, `read_limits`: memory limits for clients; [`options`]: settings
 //! * [`batch`]: building record batches; [`filters`]: compiling filters
+//! * [`validation`]: checking values against schemas; [`validator`]: the registry's side of it
 //! * [`NameFilter`]: the names that a client may see; [`error`]: errors returned to callers
 
 pub mod batch;
@@ -37,6 +38,8 @@ mod read_limits;
 mod retry;
 mod route;
 mod serve;
+pub mod validation;
+pub mod validator;
 mod wall_time;
 pub mod wire;
 

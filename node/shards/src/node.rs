@@ -9,6 +9,7 @@ use kontiki_storage::Accounting;
 use kontiki_storage::engine::Engine;
 use kontiki_storage::id::{NodeId, ShardId};
 use kontiki_storage::payload::Payloads;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
@@ -25,6 +26,7 @@ use crate::options::{InvalidOption, Options};
 use crate::read::ReadHandler;
 use crate::read_limits::ReadLimits;
 use crate::route::{self, Router};
+use crate::validator::Validator;
 
 /// The longest time that shutdown waits for connections and streams to clean up.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
@@ -95,6 +97,8 @@ pub struct Node {
     pub(crate) queues: Arc<dyn QueueEvents>,
     random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
     read_handler: OnceLock<Weak<dyn ReadHandler>>,
+    validator: OnceLock<Weak<dyn Validator>>,
+    pub(crate) schema_refusals: Counter,
     reads_waiting: Gauge,
     raft_metrics: kontiki_raft::Metrics,
     stopping: watch::Sender<bool>,
@@ -166,6 +170,8 @@ impl Node {
             queues: start.queues,
             random: start.random,
             read_handler: OnceLock::new(),
+            validator: OnceLock::new(),
+            schema_refusals: Counter::default(),
             reads_waiting,
             raft_metrics,
             stopping: watch::channel(false).0,
@@ -187,6 +193,16 @@ impl Node {
     /// Returns the read handler; `None` once the services have been dropped.
     pub(crate) fn read_handler(&self) -> Option<Arc<dyn ReadHandler>> {
         self.read_handler.get().and_then(Weak::upgrade)
+    }
+
+    /// Sets the validator of values. Must be called once, before any write can arrive.
+    pub fn attach_validator(&self, validator: Weak<dyn Validator>) {
+        assert!(self.validator.set(validator).is_ok(), "the validator is attached only once");
+    }
+
+    /// Returns the validator; `None` once the services have been dropped.
+    pub(crate) fn validator(&self) -> Option<Arc<dyn Validator>> {
+        self.validator.get().and_then(Weak::upgrade)
     }
 
     /// Tracks shard leaders and quorum losses, and renews the lease that guarantees that this
@@ -296,10 +312,12 @@ impl Node {
         shards.filter(|shard| shard.id() != ShardId::CATALOG && is_ready_leader(shard)).collect()
     }
 
-    /// Registers the fetch and routing metrics in `broker`, the sub-registry for broker metrics.
+    /// Registers the fetch, validation and routing metrics in `broker`, the broker's sub-registry.
     pub fn register(&self, broker: &mut Registry) {
         let help = "Fetches that are waiting for records";
         broker.register("fetch_waiting", help, self.reads_waiting.clone());
+        let help = "Writes refused because a value did not match the destination's schema_subject";
+        broker.register("schema_refusals", help, self.schema_refusals.clone());
         self.router.register(broker);
     }
 

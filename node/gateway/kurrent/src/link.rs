@@ -8,7 +8,7 @@ use kontiki_broker::{Error, Kind, Session};
 use tokio::time::Instant;
 
 /// The type of a link.
-pub(crate) const LINK_TYPE: &str = "$>";
+pub(crate) const LINK_TYPE: &str = kontiki_broker::events::event::LINK_TYPE;
 /// Minimum delay before a throttled read is repeated, in milliseconds.
 const RETRY_DELAY_MS_MIN: u32 = 10;
 /// The longest wait for one link. The caller holds a page, whose memory may be what is missing.

@@ -24,6 +24,8 @@ pub const METADATA_PREFIX: &str = "$$";
 pub const METADATA_TYPE: &str = "$metadata";
 /// The type of the last event of a permanently deleted stream.
 pub const TOMBSTONE_TYPE: &str = "$streamDeleted";
+/// The type of KurrentDB's link events, whose data names another event.
+pub const LINK_TYPE: &str = "$>";
 
 const ID: &[u8] = b"kontiki.event.id";
 const TYPE: &[u8] = b"kontiki.event.type";
@@ -79,6 +81,12 @@ pub struct Event {
 #[must_use]
 pub fn is_system(stream: &[u8], event_type: &[u8]) -> bool {
     stream.starts_with(METADATA_PREFIX.as_bytes()) || event_type == TOMBSTONE_TYPE.as_bytes()
+}
+
+/// Whether an event is exempt from `schema_subject`, because its data is not the application's.
+#[must_use]
+pub fn is_schema_exempt(event_type: &[u8]) -> bool {
+    [METADATA_TYPE, TOMBSTONE_TYPE, LINK_TYPE].iter().any(|name| name.as_bytes() == event_type)
 }
 
 /// Returns the event type in a record's headers, without decoding the other fields.

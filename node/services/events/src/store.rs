@@ -21,6 +21,8 @@ pub(crate) struct Store {
     pub(crate) location: PartitionLocation,
     /// Maximum size of one append's records.
     pub(crate) bytes_max: usize,
+    /// Whether the store has the setting `schema_subject`.
+    pub(crate) has_schema: bool,
 }
 
 impl Events {
@@ -96,5 +98,6 @@ fn find(catalog: &Catalog, name: &str) -> Result<Store, Error> {
     };
     let location =
         PartitionLocation { topic: topic.topic, partition: at.partition, shard: at.shard };
-    Ok(Store { location, bytes_max: settings.message_bytes_max as usize })
+    let has_schema = settings.schema_subject.is_some();
+    Ok(Store { location, bytes_max: settings.message_bytes_max as usize, has_schema })
 }

@@ -3,9 +3,10 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use kontiki_events::event::{Event, type_of};
+use kontiki_events::event::{Event, is_schema_exempt, type_of};
 use kontiki_queues::{ID_BYTES_MAX, NewMessage, QueueSettings};
 use kontiki_records::{Header, Record};
+use kontiki_shards::validator::EXEMPT_HEADER;
 use sha2::{Digest as _, Sha256};
 
 /// The header that marks a message as copied by a feed.
@@ -75,6 +76,13 @@ impl Converter {
             Header::new(OFFSET, offset.to_string()),
             Header::new(TIMESTAMP, record.timestamp.to_string()),
         ]);
+        // A message cannot have a null body, so the queue could not recognize a tombstone.
+        if to.schema_subject.is_some()
+            && (record.value.is_none()
+                || is_schema_exempt(type_of(record.headers.as_refs().iter())))
+        {
+            headers.push(Header::new(EXEMPT_HEADER, "true"));
+        }
         let group = match record.key.as_deref().filter(|key| !key.is_empty()) {
             Some(key) if to.fifo || to.fair_groups => group(key),
             None if to.fifo => self.keyless_group.clone(),

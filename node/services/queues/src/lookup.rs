@@ -41,6 +41,8 @@ pub struct Destination {
     pub settings: Option<Arc<QueueSettings>>,
     /// Maximum size of a batch, in bytes.
     pub bytes_max: usize,
+    /// Whether the destination has the setting `schema_subject`.
+    pub has_schema: bool,
 }
 
 /// Looks up a routing destination by id. `None`: it was deleted.
@@ -54,6 +56,7 @@ pub fn destination(catalog: &CatalogCopy, topic: TopicId) -> Option<Destination>
             location: PartitionLocation { topic, partition: at.partition, shard: at.shard },
             settings: found.queue.clone(),
             bytes_max: found.settings().message_bytes_max as usize,
+            has_schema: found.schema_subject().is_some(),
         })
     })
 }

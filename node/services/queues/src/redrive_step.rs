@@ -9,13 +9,14 @@ use kontiki_filter::{Evaluation, Filter, Meta};
 use kontiki_raft::Shard;
 use kontiki_shards::filters::{self, NamedHeaders, YieldBudget};
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, Kind};
+use kontiki_shards::validation::{Validation, without_index};
+use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::queue::read as rows;
 use kontiki_state::queue::{
     Command, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask,
     Reply, redrive_limits as limits,
 };
-use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::id::{Offset, PartitionId, TopicId};
 
 use crate::lookup::unexpected_reply;
 use crate::origins::origin;
@@ -114,11 +115,15 @@ async fn next_step(
         queues,
         name,
         spec: &task.spec,
+        validation: Validation::new(&queues.node),
         matcher: RedriveFilter { filter, turn: YieldBudget::default() },
         counted: RedriveProgress::default(),
         moves: BTreeMap::new(),
     };
-    let to = selector.select(task, page).await;
+    let to = match selector.select(task, page).await {
+        Err(error) if error.code == Code::SCHEMA_VIOLATION => return failed(error.detail),
+        selected => selected?,
+    };
     let MessageSelector { mut counted, moves, .. } = selector;
     if !task.spec.dry_run {
         // Leave the moved count to the state machine: some of the selected messages may have left
@@ -135,6 +140,7 @@ struct MessageSelector<'a> {
     queues: &'a Queues,
     name: &'a str,
     spec: &'a RedriveSpec,
+    validation: Validation<'a>,
     matcher: RedriveFilter,
     counted: RedriveProgress,
     moves: BTreeMap<String, Vec<Offset>>,
@@ -149,8 +155,9 @@ struct RedriveFilter {
 
 impl MessageSelector<'_> {
     /// Selects the messages in `page` that the redrive moves, within its count and rate limits.
-    /// Returns the offset at which the next step continues.
-    async fn select(&mut self, task: &RedriveTask, page: PeekPage) -> u64 {
+    /// Returns the offset at which the next step continues. Fails at a message that violates its
+    /// target's schema.
+    async fn select(&mut self, task: &RedriveTask, page: PeekPage) -> Result<u64, Error> {
         let left = match self.spec.max {
             0 => u64::MAX,
             max => max.saturating_sub(task.progress.moved),
@@ -165,10 +172,10 @@ impl MessageSelector<'_> {
         for (message, standing) in messages {
             let Some(offset) = offset_of(&message.message_id) else { continue };
             if offset >= task.end {
-                return task.end.0;
+                return Ok(task.end.0);
             }
             if self.counted.moved >= left.min(quota) {
-                return position;
+                return Ok(position);
             }
             position = offset.0 + 1;
             if standing != DeliveryState::Available {
@@ -178,17 +185,37 @@ impl MessageSelector<'_> {
             let matches = self.matcher.matches(self.name, &message).await;
             self.counted.filter_errors += u64::from(matches.is_err());
             if matches == Ok(true)
-                && let Some(target) = self.target_of(&message)
+                && let Some((target, validated)) = self.target_of(&message)
             {
+                if let Err(error) = self.check_schema(validated, &message) {
+                    if self.counted.examined == 1 {
+                        let id = &message.message_id;
+                        return Err(without_index(error).about(format_args!("message {id}")));
+                    }
+                    // A failed step moves nothing, so end this one before the message.
+                    self.counted.examined -= 1;
+                    self.counted.moved -= 1;
+                    return Ok(offset.0);
+                }
                 self.moves.entry(target).or_default().push(offset);
             }
         }
-        next.map_or(task.end.0, |next| next.min(task.end.0))
+        Ok(next.map_or(task.end.0, |next| next.min(task.end.0)))
     }
 
-    /// Returns the queue to which a redrive should move a message. Counts the message as `moved`,
-    /// or as `stranded` if it cannot be moved.
-    fn target_of(&mut self, message: &Message) -> Option<String> {
+    /// Checks a message, with the redrive's header changes, against the schema of `validated`.
+    fn check_schema(&mut self, validated: Option<TopicId>, message: &Message) -> Result<(), Error> {
+        let RedriveSpec { set_headers, remove_headers, .. } = self.spec;
+        let own = message.headers.iter().map(|one| (&one.name[..], one.value.as_deref()));
+        let kept = own.filter(|(name, _)| remove_headers.iter().all(|it| it.as_bytes() != *name));
+        // The last header of a name applies.
+        let set = set_headers.iter().map(|(name, value)| (name.as_bytes(), Some(&value[..])));
+        self.validation.check_borrowed(validated.as_slice(), 0, &message.body, kept.chain(set))
+    }
+
+    /// Returns the queue to which a redrive should move a message, and its id if it requires a
+    /// schema. Counts the message as `moved`, or as `stranded` if it cannot be moved.
+    fn target_of(&mut self, message: &Message) -> Option<(String, Option<TopicId>)> {
         // Skip a request/reply message whose sender has timed out: the reply would be discarded.
         if caller_deadline(&message.headers)
             .is_some_and(|until_ms| until_ms <= self.queues.node.wall_ms())
@@ -197,7 +224,11 @@ impl MessageSelector<'_> {
             return None;
         }
         let target = self.spec.target.clone().or_else(|| origin(message));
-        let target = target.filter(|name| self.accepts(name, message));
+        let target = target.filter(|name| name != self.name).and_then(|name| {
+            let (at, settings) = self.queues.queue(&name).ok()?;
+            let validated = settings.schema_subject.as_ref().map(|_| at.topic);
+            self.fits(at.topic, message).then_some((name, validated))
+        });
         match &target {
             Some(_) => self.counted.moved += 1,
             None => self.counted.stranded += 1,
@@ -205,15 +236,10 @@ impl MessageSelector<'_> {
         target
     }
 
-    /// Whether a redrive can move `message` to the queue `target`: it must exist, differ from the
-    /// source and allow the message's size. The size includes headers that the redrive adds, but
-    /// not the broker's reserved headers.
-    fn accepts(&self, target: &str, message: &Message) -> bool {
-        if target == self.name {
-            return false;
-        }
-        let Ok((location, _)) = self.queues.queue(target) else { return false };
-        let limit = self.queues.node.catalog.settings_of(location.topic).message_bytes_max as usize;
+    /// Whether the queue `target` allows the message's size. The size includes headers that the
+    /// redrive adds, but not the broker's reserved headers.
+    fn fits(&self, target: TopicId, message: &Message) -> bool {
+        let limit = self.queues.node.catalog.settings_of(target).message_bytes_max as usize;
         let set = self.spec.set_headers.iter().map(|(name, value)| name.len() + value.len());
         let reserved = bounds::RESERVED_PREFIX.as_bytes();
         let own = (message.headers.iter())

@@ -10,6 +10,7 @@ use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch;
 use kontiki_shards::batch::Record;
 use kontiki_shards::options::bounds;
+use kontiki_shards::validation::Validation;
 use kontiki_shards::{Claim, Error, Kind, PartitionLocation, ProposeOptions, Retries, Share};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::tracking::Aliases;
@@ -81,6 +82,12 @@ impl Queues {
         let bytes = messages.iter().map(bytes_of).sum();
         let share = self.node.reserve_write(bytes)?;
         let (location, settings) = self.queue(&queue)?;
+        if settings.schema_subject.is_some() {
+            let mut validation = Validation::new(&self.node);
+            for (at, message) in messages.iter().enumerate() {
+                validation.check(&[location.topic], at, &message.body, &message.headers)?;
+            }
+        }
         let sent = self.enqueue(location, &settings, messages, deadline, Arc::new(share));
         Ok(async move { sent.await.map_err(|error| queue_error(&queue, error)) })
     }

@@ -1,1 +1,3 @@
 //! The schema registry: subjects, compatibility checks and converters.
+
+mod validation;

@@ -16,6 +16,7 @@ mod tags;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_shards::validation::Validation;
 use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::transaction::TransactionId;
 use tokio::time::Instant;
@@ -24,8 +25,9 @@ pub(crate) use self::appender::Appenders;
 use self::appender::{Appends, Results};
 pub use self::errors::{conflict_error, tombstoned_error};
 use self::errors::{explain_unknown, is_interruption};
-use crate::event::NewEvent;
+use crate::event::{NewEvent, is_schema_exempt};
 use crate::request::{Append, AppendOutcome, Expected, IdCheck};
+use crate::store::Store;
 use crate::{Events, validate};
 
 /// The valid append of a unit of work.
@@ -47,12 +49,14 @@ impl Events {
     pub async fn append(&self, store: &str, mut appends: Vec<Append>) -> Result<Results, Error> {
         let store = self.store(store).await?;
         let (mut bytes, mut refusals) = (0, Vec::with_capacity(appends.len()));
+        let mut validation = Validation::new(&self.node);
         appends.retain_mut(|append| {
-            let checked = self.prepare(append, store.bytes_max).map(|own| bytes += own);
+            let checked = self.prepare(append, store, &mut validation).map(|own| bytes += own);
             let is_valid = checked.is_ok();
             refusals.push(checked.err());
             is_valid
         });
+        drop(validation);
         let _share = self.node.reserve_write(bytes)?;
         let mut results = self.submit(store.location, appends, None).await.into_iter();
         let missing = || Err(Error::internal("an append has no result"));
@@ -71,7 +75,7 @@ impl Events {
         if append.events.is_empty() || append.ids == IdCheck::None {
             return Err(Error::invalid("the number of events", 0, "at least 1"));
         }
-        let bytes = self.prepare(&mut append, store.bytes_max)?;
+        let bytes = self.prepare(&mut append, store, &mut Validation::new(&self.node))?;
         Ok(UnitAppend { location: store.location, bytes, append })
     }
 
@@ -118,11 +122,24 @@ impl Events {
     }
 
     /// Generates missing ids, validates the append, and returns its size.
-    fn prepare(&self, append: &mut Append, bytes_max: usize) -> Result<usize, Error> {
+    fn prepare(
+        &self,
+        append: &mut Append,
+        store: Store,
+        validation: &mut Validation<'_>,
+    ) -> Result<usize, Error> {
         for event in append.events.iter_mut().filter(|event| event.id.is_empty()) {
             event.id = self.new_event_id();
         }
-        validate::append(append, bytes_max)
+        let bytes = validate::append(append, store.bytes_max)?;
+        if store.has_schema {
+            for (index, event) in append.events.iter().enumerate() {
+                if !is_schema_exempt(event.event_type.as_bytes()) {
+                    validation.check(&[store.location.topic], index, &event.data, &[])?;
+                }
+            }
+        }
+        Ok(bytes)
     }
 
     /// Passes appends to the store's leader, and repeats those that a leader change interrupts.

@@ -4,33 +4,55 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use kontiki_records::{
-    Batch, BatchBuilder, BatchHeader, Compression, Decompressor, HEADER_BYTES, Limits,
+    Batch, BatchBuilder, BatchHeader, Compression, Decompressor, HEADER_BYTES, Limits, RecordRef,
     TimestampType, visit_records,
 };
 use kontiki_shards::options::{ProduceOptions, bounds};
+use kontiki_shards::validation::Validation;
 use kontiki_shards::{Code, Error, Kind, batch};
 use kontiki_state::rejection::{Rejection, StoreOperation};
 use kontiki_state::settings::{self, CompressionPolicy, Settings};
+use kontiki_storage::id::TopicId;
 
 use super::{Data, Record, RecordSet};
 use crate::Log;
 
 impl Log {
     /// Returns one valid batch that is within the topic's limits. If `requires_keys`, rejects
-    /// records without a key.
+    /// records without a key. With `validated`, rejects values that do not match that topic's
+    /// schema.
     pub(super) fn checked_batch(
         &self,
         data: Data,
         settings: &Settings,
         requires_keys: bool,
+        validated: Option<TopicId>,
     ) -> Result<Batch, Error> {
         if settings.event_store {
             return Err(Rejection::IsAnEventStore(StoreOperation::Produce).into());
         }
         let limits = batch::limits(&self.node.options.produce, settings);
-        let batch = match data {
-            Data::Batch(bytes) => validate_batch(bytes, settings, &limits, requires_keys),
-            Data::Records(set) => self.encode_records(set, settings, limits, requires_keys),
+        let batch = match (data, validated) {
+            (Data::Batch(bytes), None) => {
+                validate_batch(bytes, settings, &limits, requires_keys, |_| {})
+            }
+            (Data::Batch(bytes), Some(topic)) => {
+                let (mut validation, mut index) = (Validation::new(&self.node), 0);
+                let mut checked = Ok(());
+                // The values are checked in the pass that decompresses and decodes the records.
+                let batch = validate_batch(bytes, settings, &limits, requires_keys, |record| {
+                    if let Some(value) = record.value.filter(|_| checked.is_ok()) {
+                        let headers = record.headers.iter();
+                        checked = validation.check_borrowed(&[topic], index, value, headers);
+                    }
+                    index += 1;
+                });
+                batch.and_then(|batch| checked.map(|()| batch))
+            }
+            (Data::Records(set), _) => {
+                self.check_values(&set, validated)?;
+                self.encode_records(set, settings, limits, requires_keys)
+            }
         };
         let batch = batch.map_err(|error| batch::explain_too_large(error, settings))?;
         Ok(match settings.timestamp_type {
@@ -38,6 +60,22 @@ impl Log {
             // Consumers see the log append time instead of the producer's timestamps.
             settings::TimestampType::Append => batch.with_log_append_time(self.node.timestamp_ms()),
         })
+    }
+
+    /// Checks values against the schema of the topic `validated`, if any. Tombstones are exempt.
+    pub(super) fn check_values(
+        &self,
+        set: &RecordSet,
+        validated: Option<TopicId>,
+    ) -> Result<(), Error> {
+        let Some(topic) = validated else { return Ok(()) };
+        let mut validation = Validation::new(&self.node);
+        for (index, record) in set.records.iter().enumerate() {
+            if let Some(value) = &record.value {
+                validation.check(&[topic], index, value, &record.headers)?;
+            }
+        }
+        Ok(())
     }
 
     fn encode_records(
@@ -76,12 +114,13 @@ thread_local! {
 }
 
 /// Validates a batch that the client encoded: all records must decode, and none may use a reserved
-/// header name.
+/// header name. Calls `on_record` with each record.
 fn validate_batch(
     bytes: Bytes,
     settings: &Settings,
     limits: &Limits,
     requires_keys: bool,
+    mut on_record: impl FnMut(&RecordRef<'_>),
 ) -> Result<Batch, Error> {
     // A sparse batch is invalid whatever its size and checksum are.
     BatchHeader::peek(&bytes)?.check_dense()?;
@@ -93,8 +132,12 @@ fn validate_batch(
             reserved = Some(reserved_name_error(name));
         }
     };
+    let on_record = |record: &RecordRef<'_>| {
+        lacks_key |= record.key.is_none();
+        on_record(record);
+    };
     let largest = DECOMPRESSOR.with_borrow_mut(|decompressor| {
-        visit_records(&batch, limits, decompressor, |it| lacks_key |= it.key.is_none(), on_header)
+        visit_records(&batch, limits, decompressor, on_record, on_header)
     })?;
     if let Some(error) = reserved {
         return Err(error);

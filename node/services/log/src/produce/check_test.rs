@@ -29,7 +29,7 @@ fn check_both(policy: CleanupPolicy, keys: &[Option<&'static str>]) -> [Result<(
     let set = RecordSet { records, compression: Compression::None, producer: None };
     let bytes = encoded(keys).into_bytes();
     [
-        validate_batch(bytes, &settings, &Limits::default(), policy.compacts()).map(drop),
+        validate_batch(bytes, &settings, &Limits::default(), policy.compacts(), |_| {}).map(drop),
         record_set(&set, &settings, &ProduceOptions::default()),
     ]
 }
@@ -55,7 +55,7 @@ fn a_sparse_batch_is_rejected() {
     let (limits, decompressor) = (Limits::default(), &mut Decompressor::default());
     let kept = encoded(&[Some("a"); 3]).retain(&limits, decompressor, |it| it.offset != 1);
     let Ok(Retained::Some(sparse)) = kept else { panic!("expected a sparse batch") };
-    let result = validate_batch(sparse.into_bytes(), &Settings::default(), &limits, false);
+    let result = validate_batch(sparse.into_bytes(), &Settings::default(), &limits, false, |_| {});
     assert_eq!(result.expect_err("the batch is sparse").code, Code::INVALID_BATCH);
 }
 
@@ -73,7 +73,8 @@ fn recompression_keeps_the_producer_and_the_transactional_flag() {
         };
         // The wrong maximum timestamp and the append time each make the node rewrite the header.
         let sent = sent.expect("not empty").with_max_timestamp(9).into_bytes();
-        let stored = validate_batch(sent, &settings, &limits, false).expect("a valid batch");
+        let stored =
+            validate_batch(sent, &settings, &limits, false, |_| {}).expect("a valid batch");
         let header = *stored.with_log_append_time(3).header();
         assert_eq!(
             (header.compression, header.producer, header.transactional),
@@ -86,7 +87,7 @@ fn recompression_keeps_the_producer_and_the_transactional_flag() {
 fn a_control_batch_is_rejected() {
     let marker = ControlMarker { committed: true, coordinator_epoch: 0 };
     let bytes = BatchBuilder::control(marker, 1, 7, 2).into_bytes();
-    let result = validate_batch(bytes, &Settings::default(), &Limits::default(), false);
+    let result = validate_batch(bytes, &Settings::default(), &Limits::default(), false, |_| {});
     let error = result.expect_err("only the broker writes markers");
     assert!(error.detail.contains("cannot produce control batches"), "{error}");
 }

@@ -155,7 +155,9 @@ impl Log {
     ) -> Result<(PartitionLocation, BatchHeader, Bytes), Error> {
         let location = self.node.catalog.locate(topic, partition)?;
         let settings = self.node.catalog.settings_of(location.topic);
-        let built = self.checked_batch(data, &settings, settings.cleanup_policy.compacts())?;
+        let validated = settings.schema_subject.as_ref().map(|_| location.topic);
+        let requires_keys = settings.cleanup_policy.compacts();
+        let built = self.checked_batch(data, &settings, requires_keys, validated)?;
         Ok((location, batch::header(&built), built.into_bytes()))
     }
 
@@ -207,16 +209,19 @@ impl Log {
         let location = self.node.catalog.locate(&name.topic, name.number)?;
         let settings = self.node.catalog.settings_of(location.topic);
         let with_partition = |error: Error| error.about(name);
+        let validated = settings.schema_subject.as_ref().map(|_| location.topic);
         if self.can_coalesce(&data, &settings, acks, routing)
             && let Data::Records(set) = data
         {
+            self.check_values(&set, validated).map_err(with_partition)?;
             let name = name.clone();
             let small = SmallWrite { location, name, settings, set, deadline };
             return self.write_small(small).map_err(with_partition);
         }
         self.flush(location.partition);
         let requires_keys = settings.cleanup_policy.compacts();
-        let batch = self.checked_batch(data, &settings, requires_keys).map_err(with_partition)?;
+        let batch = self.checked_batch(data, &settings, requires_keys, validated);
+        let batch = batch.map_err(with_partition)?;
         let ack = match acks {
             Acks::None => Ack::Accepted,
             // Even with `Acks::Leader`, wait until the state machine has applied the batch, because
@@ -241,9 +246,9 @@ impl Log {
         deadline: Instant,
         guard: Option<InFlightGuard>,
     ) -> Result<PartitionWrite, Error> {
-        // Each write's keys were checked before it was buffered. A second check could fail all the
-        // coalesced writes if the cleanup policy has changed since.
-        let batch = self.checked_batch(Data::Records(set), settings, false)?;
+        // Each write's keys and values were checked before it was buffered. A second check could
+        // fail all the coalesced writes if the settings have changed since.
+        let batch = self.checked_batch(Data::Records(set), settings, false, None)?;
         let options = ProposeOptions::applied_by(deadline);
         let proposed = self.propose_batch(location, &name.topic, batch, options);
         Ok(PartitionWrite::InFlight { proposed, acks: Acks::Quorum, name, _guard: guard })

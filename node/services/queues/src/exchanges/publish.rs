@@ -1,5 +1,6 @@
 //! Publishes messages: routes them and sends them to each queue in as few batches as possible. A
-//! publish is not atomic: one queue may reject a message that others store.
+//! publish is not atomic: one queue may reject a message that others store. But a
+//! message that violates one destination's schema is stored nowhere.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_shards::options::bounds;
+use kontiki_shards::validation::Validation;
 use kontiki_shards::{Code, Error, Kind, Share};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::{HORIZON_MS_MAX, QueueSettings};
@@ -40,6 +42,9 @@ pub struct Publication {
     pub bcc: Vec<String>,
     /// Whether an unroutable message fails; otherwise it is dropped and counted.
     pub mandatory: bool,
+    /// Whether this is a second form of the request's previous message. If one of the two violates
+    /// a schema or cannot be routed, both fail.
+    pub is_variant: bool,
     /// The message.
     pub message: NewMessage,
 }
@@ -131,14 +136,20 @@ impl Queues {
         queues.metrics.published_messages.inc_by(messages.len() as u64);
         let mut results: Vec<Result<PublishOutcome, Error>> = Vec::with_capacity(messages.len());
         let mut deliveries: BTreeMap<TopicId, Delivery> = BTreeMap::new();
-        let mut copies = 0;
+        let (mut copies, mut validation) = (0, Validation::new(&queues.node));
         for (at, publication) in messages.iter_mut().enumerate() {
             let routed = router.route(at, publication).await;
             results.push(routed.and_then(|routed| {
                 count_copies(routed.len(), &mut copies)?;
-                queues.add_deliveries(at, routed, &mut deliveries);
+                let validated = queues.add_deliveries(at, routed, &mut deliveries);
+                let message = &publication.message;
+                validation.check(&validated, at, &message.body, &message.headers)?;
                 Ok(PublishOutcome::default())
             }));
+        }
+        drop(validation);
+        if results.iter().any(Result::is_err) {
+            withdraw_failed(&messages, &mut results, &mut deliveries);
         }
         let (at_once, share) = line.reserve(queues, &messages, deliveries.len(), deadline).await?;
         let share = Arc::new(share);
@@ -167,6 +178,23 @@ impl Queues {
         drop(sent);
         let finish = |(message, result)| queues.finish_publish(&exchange, message, result);
         Ok(messages.iter().zip(results).map(finish).collect())
+    }
+}
+
+/// Removes the failed messages, and the other forms of them, from all deliveries.
+fn withdraw_failed(
+    messages: &[Publication],
+    results: &mut [Result<PublishOutcome, Error>],
+    deliveries: &mut BTreeMap<TopicId, Delivery>,
+) {
+    for at in (1..messages.len()).filter(|at| messages[*at].is_variant) {
+        let pair = &mut results[at - 1..=at];
+        if let Some(failed) = pair.iter().find(|result| result.is_err()).cloned() {
+            pair.fill(failed);
+        }
+    }
+    for delivery in deliveries.values_mut() {
+        delivery.messages.retain(|at| results[*at].is_ok());
     }
 }
 
@@ -203,22 +231,26 @@ fn count_copies(queues: usize, copies: &mut usize) -> Result<(), Error> {
 
 impl Queues {
     /// Adds the message with index `at` to the list of messages for each of its queues, skipping
-    /// deleted queues.
+    /// deleted queues. Returns those that require a schema.
     fn add_deliveries(
         &self,
         at: usize,
         queues: Vec<TopicId>,
         all: &mut BTreeMap<TopicId, Delivery>,
-    ) {
+    ) -> Vec<TopicId> {
+        let mut validated = Vec::new();
         let most = if mutant::is(Mutant::PublishToOne) { 1 } else { usize::MAX };
         for queue in queues.into_iter().take(most) {
             if let Some(delivery) = all.get_mut(&queue) {
+                validated.extend(delivery.to.has_schema.then_some(queue));
                 delivery.messages.push(at);
                 continue;
             }
             let Some(to) = destination(&self.node.catalog, queue) else { continue };
+            validated.extend(to.has_schema.then_some(queue));
             all.insert(queue, Delivery { to, messages: vec![at] });
         }
+        validated
     }
 
     /// Reserves memory for a publish. Returns the number of queues that may be written
@@ -251,7 +283,7 @@ impl Queues {
         share: &Arc<Share>,
     ) -> impl Future<Output = Vec<DeliveryResult>> + Send + use<> {
         let queues = Arc::clone(self);
-        let Delivery { to: Destination { name, location, settings, bytes_max }, messages } =
+        let Delivery { to: Destination { name, location, settings, bytes_max, .. }, messages } =
             delivery;
         let mut outcomes = Vec::with_capacity(messages.len());
         let mut batches: Vec<(usize, Vec<usize>)> = Vec::new();

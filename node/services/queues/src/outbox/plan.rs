@@ -206,7 +206,7 @@ async fn plan(
 }
 
 fn target(queues: &Queues, topic: TopicId) -> Option<Target> {
-    let Destination { name, location, settings, bytes_max } =
+    let Destination { name, location, settings, bytes_max, .. } =
         destination(&queues.node.catalog, topic)?;
     let grouped = settings.as_ref().is_some_and(|queue| queue.fifo || queue.fair_groups);
     Some(Target { name, location, grouped, is_stream: settings.is_none(), bytes_max })

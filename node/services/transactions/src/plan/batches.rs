@@ -25,6 +25,11 @@ impl PendingMessages {
         Self { to, messages: Vec::new(), origins: Vec::new() }
     }
 
+    /// Whether the destination has the setting `schema_subject`.
+    pub(super) fn has_schema(&self) -> bool {
+        self.to.has_schema
+    }
+
     /// Validates a message and appends it.
     pub(super) fn push(&mut self, origin: Origin, message: NewMessage) -> Result<(), Error> {
         let (at, name) = (origin.message, &self.to.name);

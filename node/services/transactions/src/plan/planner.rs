@@ -11,6 +11,7 @@ use kontiki_log::produce::Data;
 use kontiki_queues::exchanges::{Publication, PublishOutcome};
 use kontiki_queues::staging::{bytes_of, check_count, destination, unknown_queue};
 use kontiki_queues::{NewMessage, Settle};
+use kontiki_shards::validation::Validation;
 use kontiki_shards::{Code, Error, Kind, Share};
 use kontiki_state::catalog::host;
 use kontiki_state::group::{Expected, StageOffsets};
@@ -38,6 +39,7 @@ pub(super) struct Planner<'a> {
     deadline: Instant,
     size: UnitSize,
     share: Share,
+    validation: Validation<'a>,
     /// Messages are encoded last, so that an oversized unit is refused before they are copied.
     pending: BTreeMap<TopicId, PendingMessages>,
     /// The queue, offset and lease of each settlement.
@@ -54,6 +56,7 @@ impl<'a> Planner<'a> {
             deadline: service.node.default_deadline(),
             size: UnitSize::default(),
             share,
+            validation: Validation::new(&service.node),
             pending: BTreeMap::new(),
             leases: BTreeSet::new(),
             planned: Vec::new(),
@@ -200,7 +203,12 @@ impl<'a> Planner<'a> {
     fn send(&mut self, write: usize, queue: &str, messages: Vec<NewMessage>) -> Result<(), Error> {
         check_count("messages", messages.len())?;
         self.count(messages.len(), messages.iter().map(bytes_of).sum())?;
-        let (location, _) = self.service.queues.queue(queue)?;
+        let (location, settings) = self.service.queues.queue(queue)?;
+        if settings.schema_subject.is_some() {
+            for (at, message) in messages.iter().enumerate() {
+                self.validation.check(&[location.topic], at, &message.body, &message.headers)?;
+            }
+        }
         let pending = self.pending_for(location.topic).ok_or_else(|| unknown_queue(queue))?;
         for (at, message) in messages.into_iter().enumerate() {
             pending.push(Origin { write, message: at }, message)?;
@@ -224,12 +232,15 @@ impl<'a> Planner<'a> {
             // An unroutable message counts once, so that the work of routing is bounded too.
             let copies = routed.len().max(1);
             self.count(copies, bytes_of(&publication.message).saturating_mul(copies))?;
-            let mut is_routed = false;
+            let (mut is_routed, mut validated) = (false, Vec::new());
             for topic in routed {
                 let Some(pending) = self.pending_for(topic) else { continue };
                 pending.push(Origin { write, message: at }, publication.message.clone())?;
+                validated.extend(pending.has_schema().then_some(topic));
                 is_routed = true;
             }
+            let message = &publication.message;
+            self.validation.check(&validated, at, &message.body, &message.headers)?;
             if publication.mandatory && !is_routed {
                 return Err(about(publication.unroutable_error(exchange)));
             }

@@ -1,0 +1,251 @@
+//! Validates values against the subjects that topics and queues require.
+//!
+//! The schema of a value is the first of these that applies. Soft-deleted versions do not count.
+//!
+//! 1. The one that the header `__value_schema_id` or Confluent's frame names. The subject must have
+//!    it.
+//! 2. For a JSON subject with labels, the version whose label the value declares in its header
+//!    `version`, or else in its member `version`.
+//! 3. The latest version.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+
+use kontiki_formats::frame::{self, HeaderId, VALUE_HEADER};
+use kontiki_formats::{Format, JsonValue, Schema, Violation};
+use kontiki_shards::validator::{BatchValidator, EXEMPT_HEADER, HeaderRef, Mismatch, Validator};
+use kontiki_shards::{Code, Error, Kind};
+
+use crate::{Schemas, SubjectView, Version};
+
+const VERSION_HEADER: &str = "version";
+/// Maximum number of characters of a declared label that an error shows.
+const LABEL_CHARS_MAX: usize = 32;
+
+impl Validator for Schemas {
+    fn batch(self: Arc<Self>) -> Box<dyn BatchValidator> {
+        let compiled = Compiled { schemas: self, by_id: BTreeMap::new() };
+        Box::new(Batch { compiled, subjects: BTreeMap::new(), values: 0 })
+    }
+}
+
+struct Batch {
+    compiled: Compiled,
+    subjects: BTreeMap<String, Subject>,
+    /// The number of values so far.
+    values: u64,
+}
+
+/// The schemas that a batch has used, so that it takes the lock of the node's cache once for each.
+struct Compiled {
+    schemas: Arc<Schemas>,
+    by_id: BTreeMap<u32, Arc<Schema>>,
+}
+
+struct Subject {
+    view: Arc<SubjectView>,
+    /// The index of the latest live version in `view`.
+    latest: usize,
+    has_labels: bool,
+    /// The number of the last value that was checked. Several destinations can share a subject.
+    checked: u64,
+}
+
+/// A value, with the headers that select its schema.
+struct Value<'a> {
+    bytes: &'a [u8],
+    schema_id: Option<&'a [u8]>,
+    label: Option<&'a [u8]>,
+    /// The payload, once a subject has parsed it.
+    json: Option<JsonValue>,
+}
+
+/// The reason why a value is not accepted.
+enum Failure {
+    /// The value does not match this version of the subject, or names none.
+    Invalid(Option<u32>, Violation),
+    Unavailable(Error),
+}
+
+impl BatchValidator for Batch {
+    fn check(
+        &mut self,
+        subjects: &mut dyn Iterator<Item = &str>,
+        value: &[u8],
+        headers: &mut dyn Iterator<Item = HeaderRef<'_>>,
+    ) -> Result<Option<Mismatch>, Error> {
+        let mut value = Value { bytes: value, schema_id: None, label: None, json: None };
+        for (name, content) in headers {
+            if name == VALUE_HEADER.as_bytes() {
+                value.schema_id = content;
+            } else if name == VERSION_HEADER.as_bytes() {
+                value.label = content;
+            } else if name == EXEMPT_HEADER.as_bytes() {
+                return Ok(None);
+            }
+        }
+        self.values += 1;
+        for name in subjects {
+            if !self.subjects.contains_key(name) {
+                let found = Subject::find(&self.compiled.schemas, name);
+                self.subjects.insert(name.to_owned(), found.ok_or_else(changed_error)?);
+            }
+            let subject = self.subjects.get_mut(name).expect("the subject was just inserted");
+            if std::mem::replace(&mut subject.checked, self.values) == self.values {
+                continue;
+            }
+            match subject.check(&mut self.compiled, &mut value) {
+                Ok(()) => {}
+                Err(Failure::Invalid(version, Violation { path, reason })) => {
+                    return Ok(Some(Mismatch { subject: name.to_owned(), version, path, reason }));
+                }
+                Err(Failure::Unavailable(error)) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Subject {
+    fn find(schemas: &Schemas, name: &str) -> Option<Self> {
+        let view = schemas.subject_view(name)?;
+        let latest = view.versions.iter().rposition(|version| !version.is_deleted)?;
+        let has_labels = view.versions.iter().any(|it| !it.is_deleted && !it.label.is_empty());
+        Some(Self { view, latest, has_labels, checked: 0 })
+    }
+
+    fn newest(&self, matches: impl Fn(&Version) -> bool) -> Option<&Version> {
+        self.view.versions.iter().rfind(|version| !version.is_deleted && matches(version))
+    }
+
+    fn check(&self, compiled: &mut Compiled, value: &mut Value<'_>) -> Result<(), Failure> {
+        if let Some(header) = value.schema_id {
+            return self.check_with_header(compiled, value, header);
+        }
+        let (latest, bytes) = (&self.view.versions[self.latest], value.bytes);
+        let Some((id, payload)) = frame::split(bytes) else {
+            let is_labeled = self.has_labels && latest.definition.format == Format::Json;
+            let version = if is_labeled { self.declared(value)? } else { None };
+            return compiled.check_unframed(version.unwrap_or(latest), value, bytes);
+        };
+        match self.newest(|version| version.id == id) {
+            Some(version) if version.definition.format == Format::Protobuf => {
+                compiled.of(version)?.validate(payload).map_err(invalid(version))
+            }
+            Some(version) => compiled.check_unframed(version, value, payload),
+            // Unframed Avro starts with a zero byte if its first field is 0, false or empty.
+            None if latest.definition.format == Format::Avro
+                && compiled.of(latest)?.validate_unframed(bytes).is_ok() =>
+            {
+                Ok(())
+            }
+            None => Err(unknown_id(id)),
+        }
+    }
+
+    fn check_with_header(
+        &self,
+        compiled: &mut Compiled,
+        value: &mut Value<'_>,
+        header: &[u8],
+    ) -> Result<(), Failure> {
+        let (version, indexes) = match frame::header_id(header) {
+            Some(HeaderId::Id(id, indexes)) => {
+                (self.newest(|version| version.id == id).ok_or_else(|| unknown_id(id))?, indexes)
+            }
+            Some(HeaderId::Guid(guid, indexes)) => {
+                let unknown = || {
+                    let guid = u128::from_be_bytes(guid);
+                    no_version(format!("the subject has no schema with GUID {guid:032x}"))
+                };
+                (self.newest(|version| version.guid == guid).ok_or_else(unknown)?, indexes)
+            }
+            None => {
+                return Err(no_version(format!("header {VALUE_HEADER} has no schema id or GUID")));
+            }
+        };
+        let bytes = value.bytes;
+        if version.definition.format != Format::Protobuf || indexes.is_empty() {
+            return compiled.check_unframed(version, value, bytes);
+        }
+        compiled.of(version)?.validate(&[indexes, bytes].concat()).map_err(invalid(version))
+    }
+
+    /// Returns the version whose label an unframed JSON value declares, if it declares one.
+    fn declared(&self, value: &mut Value<'_>) -> Result<Option<&Version>, Failure> {
+        let bytes = value.bytes;
+        let label: Option<Cow<'_, str>> = match value.label.filter(|label| !label.is_empty()) {
+            Some(header) => Some(String::from_utf8_lossy(header)),
+            None => value.json(bytes).map_err(|it| Failure::Invalid(None, it))?.version(),
+        };
+        let Some(label) = label.filter(|label| !label.is_empty()) else { return Ok(None) };
+        let found = self.newest(|version| version.label == label);
+        found.map(Some).ok_or_else(|| {
+            let shown: String = label.chars().take(LABEL_CHARS_MAX).collect();
+            no_version(format!("the subject has no version with the declared label {shown:?}"))
+        })
+    }
+}
+
+impl Value<'_> {
+    /// Parses the payload, unless that was done. All JSON schemas of a value see the same payload.
+    fn json(&mut self, payload: &[u8]) -> Result<&JsonValue, Violation> {
+        let parsed = match self.json.take() {
+            Some(parsed) => parsed,
+            None => JsonValue::parse(payload)?,
+        };
+        Ok(self.json.insert(parsed))
+    }
+}
+
+impl Compiled {
+    fn of(&mut self, version: &Version) -> Result<&Arc<Schema>, Failure> {
+        match self.by_id.entry(version.id) {
+            Entry::Occupied(known) => Ok(known.into_mut()),
+            Entry::Vacant(new) => match self.schemas.compiled(version.id) {
+                Ok(schema) => Ok(new.insert(schema)),
+                // Callers would take "not found" for a missing destination.
+                Err(error) if error.kind == Kind::NotFound => {
+                    Err(Failure::Unavailable(changed_error()))
+                }
+                Err(error) => Err(Failure::Unavailable(error)),
+            },
+        }
+    }
+
+    /// Checks a payload that has no frame and no message indexes.
+    fn check_unframed(
+        &mut self,
+        version: &Version,
+        value: &mut Value<'_>,
+        payload: &[u8],
+    ) -> Result<(), Failure> {
+        let schema = self.of(version)?;
+        let checked = match schema.format() {
+            Format::Json => value.json(payload).and_then(|json| schema.validate_json(json)),
+            Format::Avro | Format::Protobuf => schema.validate_unframed(payload),
+        };
+        checked.map_err(invalid(version))
+    }
+}
+
+fn invalid(version: &Version) -> impl FnOnce(Violation) -> Failure + use<> {
+    let number = version.version;
+    move |violation| Failure::Invalid(Some(number), violation)
+}
+
+fn no_version(reason: String) -> Failure {
+    Failure::Invalid(None, Violation { path: String::new(), reason })
+}
+
+fn unknown_id(id: u32) -> Failure {
+    no_version(format!("the subject has no schema with id {id}"))
+}
+
+/// Returns the error for a subject or schema that was deleted while a batch was validated.
+fn changed_error() -> Error {
+    let detail = "the required schema was changed during validation; nothing was stored: retry";
+    Error { retry_after_ms: 100, ..Error::new(Kind::Unavailable, Code::NOT_READY, detail) }
+}
