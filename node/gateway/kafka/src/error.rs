@@ -77,7 +77,9 @@ fn invalid(code: Code) -> ResponseError {
     match code {
         Code::BATCH_TOO_LARGE | rejection::RECORD_TOO_LARGE => ResponseError::MessageTooLarge,
         Code::CORRUPT_BATCH => ResponseError::CorruptMessage,
-        Code::INVALID_BATCH | rejection::INVALID_RECORD => ResponseError::InvalidRecord,
+        Code::INVALID_BATCH | Code::SCHEMA_VIOLATION | rejection::INVALID_RECORD => {
+            ResponseError::InvalidRecord
+        }
         rejection::OFFSET_OUT_OF_RANGE => ResponseError::OffsetOutOfRange,
         rejection::IS_AN_EVENT_STORE | rejection::POLICY => ResponseError::PolicyViolation,
         rejection::TRANSACTIONS => ResponseError::UnsupportedVersion,

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
+use kontiki_broker::validation::without_index;
 use kontiki_broker::{Code as BrokerCode, Error, Kind};
 
 use crate::action::Service;
@@ -146,6 +147,9 @@ impl From<Error> for Fault {
         let code = match (error.code, error.kind) {
             (BrokerCode::UNKNOWN_QUEUE | BrokerCode::NOT_A_QUEUE, _) => {
                 return Self::queue_does_not_exist();
+            }
+            (BrokerCode::SCHEMA_VIOLATION, _) => {
+                return Code::InvalidMessageContents.with(without_index(error).detail);
             }
             (BrokerCode::INVALID_RECEIPT, _) => Code::ReceiptHandleIsInvalid,
             (BrokerCode::IN_FLIGHT_LIMIT, _) => Code::OverLimit,

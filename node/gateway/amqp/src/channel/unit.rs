@@ -9,6 +9,7 @@ use std::time::Duration;
 use kontiki_broker::exchanges::Publication;
 use kontiki_broker::queues::MESSAGES_MAX;
 use kontiki_broker::transactions::unit::{Unit, UnitWrite, WriteOutcome};
+use kontiki_broker::validation::without_index;
 use kontiki_broker::{Code, Error, FeatureLevel, Kind};
 use tokio::time::{Instant, sleep};
 
@@ -182,7 +183,8 @@ fn closing_error(error: Error) -> AmqpError {
         | Kind::NotLeader
         | Kind::Throttled
         | Kind::Unavailable => {
-            precondition_failed(format_args!("transaction was rolled back: {}", error.detail))
+            let reason = without_index(error).detail;
+            precondition_failed(format_args!("transaction was rolled back: {reason}"))
         }
     }
 }

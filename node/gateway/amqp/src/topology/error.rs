@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use kontiki_broker::validation::without_index;
 use kontiki_broker::{Code, Error, Kind};
 
 /// Maximum length of a reply text, which is an AMQP short string.
@@ -100,7 +101,7 @@ impl From<Error> for AmqpError {
             Kind::NotLeader | Kind::Unavailable | Kind::Unknown => Self::CONNECTION_FORCED,
             Kind::Internal => Self::INTERNAL_ERROR,
         };
-        Self::new(code, error.detail)
+        Self::new(code, without_index(error).detail)
     }
 }
 

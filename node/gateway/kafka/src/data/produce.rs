@@ -10,13 +10,15 @@ use futures_util::future::Either;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::produce_response::{
-    LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
+    TopicProduceResponse,
 };
 use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::options::bounds;
 use kontiki_broker::produce::{self, Acks, Data, PartitionRecords, ProduceAck};
+use kontiki_broker::validation::refused_index;
 use kontiki_broker::{Error, Kind, Routing, Session};
 use uuid::Uuid;
 
@@ -123,11 +125,13 @@ fn split<T>(mut all: Vec<T>, max: usize) -> Vec<Vec<T>> {
 struct PartitionError {
     code: ResponseError,
     message: String,
+    /// The index of the record that made the batch fail, if it is known.
+    record: Option<i32>,
 }
 
 impl PartitionError {
-    fn new(code: ResponseError, text: &str) -> Self {
-        Self { code, message: text.to_owned() }
+    fn new(code: ResponseError, text: impl Into<String>) -> Self {
+        Self { code, message: text.into(), record: None }
     }
 }
 
@@ -141,7 +145,8 @@ impl From<Error> for PartitionError {
         } else {
             code(&error, ResourceKind::Topic)
         };
-        Self { code, message: error.detail }
+        let record = refused_index(&error).and_then(|index| i32::try_from(index).ok());
+        Self { code, message: error.detail, record }
     }
 }
 
@@ -294,7 +299,13 @@ fn response(
             }),
         Err(rejection) => {
             let text = StrBytes::from_string(rejection.message);
+            let record_error = rejection.record.map(|index| {
+                BatchIndexAndErrorMessage::default()
+                    .with_batch_index(index)
+                    .with_batch_index_error_message(Some(text.clone()))
+            });
             response
+                .with_record_errors(record_error.into_iter().collect())
                 .with_error_code(rejection.code.code())
                 .with_base_offset(-1)
                 .with_error_message((version >= ERROR_MESSAGE_SINCE).then_some(text))

@@ -69,12 +69,18 @@ async fn publish(
     let keys = routing_keys(call, topic)?;
     let mut messages = Vec::new();
     for validated in all.iter().flatten() {
-        for &key in keys {
+        for (at, &key) in keys.iter().enumerate() {
             let (routing_key, mut message) = (key.to_owned(), validated.message.clone());
             message
                 .headers
                 .extend((key == NOTIFICATION).then(|| validated.envelope_header.clone()));
-            messages.push(Publication { routing_key, message, ..Publication::default() });
+            let is_variant = at > 0;
+            messages.push(Publication {
+                routing_key,
+                message,
+                is_variant,
+                ..Publication::default()
+            });
         }
     }
     let mut published = Vec::new();

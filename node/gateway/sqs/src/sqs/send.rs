@@ -75,7 +75,8 @@ pub(super) async fn send_batch(
     Ok(())
 }
 
-/// Sends the entries of a batch. A queue near its limit accepts as many entries as fit.
+/// Sends the entries of a batch. A queue near its limit accepts as many entries as fit, and one
+/// with a schema accepts those that match it.
 async fn store_entries(
     queue: &AuthorizedQueue<'_>,
     messages: Vec<NewMessage>,
@@ -83,7 +84,8 @@ async fn store_entries(
     if messages.is_empty() {
         return Ok(Vec::new());
     }
-    if !queue.info.settings.admits_individually() {
+    let settings = &queue.info.settings;
+    if !settings.admits_individually() && settings.schema_subject.is_none() {
         return Ok(store(queue, messages).await?.into_iter().map(Ok).collect());
     }
     // Each `store` call enqueues its message before returning a future, so awaiting the futures

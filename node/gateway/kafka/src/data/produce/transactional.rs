@@ -137,7 +137,7 @@ impl Transaction<'_> {
         if found.map_err(|error| self.error(error))?.is_none_or(|found| found.id != producer.id) {
             let message =
                 format!("{producer} does not belong to transactional id {name:?}: initialize it");
-            return Err(PartitionError { code: ResponseError::InvalidProducerIdMapping, message });
+            return Err(PartitionError::new(ResponseError::InvalidProducerIdMapping, message));
         }
         *call.connection.owner() = Some((name.to_owned(), producer.id));
         Ok(())
@@ -170,7 +170,7 @@ impl Transaction<'_> {
                     for (at, error) in missing.iter().zip(errors) {
                         let Some(error) = error else { continue };
                         let code = partition_code(&error, ApiKey::Produce);
-                        rejections.insert(*at, PartitionError { code, message: error.detail });
+                        rejections.insert(*at, PartitionError::new(code, error.detail));
                     }
                 }
                 Err(error) => {
@@ -212,14 +212,11 @@ impl Transaction<'_> {
                 "has not added the partition to an open transaction: abort, and begin a new one",
             ),
         };
-        PartitionError {
-            code,
-            message: format!("{producer} of transactional id {name:?} {problem}"),
-        }
+        PartitionError::new(code, format!("{producer} of transactional id {name:?} {problem}"))
     }
 
     fn error(&self, error: Error) -> PartitionError {
         let code = code(&error, ApiKey::Produce, self.call.version);
-        PartitionError { code, message: error.detail }
+        PartitionError::new(code, error.detail)
     }
 }
