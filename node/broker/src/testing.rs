@@ -1,5 +1,6 @@
 //! A cluster of one node in memory, for the tests of the broker and of the gateways.
 
+pub mod orders;
 pub mod tokens;
 
 use std::collections::BTreeMap;

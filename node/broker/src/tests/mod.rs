@@ -57,3 +57,4 @@ mod transactions;
 mod transfers;
 mod unit_writes;
 mod unknown_level;
+mod validation;

@@ -292,10 +292,33 @@ async fn refuse_partial_retry(
 
 #[cfg(test)]
 mod tests {
+    use kontiki_broker::testing::orders::{self, INVALID, VALID};
+    use kontiki_broker::testing::{self, Disk, TestNode};
+
     use super::*;
 
     fn event(stream: &str, data: &'static str) -> NewEvent {
         NewEvent { stream: stream.to_owned(), data: data.into(), ..NewEvent::default() }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_event_that_violates_the_schema_is_an_invalid_argument_of_its_own_append() {
+        let node = Box::pin(TestNode::start(testing::start(&Disk::new(), 1_700_000_000_000))).await;
+        let session = node.session();
+        session.create_event_store("store").await.unwrap();
+        let settings = orders::register(&session).await;
+        session.alter_topic("store", settings, Vec::new(), false).await.unwrap();
+        let append = |data| {
+            let mut builder = Builder::new(1 << 20);
+            builder
+                .push(NewEvent { event_type: "Ordered".to_owned(), ..event("a", data) })
+                .unwrap();
+            builder.finish()
+        };
+        let results = Box::pin(all(&session, "store", vec![append(INVALID), append(VALID)])).await;
+        let [Err(Failure::Other(refusal)), Ok(_)] = &results[..] else { panic!("{results:?}") };
+        assert_eq!(refusal.code(), tonic::Code::InvalidArgument);
+        assert!(refusal.message().contains("/price"), "{refusal}");
     }
 
     /// Whether two events that are stored up to revision `last` are a retry.

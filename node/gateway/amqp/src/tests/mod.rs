@@ -11,3 +11,4 @@ mod node;
 mod permissions;
 mod publishing;
 mod transactions;
+mod validation;

@@ -11,6 +11,8 @@ mod messages;
 mod redrive;
 mod send_stream;
 mod stream;
+#[cfg(test)]
+mod validation_test;
 
 use kontiki_proto::v1;
 use kontiki_proto::v1::queue_server::Queue;

@@ -6,6 +6,7 @@ use kafka_protocol::messages::{
     AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
     ListConfigResourcesRequest, alter_configs_request, incremental_alter_configs_request,
 };
+use kontiki_broker::testing::orders;
 
 use super::admin::{config, create, new_topic};
 use super::basics::metadata_request;
@@ -230,4 +231,24 @@ async fn the_role_of_an_event_store_is_not_reset_or_copied() {
     let copied = configs.iter().filter(|one| one.config_source == 1 && !one.read_only);
     let copied: Vec<_> = copied.map(|one| (one.name.as_str(), one.value.as_deref())).collect();
     assert_eq!(copied, [("retention.ms", Some("-1"))]);
+}
+
+#[tokio::test]
+async fn a_schema_subject_changes_only_if_a_request_names_it() {
+    const NAME: &str = "kontiki.schema_subject";
+    let node = TestNode::start(Options::default()).await;
+    orders::register(&node.session()).await;
+    let mut client = node.connect().await;
+    create(&mut client, 7, vec![new_topic("orders")]).await;
+    assert_eq!(set(&mut client, 1, NAME, 0, "missing").await, 40);
+    assert_eq!(set(&mut client, 1, NAME, 0, orders::SUBJECT).await, 0);
+    let resource = alter_configs_request::AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text("orders"));
+    let reset_all = AlterConfigsRequest::default().with_resources(vec![resource]);
+    assert_eq!(client.call(2, &reset_all).await.responses[0].error_code, 0);
+    assert_eq!(value(&describe(&mut client, 4, TOPIC, "orders").await, NAME).0, orders::SUBJECT);
+
+    assert_eq!(set(&mut client, 1, NAME, 1, "").await, 0);
+    assert!(describe(&mut client, 4, TOPIC, "orders").await.iter().all(|one| *one.name != *NAME));
 }

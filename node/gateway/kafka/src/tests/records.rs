@@ -26,6 +26,7 @@ use super::node::{Client, TestNode};
 use crate::Options;
 
 mod isolation;
+mod validation;
 
 const TOPIC: &str = "orders";
 

@@ -5,6 +5,7 @@ mod definitions;
 mod node;
 mod permissions;
 mod topology;
+mod validation;
 
 use serde_json::{Value, json};
 

@@ -7,3 +7,4 @@ mod native;
 mod node;
 mod restore;
 mod sns;
+mod validation;

@@ -10,17 +10,17 @@ use super::node::TestNode;
 use crate::Options;
 use crate::call::TIMEOUT;
 
-const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000";
+pub(super) const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000";
 
 impl TestNode {
-    async fn sns(&self, action: &str, parameters: &str) -> String {
+    pub(super) async fn sns(&self, action: &str, parameters: &str) -> String {
         let response = self.get(&format!("/?Action={action}&{parameters}")).await;
         assert_eq!(response.outcome(), "200 OK", "{}", response.body);
         response.body
     }
 
     /// Creates a topic, subscribes a queue, and returns the subscription's ARN.
-    async fn subscribe(&self, topic: &str, queue: &str) -> String {
+    pub(super) async fn subscribe(&self, topic: &str, queue: &str) -> String {
         let fifo = topic.ends_with(".fifo");
         let fifo = format!("Attributes.entry.1.key=FifoTopic&Attributes.entry.1.value={fifo}");
         self.sns("CreateTopic", &format!("Name={topic}&{fifo}")).await;

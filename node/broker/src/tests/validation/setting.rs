@@ -1,0 +1,102 @@
+//! Setting `schema_subject`: its subject, rights and feature level, and a stale catalog.
+
+use std::collections::BTreeMap;
+
+use kontiki_state::queue::QueueSettings;
+use kontiki_storage::id::ShardId;
+
+use super::*;
+use crate::schemas::Format;
+use crate::testing::orders::{INVALID, VALID};
+use crate::tests::cluster::three_nodes;
+use crate::tests::node::{eventually, record};
+use crate::tests::routes::{ann, create};
+use crate::{FeatureLevel, Options};
+
+fn setting(subject: &str) -> BTreeMap<String, String> {
+    [("schema_subject".to_owned(), subject.to_owned())].into()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_subject_must_exist_and_can_be_removed() {
+    let node = validating_node().await;
+    let session = &node.session;
+    for result in [
+        session.alter_topic("t", setting("none"), Vec::new(), true).await.map(drop),
+        session.alter_queue("q", setting("none"), Vec::new(), false).await.map(drop),
+        session.create_queue(create("new", &[("schema_subject", "none")])).await.map(drop),
+    ] {
+        let error = result.unwrap_err();
+        assert!(error.detail.contains("schema_subject is \"none\""), "{error}");
+    }
+    assert_eq!(session.describe_queue("q").await.unwrap().settings["schema_subject"], SUBJECT);
+
+    session.alter_topic("t", setting(""), Vec::new(), false).await.unwrap();
+    node.produce("t", 0, vec![record(b"text")]).await.unwrap();
+    let in_use = session.delete_schemas(SUBJECT, None, false).await.unwrap_err();
+    assert_eq!(in_use.code, Code::SCHEMA_IN_USE, "the queue still requires the subject");
+    let reset = vec!["schema_subject".to_owned()];
+    session.alter_queue("q", BTreeMap::new(), reset, false).await.unwrap();
+    node.send("q", vec![message("text")]).await;
+    session.delete_schemas(SUBJECT, None, false).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_setting_needs_the_right_to_read_the_subject() {
+    let node = validating_node().await;
+    let rules: [&[&str]; 2] =
+        [&["allow all topic *", "allow all queue *"], &["allow read subject orders-value"]];
+    for (rules, expected) in rules.into_iter().zip([Err(Code::NOT_PERMITTED), Ok(())]) {
+        let ann = ann(&node, rules).await;
+        for result in [
+            ann.alter_topic("t", setting(SUBJECT), Vec::new(), false).await.map(drop),
+            ann.alter_queue("free", setting(SUBJECT), Vec::new(), false).await.map(drop),
+            ann.create_queue(create("new", &[REQUIRED])).await.map(drop),
+        ] {
+            assert_eq!(result.map_err(|error| error.code), expected);
+        }
+        // Other settings need no right on the subject.
+        let set = [("lease_ms".to_owned(), "5s".to_owned())].into();
+        ann.alter_queue("q", set, Vec::new(), false).await.unwrap();
+    }
+}
+
+#[test]
+fn the_setting_needs_its_feature_level() {
+    let queue = QueueSettings { schema_subject: Some("s".to_owned()), ..QueueSettings::default() };
+    for (level, is_allowed) in [(FeatureLevel(7), false), (FeatureLevel::SCHEMAS, true)] {
+        assert_eq!(queue.check_level(level).is_ok(), is_allowed);
+        assert_eq!(requiring("s").check_level(level).is_ok(), is_allowed);
+    }
+}
+
+#[tokio::test]
+async fn a_node_with_a_stale_catalog_gives_no_verdict() {
+    let cluster = three_nodes(Options::default()).await;
+    let number = cluster.nodes[&1].broker.node().router.leader(ShardId::CATALOG).unwrap().0;
+    let other = number % 3 + 1;
+    let (leader, isolated) = (&cluster.nodes[&number], &cluster.nodes[&other]);
+    orders::register(&leader.session).await;
+    leader.create("t", 1, Overrides::default()).await;
+    leader.session.alter_topic("t", setting(SUBJECT), Vec::new(), false).await.unwrap();
+    let produce = async |value: &[u8]| isolated.produce("t", 0, vec![record(value)]).await;
+    let is_current = || isolated.broker.node().catalog.is_current();
+    eventually("the node has a lease", is_current).await;
+
+    cluster.stall(other);
+    let wider = r#"{"type":"object"}"#;
+    orders::register_as(&leader.session, SUBJECT, Format::Json, wider, "").await;
+    for value in [VALID, INVALID] {
+        let error = produce(value.as_bytes()).await.unwrap_err();
+        assert_eq!(error.kind, Kind::Unavailable, "{error}");
+    }
+
+    cluster.heal(other);
+    // The lease must be renewed, and the topic's shard may still be changing its leader.
+    crate::testing::eventually("the new version applies", async || {
+        let result = produce(INVALID.as_bytes()).await;
+        assert!(result.as_ref().err().is_none_or(Error::is_retryable), "{result:?}");
+        result.is_ok()
+    })
+    .await;
+}
