@@ -174,6 +174,7 @@ impl Broker {
         let groups = Groups::new(&node, &log);
         let stores = kontiki_events::Events::new(&node, &topics);
         let lookups = Lookups::new(&node, &groups);
+        let tracking = kontiki_tracking::Tracking::new(&node);
         let transactions = Transactions::new(&node, &log, &queues, &groups, &stores);
         let feeds = Feeds::new(&node, &log, &queues, &transactions);
         let sampler = Sampler::default();
@@ -186,6 +187,7 @@ impl Broker {
             transactions,
             events: stores,
             lookups,
+            tracking,
             feeds,
             backups,
             sampler,

@@ -48,6 +48,8 @@ verbs! {
     Fetch "fetch" [Read Topic],
     GetRecords "get_records" [Read Topic],
     ListRecords "list_records" [Read Topic],
+    FindMessage "find_message" [],
+    DescribeProcessing "describe_processing" [Describe Queue],
     OpenReader "open_reader" [],
     ListOffsets "list_offsets" [Describe Topic],
     DeleteRecords "delete_records" [Delete Topic],

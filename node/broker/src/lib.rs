@@ -8,6 +8,7 @@
 //! * [`queues`], [`exchanges`], [`requests`]: messaging
 //! * [`groups`]: consumer groups
 //! * [`transactions`]: units of work and Kafka transactions
+//! * [`tracking`]: finds messages by their ids
 //! * [`cluster`]: node membership and shard placement
 //! * [`access`]: authentication and authorization
 //! * [`backup`]: backup of all shards, and restore into a new cluster
@@ -49,6 +50,7 @@ pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKe
 pub use kontiki_state::partition::ProducerEpoch;
 pub use kontiki_topics as topics;
 pub use kontiki_topics::metadata;
+pub use kontiki_tracking as tracking;
 pub use kontiki_transactions as transactions;
 
 pub use self::broker::{Broker, BrokerConfig, StartError};

@@ -16,6 +16,7 @@ use kontiki_shards::wire::Request;
 use kontiki_shards::{Error, Node, ReadHandler};
 use kontiki_storage::id::PartitionId;
 use kontiki_topics::Topics;
+use kontiki_tracking::Tracking;
 use kontiki_transactions::Transactions;
 use tokio::time::Instant;
 
@@ -31,6 +32,7 @@ pub(crate) struct Services {
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) events: Arc<Events>,
     pub(crate) lookups: Arc<Lookups>,
+    pub(crate) tracking: Tracking,
     pub(crate) feeds: Arc<Feeds>,
     pub(crate) backups: Backups,
     pub(crate) sampler: Sampler,
@@ -66,6 +68,7 @@ impl ReadHandler for Services {
                     return self.events.serve_read(&reading, &query, wait_ms).await;
                 }
                 Request::Lookup(query) => return self.lookups.serve(&reading, &query).await,
+                Request::Tracking(query) => return Tracking::serve(&reading, &query).await,
                 Request::Sizes(ids) => return Topics::sizes(&reading, &ids).await,
                 Request::Receive(receive) => QueueRequest::Receive(receive),
                 Request::Peek(peek) => QueueRequest::Peek(peek),

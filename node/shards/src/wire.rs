@@ -94,6 +94,9 @@ pub enum Request {
     /// Get the reasons why a feed is paused in these partitions. Earlier releases reject it.
     #[n(17)]
     FeedPauses(#[n(0)] Positions),
+    /// A search for messages, in the encoding of the tracking service. Earlier releases reject it.
+    #[n(18)]
+    Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }
 
 impl Request {
@@ -117,6 +120,7 @@ impl Request {
             | Self::Transaction(_)
             | Self::AppendEvents(_)
             | Self::Lookup(_)
+            | Self::Tracking(_)
             | Self::Consumer(_) => 0,
         }
     }
@@ -141,6 +145,7 @@ impl Request {
             | Self::Transaction(_)
             | Self::AppendEvents(_)
             | Self::Lookup(_)
+            | Self::Tracking(_)
             | Self::Consumer(_) => {}
         }
     }
@@ -426,6 +431,8 @@ pub enum Response {
     /// The result of [`Request::FeedPauses`]; a reason is empty if the feed is not paused.
     #[n(17)]
     FeedPauses(#[n(0)] Vec<String>),
+    #[n(18)]
+    Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }
 
 /// One partition's part of [`Response::Fetched`].

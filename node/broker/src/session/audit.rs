@@ -62,7 +62,7 @@ impl Verb {
             Self::AddRule | Self::DeleteRule => Some("rule"),
             Self::DescribeTopic | Self::ListTopics | Self::Metadata | Self::Produce
             | Self::Fetch | Self::OpenReader | Self::ListOffsets | Self::InitProducer
-            | Self::GetRecords | Self::ListRecords
+            | Self::GetRecords | Self::ListRecords | Self::FindMessage | Self::DescribeProcessing
             | Self::DescribeProducers | Self::Subscribe | Self::ListSubscriptions
             | Self::DescribeFeed | Self::ListFeeds
             | Self::JoinGroup | Self::CommitOffsets | Self::FetchOffsets

@@ -6,6 +6,7 @@
 //! | `log` | records and subscriptions |
 //! | `feeds` | subscriptions that copy their records to a queue |
 //! | `lookups` | records by key |
+//! | `tracking` | messages by id, and the processing figures of queues |
 //! | `queues` | queues, their messages, requests and replies |
 //! | `replies` | reply addresses that accept many replies |
 //! | `groups` | consumer groups and their offsets |
@@ -43,6 +44,7 @@ mod revocation;
 mod routes;
 mod suspended;
 mod topics;
+mod tracking;
 mod transactions;
 
 use std::sync::Arc;
@@ -259,6 +261,7 @@ fn session_futures_are_send(
     assert_send(session.create_topic_feed(Default::default()));
     assert_send(session.describe_feed("a"));
     assert_send(session.receive(receive));
+    assert_send(session.find_message(Default::default()));
     assert_send(session.publish(publish.clone()));
     assert_send(session.publisher().publish(publish));
     assert_send(session.delete_exchange("a", true));

@@ -152,6 +152,7 @@ async fn read_and_write(session: &Session) {
         session.fetch(fetch);
         session.get_records(crate::lookups::Get { topic: x(), ..Default::default() });
         session.list_records(crate::lookups::List { topic: x(), ..Default::default() });
+        session.describe_processing("x");
         session.list_offsets(vec![query], routing);
         session.describe_producers("x", 0);
         session.subscribe(subscriptions::SubscribeParams { name: x(), ..Default::default() });

@@ -53,6 +53,7 @@ mod row_cleanup;
 mod sqs_amqp;
 mod stale_catalog;
 mod subscribing;
+mod tracking;
 mod transactions;
 mod transfers;
 mod unit_writes;

@@ -19,6 +19,7 @@ use kontiki_proto::v1::pub_sub_server::PubSubServer;
 use kontiki_proto::v1::queue_server::QueueServer;
 use kontiki_proto::v1::requests_server::RequestsServer;
 use kontiki_proto::v1::topics_server::TopicsServer;
+use kontiki_proto::v1::tracking_server::TrackingServer;
 use kontiki_proto::v1::transactions_server::TransactionsServer;
 use tonic::server::NamedService;
 use tonic::{Request, Response, Status};
@@ -33,6 +34,7 @@ const NAMES: &[&str] = &[
     "",
     <LogServer<Service> as NamedService>::NAME,
     <LookupsServer<Service> as NamedService>::NAME,
+    <TrackingServer<Service> as NamedService>::NAME,
     <QueueServer<Service> as NamedService>::NAME,
     <ExchangesServer<Service> as NamedService>::NAME,
     <PubSubServer<Service> as NamedService>::NAME,

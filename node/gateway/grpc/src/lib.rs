@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `log` | producing and fetching records, one file per method |
 //! | `lookups` | records by key |
+//! | `tracking` | messages by id |
 //! | `queue` | queues and their messages |
 //! | `exchange` | exchanges, bindings and publishing |
 //! | `pubsub` | topic subscriptions and feeds |
@@ -53,6 +54,7 @@ mod routes;
 mod schemas;
 mod size;
 mod topics;
+mod tracking;
 mod transactions;
 
 use std::sync::Arc;

@@ -225,6 +225,7 @@ mod tests {
                 "kontiki.v1.Queue",
                 "kontiki.v1.Requests",
                 "kontiki.v1.Topics",
+                "kontiki.v1.Tracking",
                 "kontiki.v1.Transactions",
             ]
         );

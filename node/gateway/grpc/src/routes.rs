@@ -18,6 +18,7 @@ use kontiki_proto::v1::queue_server::QueueServer;
 use kontiki_proto::v1::requests_server::RequestsServer;
 use kontiki_proto::v1::schemas_server::SchemasServer;
 use kontiki_proto::v1::topics_server::TopicsServer;
+use kontiki_proto::v1::tracking_server::TrackingServer;
 use kontiki_proto::v1::transactions_server::TransactionsServer;
 use tonic::service::Routes;
 
@@ -68,6 +69,7 @@ fn data_routes(layers: &Layers, options: &Options) -> Routes {
     let bytes_max = options.message_bytes_max;
     Routes::new(service!(layers, LogServer, bytes_max))
         .add_service(service!(layers, LookupsServer, bytes_max))
+        .add_service(service!(layers, TrackingServer, options.admin_message_bytes_max))
         .add_service(service!(layers, QueueServer, bytes_max))
         .add_service(service!(layers, ExchangesServer, bytes_max))
         .add_service(service!(layers, RequestsServer, bytes_max))

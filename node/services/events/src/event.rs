@@ -27,7 +27,8 @@ pub const TOMBSTONE_TYPE: &str = "$streamDeleted";
 /// The type of KurrentDB's link events, whose data names another event.
 pub const LINK_TYPE: &str = "$>";
 
-const ID: &[u8] = b"kontiki.event.id";
+/// The header that holds an event's id.
+pub const ID: &[u8] = b"kontiki.event.id";
 const TYPE: &[u8] = b"kontiki.event.type";
 const REVISION: &[u8] = b"kontiki.event.revision";
 const CONTENT_TYPE: &[u8] = b"kontiki.event.content-type";
@@ -96,7 +97,8 @@ pub fn type_of<'a>(headers: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>
 
 impl NewEvent {
     /// Returns the key of the event's id in the index.
-    pub(crate) fn id_digest(&self) -> IdDigest {
+    #[must_use]
+    pub fn id_digest(&self) -> IdDigest {
         let hasher = Sha256::new().chain_update(&self.stream).chain_update([0]);
         let digest = hasher.chain_update(&self.id).finalize();
         std::array::from_fn(|index| digest[index])

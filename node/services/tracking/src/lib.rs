@@ -1,1 +1,107 @@
-//! Finds a message by its id and reports its history.
+//! Tracking: finds a message, record or event by its id, and reports what happened to it.
+//!
+//! This crate only reads. The queue state machine records the histories.
+//!
+//! * `report`: the query and its result; `id`: the forms of ids; `processing`: a queue's figures
+//! * `search`: the state of one query, and its requests to shards; `limits`: their bounds
+//! * `messages`: follows a message from queue to queue; `records`: finds records and their readers
+//! * `wire`: requests to a shard's leader; `serve`: handles them
+
+// The compiler needs a higher limit for the deeply nested futures of this crate.
+#![recursion_limit = "256"]
+
+mod id;
+mod limits;
+mod messages;
+mod processing;
+mod records;
+mod report;
+mod search;
+mod serve;
+mod wire;
+
+use std::sync::Arc;
+
+use kontiki_events::event::STREAM_BYTES_MAX;
+use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_state::catalog::FeatureLevel;
+pub use kontiki_state::queue::tracking::{Step, StepKind};
+use tokio::sync::Semaphore;
+
+use self::limits::{ID_BYTES_MAX, SEARCHES_MAX};
+pub use self::processing::Processing;
+use self::records::Located;
+pub use self::report::{
+    MessageState, Query, Reader, ReaderKind, Report, TrackedMessage, TrackedRecord, Visibility,
+};
+use self::search::Search;
+
+const RETRY_AFTER_MS: u32 = 200;
+
+/// The tracking service of a node.
+pub struct Tracking {
+    node: Arc<Node>,
+    searches: Semaphore,
+}
+
+impl Tracking {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(node: &Arc<Node>) -> Self {
+        Self { node: Arc::clone(node), searches: Semaphore::new(SEARCHES_MAX) }
+    }
+
+    /// Finds the messages, records and events that have an id. Objects that `visible` excludes
+    /// affect neither the results nor the warnings, except `query.topic`, which the caller checks.
+    ///
+    /// # Errors
+    /// The query is invalid, its topic does not exist, the cluster's feature level is too low, or
+    /// this node runs too many searches. An unavailable shard causes only a warning.
+    pub async fn find(&self, query: &Query, visible: &Visibility) -> Result<Report, Error> {
+        validate(query)?;
+        let busy = |_| Error::throttled("of concurrent searches", SEARCHES_MAX, RETRY_AFTER_MS);
+        let _permit = self.searches.try_acquire().map_err(busy)?;
+        Box::pin(self.node.ensure_current_catalog(self.node.default_deadline())).await?;
+        self.node.check_level(check_level)?;
+
+        let mut search = Search::new(&self.node, visible);
+        let texts = id::spellings(&query.id);
+        let mut records = Box::pin(records::find(&mut search, query, &texts)).await?;
+        let aliases = records.iter().map(Located::id).chain(texts.iter().cloned()).collect();
+        let messages = Box::pin(messages::find(&mut search, &query.id, aliases)).await;
+        if messages.is_empty() && records.is_empty() {
+            if query.topic.is_empty() && query.stream.is_empty() && id::is_uuid(&query.id) {
+                records = Box::pin(records::find_in_default_store(&mut search, &texts)).await;
+            }
+            if records.is_empty() {
+                messages::warn_of_untracked_queues(&mut search);
+            }
+        }
+        let records = Box::pin(records::with_readers(&mut search, records)).await;
+        Ok(Report { messages, records, warnings: search.into_warnings() })
+    }
+}
+
+fn validate(query: &Query) -> Result<(), Error> {
+    if !(1..=ID_BYTES_MAX).contains(&query.id.len()) {
+        let expected = format!("1 to {ID_BYTES_MAX} bytes");
+        return Err(Error::invalid("the length of the id", query.id.len(), &expected));
+    }
+    if query.stream.len() > STREAM_BYTES_MAX {
+        let expected = format!("at most {STREAM_BYTES_MAX} bytes");
+        return Err(Error::invalid("the length of the stream", query.stream.len(), &expected));
+    }
+    Ok(())
+}
+
+fn check_level(current: FeatureLevel) -> Result<(), Error> {
+    let needed = FeatureLevel::TRACKING;
+    if current >= needed {
+        return Ok(());
+    }
+    let detail = format!(
+        "finding messages requires feature level {needed}, but the cluster is at {current}: \
+         upgrade all nodes, then run `kontiki cluster raise-feature-level`"
+    );
+    Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
+}

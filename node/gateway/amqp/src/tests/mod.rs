@@ -10,5 +10,6 @@ mod limits;
 mod node;
 mod permissions;
 mod publishing;
+mod tracking;
 mod transactions;
 mod validation;

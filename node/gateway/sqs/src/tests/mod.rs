@@ -8,3 +8,4 @@ mod node;
 mod restore;
 mod sns;
 mod validation;
+mod tracking;

@@ -1,0 +1,94 @@
+//! The state of one search: its deadline, its warnings, and the shards that have not responded.
+
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt as _, stream};
+use kontiki_shards::wire::{Request, Response};
+use kontiki_shards::{Error, Node};
+use kontiki_storage::id::ShardId;
+use minicbor::Decode;
+use tokio::time::Instant;
+
+use crate::limits::{REQUESTS_MAX, SEARCH_TIMEOUT, SHARD_TIMEOUT};
+use crate::report::Visibility;
+use crate::wire::{self, Matches, ShardQuery};
+
+pub(crate) struct Search<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) visible: &'a Visibility,
+    deadline: Instant,
+    /// These shards get no further requests, so that each delays the search only once.
+    unavailable: BTreeSet<ShardId>,
+    /// The error of the first shard that failed.
+    failure: Option<Error>,
+    warnings: Vec<String>,
+}
+
+impl<'a> Search<'a> {
+    pub(crate) fn new(node: &'a Node, visible: &'a Visibility) -> Self {
+        let deadline = node.default_deadline().min(Instant::now() + SEARCH_TIMEOUT);
+        let (unavailable, warnings) = (BTreeSet::new(), Vec::new());
+        Self { node, visible, deadline, unavailable, failure: None, warnings }
+    }
+
+    /// Adds a warning, unless the report has it already.
+    pub(crate) fn warn(&mut self, warning: String) {
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    pub(crate) fn into_warnings(mut self) -> Vec<String> {
+        if let Some(error) = self.failure {
+            let shards: Vec<_> = self.unavailable.iter().map(ToString::to_string).collect();
+            let noun = if shards.len() == 1 { "shard" } else { "shards" };
+            let shards = shards.join(", ");
+            self.warnings.insert(0, format!("could not search {noun} {shards}: {}", error.detail));
+        }
+        self.warnings
+    }
+
+    /// Sends each query to its shard's leader, and joins the responses in the order of the queries.
+    pub(crate) async fn request<T>(&mut self, queries: Vec<(ShardId, ShardQuery)>) -> Matches<T>
+    where
+        T: for<'b> Decode<'b, ()>,
+    {
+        let mut requests = Vec::with_capacity(queries.len());
+        for (shard, query) in queries {
+            if !self.unavailable.contains(&shard) {
+                requests.push(send(self.node, shard, query, self.deadline));
+            }
+        }
+        let responses: Vec<_> = stream::iter(requests).buffered(REQUESTS_MAX).collect().await;
+        let mut all = Matches::default();
+        for (shard, response) in responses {
+            match response.and_then(|bytes| wire::decode::<Matches<T>>(&bytes)) {
+                Ok(found) => {
+                    all.items.extend(found.items);
+                    all.is_truncated |= found.is_truncated;
+                }
+                Err(error) => {
+                    self.unavailable.insert(shard);
+                    self.failure.get_or_insert(error);
+                }
+            }
+        }
+        all
+    }
+}
+
+async fn send(
+    node: &Node,
+    shard: ShardId,
+    query: ShardQuery,
+    deadline: Instant,
+) -> (ShardId, Result<Vec<u8>, Error>) {
+    let deadline = deadline.min(Instant::now() + SHARD_TIMEOUT);
+    let request = Request::Tracking(wire::encode(&query));
+    let result = match Box::pin(node.read_shard(shard, request, deadline)).await {
+        Ok((Response::Tracking(bytes), _)) => Ok(bytes),
+        Ok(_) => Err(Node::unexpected_response(shard)),
+        Err(error) => Err(error),
+    };
+    (shard, result)
+}

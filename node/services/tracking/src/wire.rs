@@ -1,0 +1,169 @@
+//! Requests to the leader of a shard, and their encoding between nodes: one version byte, then CBOR
+//! whose field numbers are only ever appended. Partitions and queues are identified by their ids.
+
+use kontiki_shards::Error;
+use kontiki_state::codec;
+use kontiki_state::queue::tracking::Step;
+use minicbor::{Decode, Encode};
+
+use crate::report::MessageState;
+
+const VERSION: u8 = 1;
+
+pub(crate) fn encode<T: Encode<()>>(value: &T) -> Vec<u8> {
+    codec::encode(VERSION, value).into()
+}
+
+pub(crate) fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, Error> {
+    Ok(codec::decode(VERSION, bytes)?)
+}
+
+#[derive(Debug, Encode, Decode)]
+pub(crate) enum ShardQuery {
+    /// The response has [`FoundMessage`]s.
+    #[n(0)]
+    Messages(#[n(0)] MessageQuery),
+    /// The response has [`FoundRecord`]s.
+    #[n(1)]
+    Records(#[n(0)] RecordQuery),
+    /// The response has [`FoundReader`]s.
+    #[n(2)]
+    Readers(#[n(0)] Vec<ReadPartition>),
+}
+
+/// A shard's response.
+#[derive(Debug, Encode, Decode)]
+pub(crate) struct Matches<T> {
+    #[n(0)]
+    pub(crate) items: Vec<T>,
+    /// Whether the shard stopped at a limit.
+    #[n(1)]
+    pub(crate) is_truncated: bool,
+}
+
+impl<T> Default for Matches<T> {
+    fn default() -> Self {
+        Self { items: Vec::new(), is_truncated: false }
+    }
+}
+
+#[derive(Debug, Default, Encode, Decode)]
+pub(crate) struct MessageQuery {
+    /// The queue and offset of messages that are named by their native ids.
+    #[n(0)]
+    pub(crate) messages: Vec<(u64, u64)>,
+    /// The queues in which `aliases` are looked up.
+    #[n(1)]
+    pub(crate) queues: Vec<u64>,
+    #[n(2)]
+    pub(crate) aliases: Vec<String>,
+}
+
+#[derive(Debug, Encode, Decode)]
+pub(crate) struct FoundMessage {
+    #[n(0)]
+    pub(crate) queue: u64,
+    #[n(1)]
+    pub(crate) offset: u64,
+    #[n(2)]
+    pub(crate) state: MessageState,
+    #[n(3)]
+    pub(crate) is_tracked: bool,
+    #[n(4)]
+    pub(crate) steps: Vec<Step>,
+    #[n(5)]
+    pub(crate) steps_omitted: u32,
+    /// Native ids that the message is known to have had in earlier queues.
+    #[n(6)]
+    pub(crate) earlier_ids: Vec<String>,
+}
+
+impl FoundMessage {
+    /// Returns an upper bound on the encoded size of the steps.
+    pub(crate) fn step_bytes(&self) -> usize {
+        let bytes = |Step { consumer, reason, error, other_queue, .. }: &Step| {
+            32 + consumer.len() + reason.len() + error.len() + other_queue.len()
+        };
+        self.steps.iter().map(bytes).sum()
+    }
+}
+
+#[derive(Debug, Encode, Decode)]
+pub(crate) enum RecordQuery {
+    /// Reads the records at these partitions and offsets.
+    #[n(0)]
+    At(#[n(0)] Vec<(u64, u64)>),
+    /// Examines the newest records of each partition.
+    #[n(1)]
+    Scan(#[n(0)] Scan),
+    /// Looks up events in the index of a store.
+    #[n(2)]
+    Stream {
+        #[n(0)]
+        partition: u64,
+        #[n(1)]
+        stream: String,
+        #[n(2)]
+        ids: Vec<String>,
+    },
+}
+
+#[derive(Debug, Encode, Decode)]
+pub(crate) struct Scan {
+    #[n(0)]
+    pub(crate) partitions: Vec<u64>,
+    #[n(1)]
+    pub(crate) ids: Vec<String>,
+    /// A partition's scan ends with the batch that reaches this number of records.
+    #[n(2)]
+    pub(crate) records: u64,
+    /// A partition's scan ends with the batch that reaches this uncompressed size.
+    #[n(3)]
+    pub(crate) bytes: u64,
+}
+
+#[derive(Debug, Default, Encode, Decode)]
+pub(crate) struct FoundRecord {
+    #[n(0)]
+    pub(crate) partition: u64,
+    #[n(1)]
+    pub(crate) offset: u64,
+    #[n(2)]
+    pub(crate) is_stored: bool,
+    #[n(3)]
+    pub(crate) timestamp_ms: i64,
+    #[n(4)]
+    pub(crate) stream: String,
+    /// Whether the record belongs to an aborted Kafka transaction.
+    #[n(5)]
+    pub(crate) is_aborted: bool,
+}
+
+/// A partition whose readers are requested. Groups know it by its topic and number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub(crate) struct ReadPartition {
+    #[n(0)]
+    pub(crate) id: u64,
+    #[n(1)]
+    pub(crate) topic: u64,
+    #[n(2)]
+    pub(crate) number: u32,
+}
+
+#[derive(Debug, Encode, Decode)]
+pub(crate) struct FoundReader {
+    #[n(0)]
+    pub(crate) partition: u64,
+    #[n(1)]
+    pub(crate) reader: ReaderId,
+    #[n(2)]
+    pub(crate) next_offset: u64,
+}
+
+#[derive(Debug, Encode, Decode)]
+pub(crate) enum ReaderId {
+    #[n(0)]
+    Group(#[n(0)] String),
+    #[n(1)]
+    Subscription(#[n(0)] u64),
+}
