@@ -61,6 +61,43 @@ panels:
       rejected: 'sum(rate(kontiki_broker_queue_rejected_total{@}[@]))'
       released: 'sum(rate(kontiki_broker_queue_released_total{@}[@]))'
     runbook: dead-letters
+  - title: Sent by queue
+    unit: mps
+    about: >-
+      Messages stored in each queue, excluding duplicates. Compare with the Processed by queue panel.
+    queries:
+      "{{queue}}": 'topk(10, max by (queue) (rate(kontiki_broker_queue_messages_sent_total{@}[@])))'
+  - title: Processed by queue
+    unit: mps
+    about: >-
+      Messages acknowledged in each queue. Should match the rate at which they are sent.
+    queries:
+      "{{queue}}": 'topk(10, max by (queue) (rate(kontiki_broker_queue_messages_processed_total{@}[@])))'
+    runbook: waiting-messages
+  - title: Failed by queue
+    unit: mps
+    about: >-
+      Deliveries that were rejected or released as failed, or whose lease expired. Should be close to 0.
+      `kontiki where ID` shows why a message failed.
+    queries:
+      "{{queue}}": 'topk(10, max by (queue) (rate(kontiki_broker_queue_messages_failed_total{@}[@])))'
+    runbook: dead-letters
+  - title: Success rate
+    unit: percentunit
+    about: >-
+      Processed messages divided by sent messages since each queue was created, lowest first. Should be close
+      to 100%, except in dead-letter queues. Waiting messages lower it.
+    queries:
+      "{{queue}}": 'bottomk(10, max by (queue) (kontiki_broker_queue_success_ratio{@}) and max by (queue) (kontiki_broker_queue_messages_sent_total{@}) > 0)'
+    runbook: waiting-messages
+  - title: Average processing time
+    unit: s
+    about: >-
+      Time from the last delivery of a message to its acknowledgment. Should be well below the lease duration;
+      otherwise raise lease_ms.
+    queries:
+      "{{queue}}": 'topk(10, max by (queue) (rate(kontiki_broker_queue_processing_seconds_total{@}[@])) / (max by (queue) (rate(kontiki_broker_queue_processing_timed_total{@}[@])) > 0))'
+    runbook: waiting-messages
   - title: Leases
     unit: cps
     about: >-

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, Weak};
 use kontiki_raft::Shard;
 use kontiki_state::catalog::Catalog;
 use kontiki_state::partition::read as partitions;
-use kontiki_state::queue::{QueueState, read as rows};
+use kontiki_state::queue::{QueueState, Totals, read as rows};
 use kontiki_storage::id::{PartitionId, ShardId};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -37,6 +37,7 @@ struct QueueSample {
     oldest_seconds: u64,
     consumers: u64,
     breaker: u64,
+    totals: Totals,
 }
 
 type Column = (&'static str, &'static str, fn(&QueueSample) -> u64);
@@ -58,6 +59,32 @@ const COLUMNS: [Column; 6] = [
         "Circuit breaker state, by queue: 0 disabled, 1 closed, 2 open, 3 half-open",
         |one| one.breaker,
     ),
+];
+
+type Figure = (&'static str, &'static str, fn(&Totals) -> f64);
+
+/// Counters from a queue's replicated totals, which continue on a new leader.
+const TOTALS: [Figure; 5] = [
+    ("broker_queue_messages_sent", "Messages stored, by queue", |it| it.enqueued as f64),
+    ("broker_queue_messages_processed", "Messages acknowledged, by queue", |it| {
+        it.acknowledged as f64
+    }),
+    ("broker_queue_messages_failed", "Failed deliveries, by queue", |it| it.failed as f64),
+    ("broker_queue_processing_seconds", "Time from delivery to acknowledgment, by queue", |it| {
+        it.processing_ms as f64 / 1e3
+    }),
+    ("broker_queue_processing_timed", "Acknowledgments with a processing time, by queue", |it| {
+        it.timed as f64
+    }),
+];
+
+const AVERAGES: [Figure; 2] = [
+    ("broker_queue_success_ratio", "Share of all its messages that a queue has processed", |it| {
+        it.acknowledged as f64 / it.enqueued.max(1) as f64
+    }),
+    ("broker_queue_processing_mean_seconds", "Mean of all processing times, by queue", |it| {
+        it.processing_ms as f64 / 1e3 / it.timed.max(1) as f64
+    }),
 ];
 
 /// The state of the search for queues whose metrics are exported: where to continue, and the best
@@ -140,6 +167,7 @@ impl Gauges {
                 oldest_seconds: u64::try_from(oldest_ms / 1_000).unwrap_or(0),
                 consumers: known.consumers.into(),
                 breaker: known.breaker.number().into(),
+                totals: state.totals,
             })
         });
         let mut samples: Vec<QueueSample> = samples.collect();
@@ -242,6 +270,20 @@ impl Collector for Gauges {
             for one in &samples {
                 let labels = [("queue", one.queue.as_str())];
                 ConstGauge::new(value(one)).encode(family.encode_family(&labels)?)?;
+            }
+        }
+        for (name, help, value) in TOTALS {
+            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+            for one in &samples {
+                let labels = [("queue", one.queue.as_str())];
+                ConstCounter::new(value(&one.totals)).encode(family.encode_family(&labels)?)?;
+            }
+        }
+        for (name, help, value) in AVERAGES {
+            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for one in &samples {
+                let labels = [("queue", one.queue.as_str())];
+                ConstGauge::new(value(&one.totals)).encode(family.encode_family(&labels)?)?;
             }
         }
         let count = self.queues.upgrade().map_or(0, |queues| led_count(&queues));
