@@ -39,6 +39,7 @@ mod requests;
 mod security;
 mod sender;
 mod subscription;
+mod tracking;
 pub mod transactions;
 mod worker;
 

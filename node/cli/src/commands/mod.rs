@@ -30,6 +30,7 @@ mod sim;
 mod subscribe;
 mod subscription;
 mod topic;
+mod tracking;
 mod transaction;
 
 use clap::Subcommand;
@@ -78,6 +79,8 @@ pub enum ClientCommand {
     Transaction(transaction::TransactionCommand),
     /// Append to, read and manage the streams of an event store
     Event(event::EventArgs),
+    /// Show what happened to a message, record or event
+    Where(tracking::WhereArgs),
     /// Inspect and manage the cluster's nodes and shards
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -125,6 +128,7 @@ pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), Comman
         ClientCommand::Group(command) => Box::pin(group::run(command, globals)).await,
         ClientCommand::Transaction(command) => Box::pin(transaction::run(command, globals)).await,
         ClientCommand::Event(args) => Box::pin(event::run(args, globals)).await,
+        ClientCommand::Where(args) => Box::pin(tracking::run(args, globals)).await,
         ClientCommand::Cluster(command) => Box::pin(cluster::run(command, globals)).await,
         ClientCommand::User(command) => Box::pin(access::user(command, globals)).await,
         ClientCommand::Role(command) => Box::pin(access::role(command, globals)).await,

@@ -1,11 +1,12 @@
 //! `kontiki queue`: manages queues, and sends, receives, settles and peeks at messages.
 
 mod list;
+mod processing;
 mod redrive;
 mod settings;
 
 use clap::{Args, Subcommand};
-use kontiki_client::{Admin, v1};
+use kontiki_client::{Admin, Client, v1};
 use kontiki_text::escape;
 use serde_json::{Map, Value, json};
 
@@ -257,12 +258,13 @@ pub struct ExtendArgs {
 
 /// Runs a `kontiki queue` subcommand.
 pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), CommandError> {
-    let admin = globals.client()?.admin();
+    let client = globals.client()?;
+    let admin = client.admin();
     let json = globals.is_json();
     match command {
         QueueCommand::Create(args) => create(&admin, args, json).await,
         QueueCommand::List { prefix } => list::run(&admin, prefix, json).await,
-        QueueCommand::Describe { queue } => describe(&admin, queue, json).await,
+        QueueCommand::Describe { queue } => describe(&client, queue, json).await,
         QueueCommand::Alter(args) => alter(&admin, args, json).await,
         QueueCommand::Delete { queue } => {
             admin.delete_queue(v1::DeleteQueueRequest { queue: queue.clone() }).await?;
@@ -328,8 +330,9 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
     print_result(json, &text, || json!({ "queue": queue, "queue_id": queue_id }))
 }
 
-async fn describe(admin: &Admin, queue: String, json: bool) -> Result<(), CommandError> {
-    let response = admin.describe_queue(v1::DescribeQueueRequest { queue }).await?;
+async fn describe(client: &Client, queue: String, json: bool) -> Result<(), CommandError> {
+    let response = client.admin().describe_queue(v1::DescribeQueueRequest { queue }).await?;
+    let figures = processing::fetch(client, &response.queue).await?;
     let statistics = [
         ("available", response.available),
         ("leased", response.leased),
@@ -362,6 +365,7 @@ async fn describe(admin: &Admin, queue: String, json: bool) -> Result<(), Comman
             "oldest_ms": (response.oldest_ms > 0).then_some(response.oldest_ms),
             "active_consumer": response.active_consumer,
             "breaker": breaker,
+            "processing": figures.as_ref().map(processing::json),
         });
         for (name, value) in statistics {
             document[name] = Value::from(value);
@@ -385,7 +389,8 @@ async fn describe(admin: &Admin, queue: String, json: bool) -> Result<(), Comman
     if response.breaker() != v1::BreakerState::Unspecified {
         rows.push(vec!["breaker".to_owned(), breaker.to_owned()]);
     }
-    output::table(&["MESSAGES", "NUMBER"], &rows)
+    output::table(&["MESSAGES", "NUMBER"], &rows)?;
+    figures.as_ref().map_or(Ok(()), processing::print)
 }
 
 async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), CommandError> {

@@ -29,6 +29,7 @@
 //! | `command_line` | producing and consuming with the command line |
 //! | `transaction_commands` | listing and deciding prepared units with the command line |
 //! | `event_commands` | appending, reading and deleting events with the command line |
+//! | `tracking` | finding messages with the command line |
 //! | `released` | data, flags and settings of earlier releases |
 //! | `slow_consumers` | streams that are opened and never read |
 //!
@@ -64,5 +65,6 @@ mod requests;
 mod self_recovery;
 mod slow_consumers;
 mod subscriptions;
+mod tracking;
 mod transaction_commands;
 mod transactions;

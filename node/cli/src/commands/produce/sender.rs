@@ -165,7 +165,9 @@ impl Sender {
         for (partition, written) in &self.partitions {
             text.push_str(&match (written.first, written.last) {
                 (Some(first), Some(last)) if first == last => {
-                    format!("\n  partition {partition}: offset {first}")
+                    format!(
+                        "\n  partition {partition}: offset {first} (id {topic}/{partition}/{first})"
+                    )
                 }
                 (Some(first), Some(last)) => {
                     format!("\n  partition {partition}: offsets {first} to {last}")
