@@ -1,5 +1,6 @@
 //! Aliases: the ids other than its own by which a tracked message can be found.
 
+use kontiki_storage::id::{Offset, PartitionId};
 use md5::{Digest as _, Md5};
 use minicbor::{Decode, Encode};
 
@@ -10,9 +11,26 @@ pub struct Alias(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
 
 /// Returns the alias for the text of an id. A collision only adds a message to a search result,
 /// which its sender could also achieve by reusing the id.
+///
+/// The alias for a text in the form of a queue's own ids holds that queue and offset, so that a
+/// search can follow a moved message backward. Two bytes of the digest distinguish its era.
 #[must_use]
 pub fn alias_of(id: &[u8]) -> Alias {
-    Alias(Md5::digest(id).into())
+    let mut alias: [u8; 16] = Md5::digest(id).into();
+    if let Some((queue, offset)) = parse_native(id) {
+        alias[..8].copy_from_slice(&queue.to_be_bytes());
+        alias[8..14].copy_from_slice(&offset.to_be_bytes()[2..]);
+    }
+    Alias(alias)
+}
+
+/// Parses `QUEUE-OFFSET` or `QUEUE.ERA-OFFSET`, if the offset fits into six bytes.
+fn parse_native(id: &[u8]) -> Option<(u64, u64)> {
+    let number = |text: &str| u64::from_str_radix(text, 16).ok();
+    let (prefix, offset) = std::str::from_utf8(id).ok()?.split_once('-')?;
+    let (queue, era) = prefix.split_once('.').unwrap_or((prefix, "0"));
+    number(era)?;
+    Some((number(queue)?, number(offset).filter(|offset| *offset < 1 << 48)?))
 }
 
 /// Returns the alias for the `MessageId` that the SQS gateway derives from a message's own id: a
@@ -27,6 +45,14 @@ pub fn sqs_alias(cluster: &str, message_id: &[u8]) -> Alias {
 }
 
 impl Alias {
+    /// Returns the queue and offset in the alias for a queue's own id. For any other alias they are
+    /// meaningless, so the caller compares it with the alias for the id that they give.
+    #[must_use]
+    pub fn native(&self) -> (PartitionId, Offset) {
+        let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| (sum << 8) | u64::from(*byte));
+        (PartitionId(number(&self.0[..8])), Offset(number(&self.0[8..14])))
+    }
+
     /// Returns the alias for a UUID in its usual form, with hyphens and in lower case.
     #[must_use]
     pub fn of_uuid(uuid: [u8; 16]) -> Self {
@@ -62,6 +88,13 @@ pub struct Aliases {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_alias_of_a_native_id_holds_its_queue_and_offset() {
+        let [plain, restored] = [&b"7-1f"[..], b"7.abc-1f"].map(alias_of);
+        assert_eq!([plain.native(), restored.native()], [(PartitionId(7), Offset(31)); 2]);
+        assert_ne!(plain, restored);
+    }
 
     #[test]
     fn an_sqs_alias_is_that_of_the_uuid_text() {
