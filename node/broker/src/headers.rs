@@ -13,7 +13,11 @@ fn gateway_prefix(protocol: Protocol) -> Option<&'static [u8]> {
     match protocol {
         Protocol::Sqs => Some(b"kontiki.sqs"),
         Protocol::Amqp => Some(b"kontiki.amqp"),
-        Protocol::Grpc | Protocol::Kafka | Protocol::Http | Protocol::Kurrent => None,
+        Protocol::Grpc
+        | Protocol::Kafka
+        | Protocol::Http
+        | Protocol::Kurrent
+        | Protocol::Registry => None,
     }
 }
 

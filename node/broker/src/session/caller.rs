@@ -92,9 +92,11 @@ impl Caller {
             return Err(Error::permissions_changed());
         }
         match self.protocol {
-            Protocol::Grpc | Protocol::Http | Protocol::Sqs | Protocol::Kurrent => {
-                self.client.usage().map_or(Ok(()), |usage| usage.request())
-            }
+            Protocol::Grpc
+            | Protocol::Http
+            | Protocol::Sqs
+            | Protocol::Kurrent
+            | Protocol::Registry => self.client.usage().map_or(Ok(()), |usage| usage.request()),
             // Kafka and AMQP clients that exceed their rate limit are delayed instead of rejected:
             // see `Session::throttle_delay`.
             Protocol::Kafka | Protocol::Amqp => Ok(()),

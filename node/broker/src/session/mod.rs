@@ -80,11 +80,13 @@ pub enum Protocol {
     Amqp,
     /// KurrentDB's gRPC API.
     Kurrent,
+    /// The schema registry's REST API.
+    Registry,
 }
 
 impl Protocol {
-    pub(crate) const ALL: [Self; 6] =
-        [Self::Grpc, Self::Kafka, Self::Http, Self::Sqs, Self::Amqp, Self::Kurrent];
+    pub(crate) const ALL: [Self; 7] =
+        [Self::Grpc, Self::Kafka, Self::Http, Self::Sqs, Self::Amqp, Self::Kurrent, Self::Registry];
 
     /// Returns the protocol's name in metrics and logs.
     #[must_use]
@@ -96,6 +98,7 @@ impl Protocol {
             Self::Sqs => "sqs",
             Self::Amqp => "amqp",
             Self::Kurrent => "kurrentdb",
+            Self::Registry => "registry",
         }
     }
 }
@@ -125,8 +128,8 @@ impl Listener {
             Protocol::Grpc | Protocol::Http => Some(node.client_address_at(name).to_owned()),
             Protocol::Kafka => node.kafka_address_at(name).map(str::to_owned),
             Protocol::Kurrent => node.listeners.get(name.unwrap_or(KURRENT_LISTENER)).cloned(),
-            // SQS and AMQP clients keep using their configured address.
-            Protocol::Sqs | Protocol::Amqp => None,
+            // SQS, AMQP and registry clients keep using their configured address.
+            Protocol::Sqs | Protocol::Amqp | Protocol::Registry => None,
         }
     }
 }

@@ -1,0 +1,130 @@
+//! `/config` and `/mode`: the settings of a subject, or of the registry if the subject is empty.
+
+use kontiki_broker::schemas::{Compatibility, ConfigChange, Configs, Mode};
+use serde_json::{Map, Value, json};
+
+use crate::call::Call;
+use crate::error::{ApiError, Result};
+
+pub(crate) async fn get(call: &Call, subject: &str) -> Result {
+    let configs = call.session.schema_config(subject).await?;
+    if !has_config(subject, &configs) && !call.query.flag("defaultToGlobal") {
+        return Err(not_configured(40408, subject, "compatibility").into());
+    }
+    Ok(config_json(&configs))
+}
+
+/// Changes the settings that the body names, and returns them.
+pub(crate) async fn set(call: &Call, subject: &str) -> Result {
+    let members: Map<String, Value> = call.json()?;
+    let (mut change, mut changed) = (ConfigChange::default(), json!({}));
+    for (name, value) in &members {
+        match (name.as_str(), value) {
+            // The second name is that of responses, which clients may send back.
+            ("compatibility" | "compatibilityLevel", value) if !value.is_null() => {
+                let level = compatibility(value)?;
+                changed["compatibility"] = level.name().into();
+                change.compatibility = Some(Some(level));
+            }
+            ("normalize", Value::Bool(normalize)) => {
+                changed["normalize"] = value.clone();
+                change.normalize = Some(Some(*normalize));
+            }
+            // Clients send these values for settings that they leave unset or off.
+            (_, Value::Null) | ("validateFields" | "validateRules", Value::Bool(false)) => {}
+            ("normalize", _) => {
+                return Err(ApiError::new(422, "normalize must be true or false").into());
+            }
+            _ => return Err(unsupported(name, "compatibility and normalize").into()),
+        }
+    }
+    call.session.alter_schema_config(subject, change).await?;
+    Ok(changed.to_string())
+}
+
+/// Resets the settings, and returns the previous ones.
+pub(crate) async fn reset(call: &Call, subject: &str) -> Result {
+    let previous = call.session.schema_config(subject).await?;
+    if !has_config(subject, &previous) {
+        return Err(ApiError::subject_not_found(subject).into());
+    }
+    let change = ConfigChange {
+        compatibility: Some(None),
+        normalize: Some(None),
+        ..ConfigChange::default()
+    };
+    call.session.alter_schema_config(subject, change).await?;
+    Ok(config_json(&previous))
+}
+
+pub(crate) async fn get_mode(call: &Call, subject: &str) -> Result {
+    let configs = call.session.schema_config(subject).await?;
+    if !has_mode(subject, &configs) && !call.query.flag("defaultToGlobal") {
+        return Err(not_configured(40409, subject, "mode").into());
+    }
+    Ok(mode_json(configs.mode))
+}
+
+pub(crate) async fn set_mode(call: &Call, subject: &str) -> Result {
+    let mut members: Map<String, Value> = call.json()?;
+    let mode = members.remove("mode").and_then(|mode| Mode::from_name(mode.as_str()?));
+    if let Some((name, _)) = members.iter().find(|(_, value)| !value.is_null()) {
+        return Err(unsupported(name, "mode").into());
+    }
+    let mode = mode.ok_or_else(|| {
+        let valid = "READWRITE, READONLY, READONLY_OVERRIDE and IMPORT";
+        ApiError::new(42204, format!("Invalid mode. Valid values are {valid}"))
+    })?;
+    let force = call.query.flag("force");
+    let change = ConfigChange { mode: Some(Some(mode)), force, ..ConfigChange::default() };
+    call.session.alter_schema_config(subject, change).await?;
+    Ok(mode_json(mode))
+}
+
+/// Resets the mode, and returns the previous one.
+pub(crate) async fn reset_mode(call: &Call, subject: &str) -> Result {
+    let previous = call.session.schema_config(subject).await?;
+    if !has_mode(subject, &previous) {
+        return Err(ApiError::subject_not_found(subject).into());
+    }
+    let change = ConfigChange { mode: Some(None), ..ConfigChange::default() };
+    call.session.alter_schema_config(subject, change).await?;
+    Ok(mode_json(previous.mode))
+}
+
+fn has_config(subject: &str, configs: &Configs) -> bool {
+    subject.is_empty() || configs.own.compatibility.is_some() || configs.own.normalize.is_some()
+}
+
+fn has_mode(subject: &str, configs: &Configs) -> bool {
+    subject.is_empty() || configs.own.mode.is_some()
+}
+
+fn config_json(configs: &Configs) -> String {
+    let mut object = json!({ "compatibilityLevel": configs.compatibility.name() });
+    if configs.normalize || configs.own.normalize.is_some() {
+        object["normalize"] = configs.normalize.into();
+    }
+    object.to_string()
+}
+
+fn mode_json(mode: Mode) -> String {
+    json!({ "mode": mode.name() }).to_string()
+}
+
+fn compatibility(value: &Value) -> Result<Compatibility, ApiError> {
+    value.as_str().and_then(Compatibility::from_name).ok_or_else(|| {
+        let valid = "none, backward, forward, full, backward_transitive, forward_transitive, and \
+                     full_transitive";
+        ApiError::new(42203, format!("Invalid compatibility level. Valid values are {valid}"))
+    })
+}
+
+fn not_configured(code: u16, subject: &str, setting: &str) -> ApiError {
+    let message = format!("Subject '{subject}' does not have subject-level {setting} configured");
+    ApiError::new(code, message)
+}
+
+fn unsupported(name: &str, supported: &str) -> ApiError {
+    ApiError::not_permitted(format!("the setting {name:?} is not supported: set only {supported}"))
+}

@@ -1,0 +1,133 @@
+//! `/subjects` and `/compatibility`: registering, finding, checking and deleting versions.
+
+use kontiki_broker::Code;
+use kontiki_broker::schemas::{Registration, Selector, Subjects, Version};
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::definition::{self, guid_json, short_version_json, version_json};
+use crate::error::{ApiError, Result};
+use crate::query::Deleted;
+
+pub(crate) async fn list(call: &Call) -> Result {
+    let (page, deleted) = (call.query.page()?, call.query.deleted());
+    let names = match deleted {
+        Deleted::Excluded => names(call, page.end(), false).await?,
+        Deleted::Included => names(call, page.end(), true).await?,
+        Deleted::Only => {
+            let mut all = names(call, usize::MAX, true).await?;
+            let live = names(call, usize::MAX, false).await?;
+            all.retain(|name| live.binary_search(name).is_err());
+            all
+        }
+    };
+    let names = page.select(names);
+    Ok(json!(names).to_string())
+}
+
+/// Returns the first `limit` subjects with the requested prefix, sorted.
+async fn names(call: &Call, limit: usize, with_deleted: bool) -> Result<Vec<String>> {
+    let prefix = call.query.subject_prefix().to_owned();
+    let subjects = Subjects { prefix, after: String::new(), limit, with_deleted };
+    Ok(call.session.list_subjects(subjects).await?)
+}
+
+pub(crate) async fn register(call: &Call, subject: &str) -> Result {
+    let registration = definition::read(call, subject)?;
+    let version = call.session.register_schema(registration).await?;
+    // The schema is omitted, because clients would cache it in place of the form that they sent.
+    let mut object = json!({ "id": version.id });
+    if call.accepts_unknown {
+        object["version"] = version.version.into();
+        object["guid"] = guid_json(version.guid);
+    }
+    Ok(object.to_string())
+}
+
+pub(crate) async fn lookup(call: &Call, subject: &str) -> Result {
+    let Registration { definition: schema, normalize, .. } = definition::read(call, subject)?;
+    let with_deleted = call.query.flag("deleted");
+    let version = call.session.lookup_schema(subject, schema, normalize, with_deleted).await?;
+    let text = definition::text(call, version.id, &version.definition).await?;
+    let encode = if call.accepts_unknown { version_json } else { short_version_json };
+    Ok(encode(&version, text).to_string())
+}
+
+pub(crate) async fn check(call: &Call, subject: &str, against: Option<Selector>) -> Result {
+    let Registration { definition: schema, normalize, .. } = definition::read(call, subject)?;
+    let mut checked = call.session.check_schema(subject, schema.clone(), against, normalize).await;
+    if checked.as_ref().is_err_and(|error| error.code == Code::SUBJECT_NOT_FOUND) {
+        if let Some(Selector::Number(number)) = against {
+            return Err(ApiError::version_not_found(number).into());
+        }
+        // Any valid schema can be the first version of a subject.
+        checked = call.session.check_schema(subject, schema, None, normalize).await;
+    }
+    let is_verbose = call.query.flag("verbose");
+    let messages = match checked {
+        Err(error) if is_verbose && error.code == Code::INVALID_SCHEMA => vec![error.detail],
+        checked => checked?,
+    };
+    let mut object = json!({ "is_compatible": messages.is_empty() });
+    if is_verbose {
+        object["messages"] = messages.into();
+    }
+    Ok(object.to_string())
+}
+
+pub(crate) async fn versions(call: &Call, subject: &str) -> Result {
+    let (page, deleted) = (call.query.page()?, call.query.deleted());
+    let versions = call.session.list_schema_versions(subject, deleted != Deleted::Excluded).await?;
+    let selected = versions.iter().filter(|version| deleted.selects(version.is_deleted));
+    let numbers = page.select(selected.map(|version| version.version));
+    Ok(json!(numbers).to_string())
+}
+
+pub(crate) async fn version(call: &Call, subject: &str, selector: Selector) -> Result {
+    let (version, text) = find(call, subject, selector).await?;
+    Ok(version_json(&version, text).to_string())
+}
+
+pub(crate) async fn text(call: &Call, subject: &str, selector: Selector) -> Result {
+    Ok(find(call, subject, selector).await?.1)
+}
+
+/// Returns a version, and its schema's text in the requested form.
+async fn find(call: &Call, subject: &str, selector: Selector) -> Result<(Version, String)> {
+    let with_deleted = call.query.flag("deleted");
+    let version = call.session.get_schema_version(subject, selector, with_deleted).await?;
+    let text = definition::text(call, version.id, &version.definition).await?;
+    Ok((version, text))
+}
+
+/// Returns the latest version whose metadata has each `key` with the corresponding `value`.
+pub(crate) async fn with_metadata(call: &Call, subject: &str) -> Result {
+    let (keys, values) = (call.query.all("key"), call.query.all("value"));
+    if keys.len() != values.len() {
+        return Err(ApiError::new(400, "each key parameter needs one value parameter").into());
+    }
+    let versions = call.session.list_schema_versions(subject, call.query.flag("deleted")).await?;
+    let found = versions.iter().rev().find(|version| {
+        let metadata: Value =
+            serde_json::from_str(&version.definition.metadata).unwrap_or_default();
+        keys.iter().zip(&values).all(|(key, value)| metadata["properties"][*key] == *value)
+    });
+    let number = found.ok_or_else(ApiError::schema_not_found)?.version;
+    // Read it again, because the list omits the schemas instead of failing without `read`.
+    version(call, subject, Selector::Number(number)).await
+}
+
+/// Returns the ids of the schemas that refer to a version.
+pub(crate) async fn referrers(call: &Call, subject: &str, selector: Selector) -> Result {
+    let page = call.query.page()?;
+    let ids = page.select(call.session.schema_referenced_by(subject, selector).await?);
+    Ok(json!(ids).to_string())
+}
+
+/// Deletes one version and returns its number, or deletes all and returns their numbers.
+pub(crate) async fn delete(call: &Call, subject: &str, selector: Option<Selector>) -> Result {
+    let is_permanent = call.query.flag("permanent");
+    let numbers = call.session.delete_schemas(subject, selector, is_permanent).await?;
+    let deleted = if selector.is_some() { json!(numbers.first()) } else { json!(numbers) };
+    Ok(deleted.to_string())
+}
