@@ -124,6 +124,9 @@ pub struct SettingArgs {
     /// Listen address for KurrentDB clients, or off [node.kurrentdb_listen]
     #[arg(long, env = "KONTIKI_KURRENTDB_LISTEN", value_name = "HOST:PORT")]
     pub kurrentdb_listen: Option<String>,
+    /// Listen address for schema registry clients, or off [node.registry_listen]
+    #[arg(long, env = "KONTIKI_REGISTRY_LISTEN", value_name = "HOST:PORT")]
+    pub registry_listen: Option<String>,
     /// Listen address for other nodes [node.peer_listen]
     #[arg(long, env = "KONTIKI_PEER_LISTEN", value_name = "HOST:PORT")]
     pub peer_listen: Option<String>,
@@ -187,6 +190,7 @@ impl SettingArgs {
             ("--amqp-listen", "node.amqp_listen", &self.amqp_listen),
             ("--management-listen", "node.management_listen", &self.management_listen),
             ("--kurrentdb-listen", "node.kurrentdb_listen", &self.kurrentdb_listen),
+            ("--registry-listen", "node.registry_listen", &self.registry_listen),
             ("--peer-listen", "node.peer_listen", &self.peer_listen),
             ("--http-listen", "node.http_listen", &self.http_listen),
             ("--client-advertise", "node.client_advertise", &self.client_advertise),

@@ -111,8 +111,9 @@ impl Node {
             format!("--sqs-listen={}", spec.sqs),
             format!("--amqp-listen={}", spec.amqp),
             format!("--management-listen={}", spec.management),
-            // The default port would be shared by all tests.
+            // The default ports would be shared by all tests.
             "--kurrentdb-listen=off".to_owned(),
+            "--registry-listen=off".to_owned(),
             format!("--initial-members={members}"),
         ];
         if let Some(config) = config {

@@ -41,6 +41,10 @@ pub struct PortArgs {
     /// or --base-port is changed, each node's client port + 7]
     #[arg(long, value_name = "PORT")]
     pub kurrentdb_port: Option<u16>,
+    /// Schema registry port of the first node; each further node adds 1 [default: 8081; if that is
+    /// in use or --base-port is changed, each node's client port + 8]
+    #[arg(long, value_name = "PORT")]
+    pub registry_port: Option<u16>,
 }
 
 /// The allocated ports. Each list is in node order.
@@ -67,7 +71,8 @@ impl PortArgs {
         is_encrypted: bool,
         probe: impl Fn(u16) -> io::Result<()>,
     ) -> Result<Ports, Failure> {
-        let mut allocator = PortAllocator { nodes, probe, claimed: Vec::new() };
+        let mut allocator =
+            PortAllocator { nodes, probe, claimed: Vec::new(), configured: Vec::new() };
         let in_block = |slot: u16| u32::from(self.base_port) + u32::from(slot);
         let remedy = "--base-port and --data-dir";
         let clients = allocator.require(in_block(0), BLOCK, remedy)?;
@@ -82,13 +87,12 @@ impl PortArgs {
                 self.requested_port(gateway).map(|first| allocator.require(first.into(), 1, &flag));
             gateways.push((gateway, requested.transpose()?.unwrap_or_default()));
         }
-        let port_of = |address: &str| address.rsplit_once(':')?.1.parse::<u16>().ok();
-        allocator.claimed.extend(config.listen.values().filter_map(|it| port_of(&it.address)));
         let mut notes = Vec::new();
         for ((gateway, ports), slot) in gateways.iter_mut().zip(REQUIRED_PORTS..) {
             if !ports.is_empty() || gateway.is_off(&config.node) {
                 continue;
             }
+            allocator.configured = configured_ports(config, gateway);
             let standard = (u32::from(gateway.default_port(is_encrypted)), 1);
             let standard = (self.base_port == BASE_PORT).then_some(standard);
             for (first, step) in standard.into_iter().chain([(in_block(slot), BLOCK)]) {
@@ -117,8 +121,28 @@ impl PortArgs {
             ListenProtocol::Amqp => self.amqp_port,
             ListenProtocol::Management => self.management_port,
             ListenProtocol::Kurrentdb => self.kurrentdb_port,
+            ListenProtocol::Registry => self.registry_port,
         }
     }
+}
+
+/// Returns the ports that settings assign to listeners other than `gateway`. The nodes get every
+/// allocated port as an explicit address, so they would not start if a default took one of these.
+fn configured_ports(config: &Config, gateway: &Gateway) -> Vec<u16> {
+    let (node, default) = (&config.node, Config::default().node);
+    let required = [
+        (&node.client_listen, &default.client_listen),
+        (&node.peer_listen, &default.peer_listen),
+        (&node.http_listen, &default.http_listen),
+    ];
+    let required = required.into_iter().filter(|(set, default)| set != default);
+    let others = GATEWAYS.iter().filter(|other| other.protocol != gateway.protocol);
+    required
+        .map(|(address, _)| address.as_str())
+        .chain(others.filter_map(|other| other.explicit_address(node)))
+        .chain(config.listen.values().map(|listener| listener.address.as_str()))
+        .filter_map(|address| address.rsplit_once(':')?.1.parse().ok())
+        .collect()
 }
 
 /// Allocates ports, each at most once.
@@ -126,6 +150,8 @@ struct PortAllocator<P> {
     nodes: u16,
     probe: P,
     claimed: Vec<u16>,
+    /// Ports that settings assign to other listeners than the one being allocated.
+    configured: Vec<u16>,
 }
 
 impl<P: Fn(u16) -> io::Result<()>> PortAllocator<P> {
@@ -137,7 +163,7 @@ impl<P: Fn(u16) -> io::Result<()>> PortAllocator<P> {
             let Ok(port @ 1..) = u16::try_from(port) else {
                 return Err((Exit::Usage, format!("port {port} is out of range")));
             };
-            if self.claimed.contains(&port) {
+            if self.claimed.contains(&port) || self.configured.contains(&port) {
                 return Err((Exit::Usage, format!("port {port} is assigned to two listeners")));
             }
             (self.probe)(port).map_err(|error| {

@@ -21,11 +21,14 @@ fn gateways(flags: &[&str], taken: &[u16]) -> Vec<Vec<u16>> {
 fn only_the_default_base_port_uses_standard_gateway_ports() {
     assert_eq!(
         gateways(&[], &[]),
-        [[9092, 9093], [9324, 9325], [5672, 5673], [15672, 15673], [2113, 2114]]
+        [[9092, 9093], [9324, 9325], [5672, 5673], [15672, 15673], [2113, 2114], [8081, 8082]]
     );
     assert_eq!(gateways(&["--tls"], &[])[2], [5671, 5672]);
     let further = gateways(&["--base-port=2000", "--sqs-port=3000"], &[]);
-    assert_eq!(further, [[2003, 2013], [3000, 3001], [2005, 2015], [2006, 2016], [2007, 2017]]);
+    assert_eq!(
+        further,
+        [[2003, 2013], [3000, 3001], [2005, 2015], [2006, 2016], [2007, 2017], [2008, 2018]]
+    );
     assert!(gateways(&["--set=node.amqp_listen=off"], &[])[2].is_empty());
 }
 
@@ -40,6 +43,22 @@ fn default_port_in_use_does_not_prevent_startup() {
     assert!(gateways(&["--base-port=65522"], &[])[1].is_empty());
     assert_eq!(gateways(&["--sqs-port=9092"], &[])[..2], [[9643, 9653], [9092, 9093]]);
     assert_eq!(gateways(&["--set=listen.a.address=127.0.0.1:2113"], &[])[4], [9647, 9657]);
+}
+
+#[test]
+fn default_port_yields_to_any_configured_listener() {
+    assert_eq!(gateways(&[], &[8081])[5], [9648, 9658]);
+    for flag in [
+        "--kafka-port=8080",
+        "--set=listen.a.address=127.0.0.1:8081",
+        "--set=node.sqs_listen=127.0.0.1:8081",
+        "--set=node.client_listen=127.0.0.1:8081",
+    ] {
+        assert_eq!(gateways(&[flag], &[])[5], [9648, 9658], "{flag}");
+    }
+    assert_eq!(gateways(&["--set=node.registry_listen=127.0.0.1:8081"], &[])[5], [8081, 8082]);
+    assert!(gateways(&[], &[8081, 9648])[5].is_empty());
+    assert!(plan(&["--registry-port=8081"], &[8081]).is_err());
 }
 
 #[test]

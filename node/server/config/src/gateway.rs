@@ -22,7 +22,7 @@ pub struct Gateway {
 }
 
 /// All gateways. `kontiki dev` assigns ports in this order, so add new gateways at the end.
-pub static GATEWAYS: [Gateway; 5] = [
+pub static GATEWAYS: [Gateway; 6] = [
     Gateway {
         name: "kafka",
         key: "kafka_listen",
@@ -62,6 +62,14 @@ pub static GATEWAYS: [Gateway; 5] = [
         port: 2113,
         tls_port: 2113,
         setting: |node| node.kurrentdb_listen.as_deref(),
+    },
+    Gateway {
+        name: "registry",
+        key: "registry_listen",
+        protocol: ListenProtocol::Registry,
+        port: 8081,
+        tls_port: 8081,
+        setting: |node| node.registry_listen.as_deref(),
     },
 ];
 
@@ -119,8 +127,14 @@ mod tests {
             ("tls.key_file", "k"),
             ("tls.plain_text", "accepted"),
         ];
-        assert_eq!(addresses(&settings[..1]), ["a:9092", "a:9324", "a:5672", "a:15672", "a:2113"]);
-        assert_eq!(addresses(&settings[..3]), ["a:9092", "a:9324", "a:5671", "a:15672", "a:2113"]);
+        assert_eq!(
+            addresses(&settings[..1]),
+            ["a:9092", "a:9324", "a:5672", "a:15672", "a:2113", "a:8081"]
+        );
+        assert_eq!(
+            addresses(&settings[..3]),
+            ["a:9092", "a:9324", "a:5671", "a:15672", "a:2113", "a:8081"]
+        );
         assert_eq!(addresses(&settings)[2], "a:5672");
     }
 

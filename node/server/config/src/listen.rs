@@ -18,8 +18,8 @@ const RESERVED_NAMES: [&str; 3] = ["client", "peer", "http"];
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ListenOptions {
-    /// Protocol of the listener: `grpc`, `kafka`, `sqs`, `amqp`, `management` or `kurrentdb`.
-    /// Default `grpc`.
+    /// Protocol of the listener: `grpc`, `kafka`, `sqs`, `amqp`, `management`, `kurrentdb` or
+    /// `registry`. Default `grpc`.
     pub protocol: ListenProtocol,
     /// Listen address, `host:port`.
     pub address: String,
@@ -53,6 +53,8 @@ pub enum ListenProtocol {
     Management,
     /// KurrentDB's gRPC API.
     Kurrentdb,
+    /// The schema registry's REST API.
+    Registry,
 }
 
 impl ListenProtocol {
@@ -62,7 +64,7 @@ impl ListenProtocol {
     pub fn purpose(self) -> ListenerKind {
         match self {
             Self::Grpc | Self::Kafka | Self::Amqp | Self::Kurrentdb => ListenerKind::Clients,
-            Self::Sqs | Self::Management => ListenerKind::Http,
+            Self::Sqs | Self::Management | Self::Registry => ListenerKind::Http,
         }
     }
 }

@@ -29,6 +29,8 @@ pub struct NodeOptions {
     pub management_listen: Option<String>,
     /// Listen address for KurrentDB clients, like `kafka_listen`. Default: port 2113.
     pub kurrentdb_listen: Option<String>,
+    /// Listen address for schema registry clients, like `kafka_listen`. Default: port 8081.
+    pub registry_listen: Option<String>,
     /// Listen address for other nodes, `host:port`. Default 127.0.0.1:9641.
     pub peer_listen: String,
     /// Listen address for the web console, `/metrics`, `/livez` and `/readyz`, `host:port`. Default
@@ -71,6 +73,7 @@ impl Default for NodeOptions {
             amqp_listen: None,
             management_listen: None,
             kurrentdb_listen: None,
+            registry_listen: None,
             peer_listen: "127.0.0.1:9641".to_owned(),
             http_listen: "127.0.0.1:9642".to_owned(),
             client_advertise: None,

@@ -89,7 +89,8 @@ fn catalog_entry(gateway: &Gateway, config: &Config) -> Option<(String, String)>
         ListenProtocol::Grpc
         | ListenProtocol::Sqs
         | ListenProtocol::Amqp
-        | ListenProtocol::Management => return None,
+        | ListenProtocol::Management
+        | ListenProtocol::Registry => return None,
     };
     Some((name.to_owned(), address))
 }

@@ -216,6 +216,7 @@ async fn serve_clients(
             )
             .await;
         }
+        ListenProtocol::Registry => kontiki_registry::serve(broker, name, acceptor, stop).await,
     }
     Ok(())
 }
@@ -228,6 +229,7 @@ fn port(listener: &ClientListener) -> Port {
         ListenProtocol::Amqp => "amqp",
         ListenProtocol::Management => "http",
         ListenProtocol::Kurrentdb => "kurrentdb",
+        ListenProtocol::Registry => "registry",
     };
     Port::new(protocol, &listener.acceptor)
 }

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod connections;
+mod default_ports;
 mod engine;
 mod full_disks;
 
@@ -38,6 +39,12 @@ fn user_namespaces() -> Requirement {
     process::supports_small_disks().then_some(()).ok_or_else(|| missing.to_owned())
 }
 
+fn network_namespaces() -> Requirement {
+    let missing = "cannot run `ip` with `unshare --user --net`: enable user namespaces";
+    let output = default_ports::isolated("ip link set lo up").output();
+    output.is_ok_and(|it| it.status.success()).then_some(()).ok_or_else(|| missing.to_owned())
+}
+
 fn open_files(needed: u64) -> Requirement {
     let limit = process::raise_open_files();
     let missing = || format!("the open file limit is {limit}: raise `ulimit -Hn` to {needed}");
@@ -67,6 +74,11 @@ fn main() -> ExitCode {
             engine::engine_writes_and_reopens_on_full_disk,
         ),
         trial("ten_thousand_idle_connections", &files, connections::ten_thousand_idle_connections),
+        trial(
+            "only_an_explicit_registry_port_in_use_prevents_startup",
+            &network_namespaces(),
+            default_ports::only_an_explicit_registry_port_in_use_prevents_startup,
+        ),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }
