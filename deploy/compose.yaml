@@ -3,9 +3,9 @@
 #
 #   docker compose -f deploy/compose.yaml up --build
 #
-# Ports are bound to localhost, and authentication is disabled. The `kontiki` CLI and Kafka, SQS, AMQP
-# and KurrentDB clients can connect on their default ports. Grafana is at http://localhost:3000,
-# Prometheus at http://localhost:9090.
+# Ports are bound to localhost, and authentication is disabled. The `kontiki` CLI and Kafka, SQS, AMQP,
+# KurrentDB and schema registry clients can connect on their default ports. Grafana is at
+# http://localhost:3000, Prometheus at http://localhost:9090.
 name: kontiki
 
 x-node: &node
@@ -48,6 +48,7 @@ services:
       - "127.0.0.1:5672:5672"
       - "127.0.0.1:15672:15672"
       - "127.0.0.1:2113:2113"
+      - "127.0.0.1:8081:8081"
     volumes: ["one:/var/lib/kontiki"]
   two:
     <<: *node
@@ -64,6 +65,7 @@ services:
       - "127.0.0.1:5673:5672"
       - "127.0.0.1:15673:15672"
       - "127.0.0.1:2114:2113"
+      - "127.0.0.1:8082:8081"
     volumes: ["two:/var/lib/kontiki"]
   three:
     <<: *node
@@ -80,6 +82,7 @@ services:
       - "127.0.0.1:5674:5672"
       - "127.0.0.1:15674:15672"
       - "127.0.0.1:2115:2113"
+      - "127.0.0.1:8083:8081"
     volumes: ["three:/var/lib/kontiki"]
 
   prometheus:

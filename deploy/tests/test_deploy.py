@@ -104,7 +104,7 @@ def test_the_compose_file_is_valid() -> None:
 
 
 def test_the_image_and_the_compose_file_expose_every_protocol() -> None:
-    ports = {"9092", "9324", "5672", "15672", "2113", "9640", "9642"}
+    ports = {"9092", "9324", "5672", "15672", "2113", "8081", "9640", "9642"}
     lines = (DEPLOY / "Containerfile").read_text().splitlines()
     [exposed] = [line.split() for line in lines if line.startswith("EXPOSE ")]
     assert ports <= set(exposed)

@@ -90,8 +90,8 @@ external:
   port: 9650
   # External port for Kafka clients.
   kafkaPort: 9092
-  # Additional protocols to expose, each on its default port: any of sqs, amqp, management and
-  # kurrentdb.
+  # Additional protocols to expose, each on its default port: any of sqs, amqp, management,
+  # kurrentdb and registry.
   protocols: []
   # Service type: LoadBalancer, or ClusterIP behind your own TCP proxy.
   type: LoadBalancer

@@ -285,7 +285,7 @@ def test_each_port_of_a_service_leads_to_a_node(
     assert named["amqp"] == listening
     _, inside, outside = objects["NetworkPolicy/kontiki"]["spec"]["ingress"]
     for service, rule, others in [
-        ("kontiki", inside, {9640, 9642, 9092, 9324, 15672, 2113}),
+        ("kontiki", inside, {9640, 9642, 9092, 9324, 15672, 2113, 8081}),
         ("kontiki-0", outside, {9650, 9092}),
     ]:
         ports = objects[f"Service/{service}"]["spec"]["ports"]
@@ -315,6 +315,20 @@ def test_kurrentdb_is_advertised_only_where_exposed(protocols: list[str]) -> Non
     assert port in {each["port"] for each in outside["ports"]}
     assert port not in {each["port"] for each in inside["ports"]}
     assert 2113 not in {each["port"] for each in outside["ports"]}
+
+
+def test_the_exposed_registry_has_a_listener_of_its_own() -> None:
+    external = {"enabled": True, "domain": "example.com", "protocols": ["registry"]}
+    objects = render({"external": external})
+    ports = objects["Service/kontiki-0"]["spec"]["ports"]
+    [target] = [each["targetPort"] for each in ports if each["port"] == 8081]
+    named = {each["name"]: each["containerPort"] for each in objects.node["ports"]}
+    settings = objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]
+    assert f'listen.outside_registry.address = "0.0.0.0:{named[target]}"' in settings
+    assert 'listen.outside_registry.protocol = "registry"' in settings
+    _, _, outside = objects["NetworkPolicy/kontiki"]["spec"]["ingress"]
+    allowed = {each["port"] for each in outside["ports"]}
+    assert named[target] in allowed and 8081 not in allowed
 
 
 def test_guards_are_there_when_asked_for() -> None:

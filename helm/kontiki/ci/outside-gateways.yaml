@@ -1,1 +1,1 @@
-external: {enabled: true, domain: example.com, protocols: [sqs, amqp, management, kurrentdb]}
+external: {enabled: true, domain: example.com, protocols: [sqs, amqp, management, kurrentdb, registry]}

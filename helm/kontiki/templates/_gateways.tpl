@@ -1,16 +1,18 @@
-{{/* Container ports for SQS, AMQP, the management API and KurrentDB. Only KurrentDB advertises the
-addresses of nodes, and only to a client that dialed one; they default to the pods' DNS names. */}}
+{{/* Container ports for SQS, AMQP, the management API, KurrentDB and the schema registry. Only
+KurrentDB advertises the addresses of nodes, and only to a client that dialed one; they default to
+the pods' DNS names. */}}
 {{- define "kontiki.gateways" -}}
 sqs: 9324
 amqp: {{ ternary 5671 5672 (eq (include "kontiki.tls.plain" .) "refused") }}
 management: 15672
 kurrentdb: 2113
+registry: 8081
 {{- end }}
 
 {{/* Gateway ports for external clients. They are separate because the NetworkPolicy identifies
 external traffic by port. */}}
 {{- define "kontiki.gateways.outside" -}}
-{{- $ports := dict "sqs" 9325 "amqp" 5673 "management" 15673 "kurrentdb" 2114 }}
+{{- $ports := dict "sqs" 9325 "amqp" 5673 "management" 15673 "kurrentdb" 2114 "registry" 8082 }}
 {{- range .Values.external.protocols }}
 {{ . }}: {{ get $ports . }}
 {{- end }}

@@ -31,7 +31,7 @@ spec:
             matchLabels: {{- include "kontiki.selector" . | nindent 14 }}
     - ports:
         {{- /* Allow both AMQP ports: during a migration to TLS, a pod may listen on either. */}}
-        {{- range list 9640 9642 9092 9324 5671 5672 15672 2113 }}
+        {{- range list 9640 9642 9092 9324 5671 5672 15672 2113 8081 }}
         - port: {{ . }}
           protocol: TCP
         {{- end }}
