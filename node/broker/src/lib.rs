@@ -45,6 +45,7 @@ pub use kontiki_queues::{exchanges, requests};
 pub use kontiki_shards::{
     Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, error, memory, options,
     validation,
+    trace,
 };
 pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKey, host};
 pub use kontiki_state::partition::ProducerEpoch;

@@ -15,6 +15,7 @@
 //! * [`memory`], `budget`, `read_limits`: memory limits for clients; [`options`]: settings
 //! * [`batch`]: building record batches; [`filters`]: compiling filters
 //! * [`validation`]: checking values against schemas; [`validator`]: the registry's side of it
+//! * [`trace`]: the trace contexts of messages, and the spans that link to them
 //! * [`NameFilter`]: the names that a client may see; [`error`]: errors returned to callers
 
 pub mod batch;
@@ -40,6 +41,7 @@ mod route;
 mod serve;
 pub mod validation;
 pub mod validator;
+pub mod trace;
 mod wall_time;
 pub mod wire;
 

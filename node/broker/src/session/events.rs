@@ -13,8 +13,9 @@ use kontiki_shards::Error;
 use kontiki_storage::id::NodeId;
 
 use crate::counters::Verb;
-use crate::session::Session;
 use crate::session::audit::Call;
+use crate::session::caller::first_failure;
+use crate::session::{Session, spans};
 
 /// The prefix of the streams that writers may alter and delete. A repository limits the length of
 /// its snapshot streams, and can rebuild their content.
@@ -67,7 +68,9 @@ impl Session {
         let size =
             |it: &Append| (it.events.len(), it.events.iter().map(traffic_bytes).sum::<u64>());
         let sizes: Vec<_> = appends.iter().map(size).collect();
+        let span = spans::append(self.caller.protocol, store, &appends);
         let mut results = Box::pin(self.services.events.append(store, appends)).await;
+        span.finish(first_failure(&results));
         let (mut count, mut bytes) = (0_usize, 0_u64);
         for (result, size) in results.iter().flatten().zip(sizes) {
             if matches!(result, Ok(AppendOutcome::Appended(it)) if !it.is_duplicate) {
@@ -225,6 +228,7 @@ impl Session {
         if !events.is_empty() {
             let bytes = events.iter().map(|event| traffic_bytes(&event.content)).sum();
             self.services.log.count_fetched(store, events.len() as u64, bytes);
+            spans::read(self.caller.protocol, store, events);
         }
     }
 }

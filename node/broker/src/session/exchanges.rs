@@ -13,8 +13,8 @@ use kontiki_state::catalog::host;
 use crate::counters::Verb;
 use crate::headers;
 use crate::session::audit::Call;
-use crate::session::caller::{Caller, ItemResults};
-use crate::session::{Destination, Session};
+use crate::session::caller::{Caller, ItemResults, first_failure};
+use crate::session::{Destination, Session, spans};
 
 impl Session {
     /// Creates an exchange. Returns false if it already existed.
@@ -142,10 +142,12 @@ impl Session {
         &self,
         publish: Publish,
     ) -> Result<Vec<Result<PublishOutcome, Error>>, Error> {
+        let span = spans::publish(self.caller.protocol, &publish.exchange, &publish.messages);
         let published = match check_publish(&self.services.node, &self.caller, &publish) {
             Ok(()) => self.services.queues.publish(publish).await,
             Err(error) => Err(error),
         };
+        span.finish(first_failure(&published));
         self.caller.finish_all(Verb::Publish, published)
     }
 
@@ -192,6 +194,7 @@ impl Publisher {
         &self,
         publish: Publish,
     ) -> impl Future<Output = ItemResults<PublishOutcome>> + Send + use<> {
+        let span = spans::publish(self.caller.protocol, &publish.exchange, &publish.messages);
         let checked = check_publish(&self.node, &self.caller, &publish);
         let pending = checked.map(|()| self.publisher.publish(publish));
         let caller = self.caller.clone();
@@ -200,6 +203,7 @@ impl Publisher {
                 Ok(pending) => pending.await,
                 Err(error) => Err(error),
             };
+            span.finish(first_failure(&published));
             caller.finish_all(Verb::Publish, published)
         }
     }

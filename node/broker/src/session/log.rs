@@ -16,7 +16,7 @@ use kontiki_shards::{Code, Error, Routing};
 
 use crate::counters::Verb;
 use crate::session::audit::Call;
-use crate::session::{Protocol, Session};
+use crate::session::{Protocol, Session, spans};
 
 impl Session {
     /// Appends records, and returns a future with a result for each partition. Records are stored
@@ -30,20 +30,28 @@ impl Session {
     ) -> Result<impl Future<Output = Vec<Result<ProduceAck, Error>>> + Send + use<>, Error> {
         let denied =
             self.caller.take_denied(Verb::Produce, &mut request.partitions, |one| &one.topic);
+        let mut spans = Vec::new();
         let pending = self.caller.admit().and_then(|()| match denied.covers_all() {
             true => Ok(None),
             false => {
                 check_transactional(self.caller.protocol, &request)?;
+                spans = spans::produce(self.caller.protocol, &request.partitions);
                 self.services.log.produce(request).map(Some)
             }
         });
-        let pending = pending.inspect_err(|error| self.caller.count(Verb::Produce, Some(error)))?;
+        let pending = pending.inspect_err(|error| {
+            spans.drain(..).for_each(|span| span.finish(Some(error)));
+            self.caller.count(Verb::Produce, Some(error));
+        })?;
         let caller = self.caller.clone();
         Ok(async move {
             let results = match pending {
                 Some(pending) => pending.await,
                 None => Vec::new(),
             };
+            for (span, result) in spans.into_iter().zip(&results) {
+                span.finish(result.as_ref().err());
+            }
             let results = denied.merge(results, |_, error| Err(error));
             let failure = results.iter().find_map(|one| one.as_ref().err());
             caller.count(Verb::Produce, failure);
@@ -65,6 +73,9 @@ impl Session {
             Ok(()) => self.while_permitted(|_| false, pin!(self.services.log.fetch(request))).await,
             Err(error) => Err(error),
         };
+        if let Ok(fetched) = &fetched {
+            fetch::trace_delivery(Some(self.caller.protocol.name()), fetched);
+        }
         let on_denied = |one: FetchPartition, error| FetchedPartition {
             topic: one.topic,
             partition: one.partition,

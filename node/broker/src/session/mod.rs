@@ -22,7 +22,8 @@
 //!
 //! `caller` authorizes requests and counts their outcomes, once for all protocols. `revocation`
 //! ends waiting calls whose client has lost access. `audit` writes changes and denials to the audit
-//! log. `routes` checks the permissions on every destination that a setting names.
+//! log. `routes` checks the permissions on every destination that a setting names. `spans`
+//! starts the trace spans of requests with messages.
 
 mod access;
 mod activity;
@@ -42,6 +43,7 @@ mod queues;
 mod replies;
 mod revocation;
 mod routes;
+mod spans;
 mod suspended;
 mod topics;
 mod tracking;

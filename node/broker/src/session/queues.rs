@@ -15,7 +15,8 @@ use kontiki_shards::Error;
 use crate::counters::Verb;
 use crate::headers;
 use crate::session::audit::{self, Call};
-use crate::session::{Destination, Protocol, Session};
+use crate::session::caller::first_failure;
+use crate::session::{Destination, Protocol, Session, spans};
 
 /// Setting values as strings, by name.
 type SettingMap = BTreeMap<String, String>;
@@ -179,6 +180,7 @@ impl Session {
         &self,
         send: Send,
     ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + std::marker::Send + use<> {
+        let span = spans::send(self.caller.protocol, &send.queue, &send.messages);
         let permitted = self.caller.check(Verb::Send, &send.queue);
         let checked =
             permitted.and_then(|()| headers::check_all(self.caller.protocol, &send.messages));
@@ -189,6 +191,8 @@ impl Session {
                 Ok(pending) => pending.await,
                 Err(error) => Err(error),
             };
+            span.set_ids(sent.iter().flatten().map(|it| &it.message_id));
+            span.finish(sent.as_ref().err());
             caller.finish(Verb::Send, sent)
         }
     }
@@ -223,7 +227,9 @@ impl Session {
         settlements: Vec<Settle>,
     ) -> Result<Vec<Result<SettlementResult, Error>>, Error> {
         let call = self.caller.start(Verb::Settle, queue)?;
+        let span = spans::settle(self.caller.protocol, queue, &settlements);
         let result = self.services.queues.settle(queue, settlements).await;
+        span.finish(first_failure(&result));
         call.finish_all(result)
     }
 
@@ -333,6 +339,7 @@ impl Session {
     /// # Errors
     /// As [`Session::send`]; also too many pending requests on this node, or no reply in time.
     pub async fn request(&self, request: Request) -> Result<ReplyMessage, Error> {
+        let span = spans::request(self.caller.protocol, &request);
         let permitted = self.caller.check(Verb::Request, &request.queue);
         let result = match permitted
             .and_then(|()| headers::check(self.caller.protocol, &request.message.headers))
@@ -340,6 +347,7 @@ impl Session {
             Ok(()) => self.request_while_permitted(request).await,
             Err(error) => Err(error),
         };
+        span.finish(result.as_ref().err());
         self.caller.finish(Verb::Request, result)
     }
 
@@ -348,12 +356,14 @@ impl Session {
     /// # Errors
     /// The address is invalid, the requester no longer waits, or its node is unreachable.
     pub async fn reply(&self, reply: Reply) -> Result<(), Error> {
+        let span = spans::reply(self.caller.protocol, &reply);
         let permitted = self.check_reply(&reply.reply_to);
         let result =
             match permitted.and_then(|()| headers::check(self.caller.protocol, &reply.headers)) {
                 Ok(()) => self.services.queues.reply(reply).await,
                 Err(error) => Err(error),
             };
+        span.finish(result.as_ref().err());
         self.caller.finish(Verb::Reply, result)
     }
 

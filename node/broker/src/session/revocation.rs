@@ -8,7 +8,7 @@ use kontiki_queues::{Action, Message, Receive, Settle, SettlementResult};
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
 
 use crate::counters::Verb;
-use crate::session::{Protocol, Session};
+use crate::session::{Protocol, Session, spans};
 
 impl Session {
     /// Returns messages that a gateway has leased for this client to their queue, even if the
@@ -52,7 +52,10 @@ impl Session {
             () = self.access_lost(&permits) => return Err(Error::permissions_changed()),
         };
         let denial = match self.caller.client.require_current_rights() {
-            Ok(()) if self.has_access(&permits) => return Ok(messages),
+            Ok(()) if self.has_access(&permits) => {
+                spans::received(self.caller.protocol, &queue, &messages);
+                return Ok(messages);
+            }
             Ok(()) => Error::permissions_changed(),
             Err(error) => error,
         };

@@ -54,6 +54,7 @@ mod sqs_amqp;
 mod stale_catalog;
 mod subscribing;
 mod tracking;
+mod traces;
 mod transactions;
 mod transfers;
 mod unit_writes;

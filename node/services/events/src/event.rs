@@ -3,9 +3,12 @@
 use bytes::Bytes;
 use kontiki_records::{BatchBuilder, Record};
 use kontiki_shards::Error;
+use kontiki_shards::trace::{TRACEPARENT, TRACESTATE, TRACESTATE_BYTES_MAX, TraceContext};
 use kontiki_state::partition::events::IdDigest;
 use minicbor::{Decode, Encode};
 use sha2::{Digest as _, Sha256};
+
+use crate::trace;
 
 /// Maximum length of a stream name, in bytes. Its metadata stream's name is two bytes longer.
 pub const STREAM_BYTES_MAX: usize = 512;
@@ -116,14 +119,21 @@ impl NewEvent {
         // The lengths and numbers of a record, and those of a header.
         const RECORD: usize = 32;
         const HEADER: usize = 6;
+        // Both trace headers, without the value of `tracestate`.
+        const TRACE: usize = 96;
         let header = |(name, value): (&[u8], Option<&[u8]>)| {
             HEADER + name.len() + value.map_or(0, <[u8]>::len)
         };
-        let headers: usize = self.headers(&[0; 20]).map(header).sum();
-        RECORD + self.stream.len() + self.data.len() + headers
+        let headers: usize = self.headers(&[0; 20], None).map(header).sum();
+        let trace_headers = match trace::may_have_context(&self.metadata) {
+            true => TRACE + self.metadata.len().min(TRACESTATE_BYTES_MAX),
+            false => 0,
+        };
+        RECORD + self.stream.len() + self.data.len() + headers + trace_headers
     }
 
-    /// Adds the event's record to a batch.
+    /// Adds the event's record to a batch. A trace context in the metadata also becomes ordinary
+    /// headers, where the consumers of other protocols look for it.
     pub(crate) fn push_to(
         &self,
         batch: &mut BatchBuilder,
@@ -131,7 +141,8 @@ impl NewEvent {
         time_ms: i64,
     ) -> Result<(), Error> {
         let mut digits = itoa::Buffer::new();
-        let headers = self.headers(digits.format(revision).as_bytes());
+        let context = trace::context(&self.metadata);
+        let headers = self.headers(digits.format(revision).as_bytes(), context.as_ref());
         batch.push_with(time_ms, Some(self.stream.as_bytes()), Some(&self.data), headers)?;
         Ok(())
     }
@@ -139,6 +150,7 @@ impl NewEvent {
     fn headers<'a>(
         &'a self,
         revision: &'a [u8],
+        context: Option<&'a TraceContext>,
     ) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone {
         let content_type = if self.content_type == JSON { "" } else { &self.content_type };
         let fields = [
@@ -147,6 +159,8 @@ impl NewEvent {
             (REVISION, revision),
             (CONTENT_TYPE, content_type.as_bytes()),
             (METADATA, &self.metadata[..]),
+            (TRACEPARENT.as_bytes(), context.map_or("", TraceContext::parent).as_bytes()),
+            (TRACESTATE.as_bytes(), context.map_or("", TraceContext::state).as_bytes()),
         ];
         let tags = self.tags.iter().map(|tag| (TAG, tag.as_bytes()));
         let set = fields.into_iter().filter(|(_, value)| !value.is_empty());

@@ -6,6 +6,7 @@
 //! * `streams`: limits and deletion of streams, which are events; `metadata`: their format
 //! * `read`: pages and subscriptions; [`filter`]: selects events by stream and type
 //! * `cleanup`: removes hidden events
+//! * [`trace`]: the trace context in an event's metadata
 //! * `metrics`
 
 mod append;
@@ -18,6 +19,7 @@ mod read;
 pub mod request;
 mod store;
 mod streams;
+pub mod trace;
 mod validate;
 
 use std::sync::Arc;

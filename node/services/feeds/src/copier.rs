@@ -11,6 +11,7 @@ use kontiki_queues::{NewMessage, staging};
 use kontiki_records::Record;
 use kontiki_shards::Error;
 use kontiki_shards::leader_read::ReadContext;
+use kontiki_shards::trace::{MessageSpan, Operation};
 use kontiki_state::Rejection;
 use kontiki_state::partition::transaction::AdvancePosition;
 use kontiki_state::rejection::TransactionRejection;
@@ -182,7 +183,13 @@ impl Copier {
             let messages = self.batch(records)?;
             let count = messages.len();
             let next = records.get(count).map_or(end, |(offset, _)| *offset);
-            match self.commit(messages, next).await {
+            let queue = &self.source.feed().queue;
+            let span = MessageSpan::start(Operation::Send, None, queue, |summary| {
+                summary.add_headers(messages.iter().map(|it| &it.headers));
+            });
+            let committed = self.commit(messages, next).await;
+            span.finish(committed.as_ref().err());
+            match committed {
                 Ok(()) => {
                     self.service.copied.inc_by(count as u64);
                     self.pacing.succeed();

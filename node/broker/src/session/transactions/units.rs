@@ -7,8 +7,8 @@ use kontiki_transactions::unit::{Unit, UnitOutcome, UnitWrite};
 
 use crate::counters::Verb;
 use crate::headers;
-use crate::session::Session;
 use crate::session::exchanges::check_publications;
+use crate::session::{Session, spans};
 
 impl Session {
     /// Commits a unit of work, and returns once all its writes are visible.
@@ -17,10 +17,17 @@ impl Session {
     /// A write or the key is denied or refused, or a shard is unavailable. Unless the kind is
     /// [`Unknown`](crate::Kind::Unknown), none of the writes is or will be visible.
     pub async fn commit_unit(&self, unit: Unit) -> Result<UnitOutcome, Error> {
+        let mut spans = Vec::new();
         let result = match self.check_unit(Verb::CommitUnit, &unit) {
-            Ok(()) => Box::pin(self.services.transactions.commit_unit(unit)).await,
+            Ok(()) => {
+                spans = spans::unit(self.caller.protocol, &unit);
+                Box::pin(self.services.transactions.commit_unit(unit)).await
+            }
             Err(error) => Err(error),
         };
+        for span in spans {
+            span.finish(result.as_ref().err());
+        }
         self.caller.finish(Verb::CommitUnit, result)
     }
 
@@ -30,10 +37,17 @@ impl Session {
     /// # Errors
     /// As [`Session::commit_unit`]; also if the unit has no idempotency key.
     pub async fn prepare_unit(&self, unit: Unit) -> Result<UnitOutcome, Error> {
+        let mut spans = Vec::new();
         let result = match self.check_unit(Verb::PrepareUnit, &unit) {
-            Ok(()) => Box::pin(self.services.transactions.prepare_unit(unit)).await,
+            Ok(()) => {
+                spans = spans::unit(self.caller.protocol, &unit);
+                Box::pin(self.services.transactions.prepare_unit(unit)).await
+            }
             Err(error) => Err(error),
         };
+        for span in spans {
+            span.finish(result.as_ref().err());
+        }
         self.caller.finish(Verb::PrepareUnit, result)
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::options::bounds;
+use kontiki_shards::trace::{MessageSpan, Operation};
 pub use kontiki_shards::wire::Isolation;
 use kontiki_shards::{Error, Routing};
 use tokio::time::Instant;
@@ -138,6 +139,22 @@ impl Log {
         isolation: Isolation,
     ) -> (ReaderControl, ReaderOutput) {
         reader::new(Arc::clone(self), may_read, isolation)
+    }
+}
+
+/// Records a span for each partition with records. `protocol` is the client's, if known.
+pub fn trace_delivery(protocol: Option<&'static str>, partitions: &[FetchedPartition]) {
+    for partition in partitions {
+        let Ok(FetchedRecords { batches, .. }) = &partition.outcome else { continue };
+        if batches.is_empty() {
+            continue;
+        }
+        let span = MessageSpan::start(Operation::Receive, protocol, &partition.topic, |summary| {
+            batches.iter().for_each(|batch| summary.add_batch(batch));
+        });
+        if span.enabled().is_none() {
+            return;
+        }
     }
 }
 

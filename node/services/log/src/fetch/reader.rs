@@ -17,7 +17,9 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{FetchPartition, FetchedPartition, FetchedRecords, Isolation, wire_isolation};
+use super::{
+    FetchPartition, FetchedPartition, FetchedRecords, Isolation, trace_delivery, wire_isolation,
+};
 use crate::Log;
 use crate::serve::PartitionBatches;
 
@@ -260,6 +262,7 @@ impl ReaderOutput {
                 read = wait_for(&mut self.reading), if self.reading.is_some() => {
                     self.reading = None;
                     if let Some(output) = self.handle_read(read) {
+                        trace_delivery(None, std::slice::from_ref(&output.0));
                         return Some(output);
                     }
                 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use kontiki_records::{Batch, Record, RecordIter};
 use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_shards::trace::{MessageSpan, Operation, TraceContext};
 use kontiki_storage::id::PartitionId;
 
 /// Prefetched records of one partition that have not been delivered yet.
@@ -147,6 +148,16 @@ fn decode_next(
 
 fn decode_error(error: kontiki_records::Error) -> Error {
     Error::internal(format!("failed to decode selected records: {error}"))
+}
+
+/// Records the span of a delivery to a subscriber.
+pub(super) fn trace_delivery(topic: &str, records: &[(u64, Record)]) {
+    let span = MessageSpan::start(Operation::Receive, None, topic, |summary| {
+        for (_, record) in records {
+            summary.add(|| TraceContext::from_headers(record.headers.as_refs().iter()));
+        }
+    });
+    span.finish(None);
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::attachment::{Attachment, taken_over};
 use super::commit::{self, ByShard, Committer};
 use super::cursors::{Cursors, PartitionChanges};
-use super::prefetch::PrefetchBuffer;
+use super::prefetch::{PrefetchBuffer, trace_delivery};
 use super::sessions::{MatchCounts, Session};
 use super::{CREDIT_MAX, PartitionPosition, SubscriptionOutput, unknown_subscription};
 use crate::Log;
@@ -305,6 +305,7 @@ impl SubscriptionStream {
             let bytes = records.iter().filter_map(|(_, record)| record.value.as_ref());
             let bytes = bytes.map(|value| value.len() as u64).sum();
             self.log.traffic.fetched(&position.topic, records.len() as u64, bytes);
+            trace_delivery(&position.topic, &records);
             self.cursors.deliver(id, position.offset, Some(after));
             return Ok(Some(SubscriptionOutput::Records { position, records }));
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_shards::batch;
+use kontiki_shards::trace::{MessageSpan, Operation};
 use kontiki_shards::{Error, Kind, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::tracking::{self, Aliases};
@@ -115,7 +116,9 @@ async fn send_to_targets(
             continue;
         }
         sends.push(Box::pin(async move {
+            let span = start_span(source, route, run, target);
             let sends = send_to_target(queues, source, route, run, target, deadline).await;
+            span.finish(sends.as_ref().err());
             sends.err().map(|error| (queue, Some(error)))
         }));
     }
@@ -123,6 +126,22 @@ async fn send_to_targets(
     // Try every destination queue even if one fails, so that only the failed ones need a retry.
     failures.extend(sends.filter_map(std::future::ready).collect::<Vec<_>>().await);
     Ok(failures)
+}
+
+fn start_span(
+    source: &Source<'_>,
+    route: &TransferRoute,
+    run: &TransferBatch,
+    target: &Target,
+) -> MessageSpan {
+    let is_manual = run.messages[0].0.outgoing.transfer.explicit_target().is_some();
+    let is_redrive = is_manual || route.goal == TransferGoal::Back;
+    let operation = if is_redrive { Operation::Redrive } else { Operation::DeadLetter };
+    let span = MessageSpan::start(operation, None, &target.name, |summary| {
+        summary.add_headers(run.messages.iter().map(|(_, record)| &record.headers));
+    });
+    span.set_source(&source.name);
+    span
 }
 
 /// Returns `Some` if moved messages must stay in their source queue until a separate `Transferred`
