@@ -133,3 +133,13 @@ fn corrupt_properties_are_rejected_or_preserved() {
         }
     }
 }
+
+#[test]
+fn a_trace_context_is_the_same_pair_of_headers_as_in_other_protocols() {
+    let parent = "00-0123456789abcdef0123456789abcdef-0123456789abcdef-01";
+    let headers = vec![Header::new("traceparent", parent), Header::new("tracestate", "a=1")];
+    let encoded = load(headers.clone());
+    let as_string = [&b"\x0btraceparentS\0\0\0\x37"[..], parent.as_bytes()].concat();
+    assert!(encoded.windows(as_string.len()).any(|window| window == as_string));
+    assert_eq!(store(&encoded).unwrap(), headers);
+}

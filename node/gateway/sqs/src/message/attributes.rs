@@ -8,6 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use kontiki_broker::options::bounds::RESERVED_PREFIX;
 use kontiki_broker::queues::Header;
+use kontiki_broker::trace::{TRACEPARENT, TRACESTATE};
 use md5::{Digest as _, Md5};
 
 use crate::fault::{Fault, truncated};
@@ -110,7 +111,8 @@ impl<'a> Attributes<'a> {
 
     /// Converts a stored message's headers to the requested SQS attributes. Headers that are not
     /// valid attributes or exceed the count limit are dropped; the attribute
-    /// `kontiki.attributes-dropped` counts them.
+    /// `kontiki.attributes-dropped` counts them. The trace context is never dropped for lack of
+    /// room.
     pub(crate) fn from_headers(headers: &'a [Header], is_requested: impl Fn(&str) -> bool) -> Self {
         let named = headers.iter().filter_map(|it| Some((str::from_utf8(&it.name).ok()?, it)));
         let data_type = |(name, header): (&'a str, &'a Header)| {
@@ -121,7 +123,9 @@ impl<'a> Attributes<'a> {
         };
         let types: BTreeMap<&str, &str> = named.clone().filter_map(data_type).collect();
         let (mut all, mut dropped) = (Self::default(), 0_u32);
-        for (name, header) in named {
+        let is_trace = |name: &str| name == TRACEPARENT || name == TRACESTATE;
+        let traces = named.clone().filter(|(name, _)| is_trace(name));
+        for (name, header) in traces.chain(named.filter(|(name, _)| !is_trace(name))) {
             let declared = types.get(name).copied();
             if name.starts_with(RESERVED_PREFIX) || declared == Some("") || !is_requested(name) {
                 continue;

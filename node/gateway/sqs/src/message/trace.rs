@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
+use http::HeaderMap;
 use kontiki_broker::queues::Header;
+use kontiki_broker::trace::{TRACEPARENT, TraceContext};
 
 use super::attributes::type_header;
 use super::header;
@@ -10,13 +12,27 @@ use super::header;
 /// The only system attribute that a sender may set.
 pub(crate) const ATTRIBUTE: &str = "AWSTraceHeader";
 const X_RAY_HEADER: &str = "kontiki.sqs.trace";
-const W3C: &str = "traceparent";
+/// The HTTP header in which the AWS SDKs pass the context of a request.
+const REQUEST_HEADER: &str = "x-amzn-trace-id";
+/// A longer request header is ignored, because it would be copied into each message of a batch.
+const REQUEST_BYTES_MAX: usize = 256;
 
 /// Stores the X-Ray header unchanged, and also as `traceparent` unless the message has one.
 pub(crate) fn store(text: &str, headers: &mut Vec<Header>) {
     headers.push(Header::new(X_RAY_HEADER, text.to_owned()));
-    if let Some(parent) = to_w3c(text).filter(|_| headers.iter().all(|it| it.name != W3C)) {
-        headers.extend([Header::new(W3C, parent), type_header(W3C, "")]);
+    if let Some(parent) = to_w3c(text).filter(|_| headers.iter().all(|it| it.name != TRACEPARENT)) {
+        headers.extend([Header::new(TRACEPARENT, parent), type_header(TRACEPARENT, "")]);
+    }
+}
+
+/// Stores the X-Ray header of the HTTP request, unless the message has a context of its own.
+pub(crate) fn store_from_request(request: &HeaderMap, headers: &mut Vec<Header>) {
+    let text = request.get(REQUEST_HEADER).and_then(|value| value.to_str().ok());
+    // A load balancer adds a header without a parent span to every request.
+    if let Some(text) = text.filter(|it| it.len() <= REQUEST_BYTES_MAX && to_w3c(it).is_some())
+        && headers.iter().all(|it| it.name != X_RAY_HEADER && it.name != TRACEPARENT)
+    {
+        store(text, headers);
     }
 }
 
@@ -24,26 +40,21 @@ pub(crate) fn store(text: &str, headers: &mut Vec<Header>) {
 pub(crate) fn from_headers(headers: &[Header]) -> Option<Cow<'_, str>> {
     header(headers, X_RAY_HEADER)
         .map(Cow::from)
-        .or_else(|| Some(from_w3c(header(headers, W3C)?)?.into()))
+        .or_else(|| Some(from_w3c(header(headers, TRACEPARENT)?)?.into()))
 }
 
 fn to_w3c(text: &str) -> Option<String> {
     let field = |name| text.split(';').find_map(|field| field.trim().strip_prefix(name));
     let (trace, parent) = (field("Root=1-")?.replacen('-', "", 1), field("Parent=")?);
     let sampled = u8::from(field("Sampled=") == Some("1"));
-    (is_hex(&trace, 32) && is_hex(parent, 16)).then(|| format!("00-{trace}-{parent}-0{sampled}"))
+    let w3c = format!("00-{trace}-{parent}-0{sampled}").to_ascii_lowercase();
+    TraceContext::parse(w3c.as_bytes(), b"").map(|_| w3c)
 }
 
 fn from_w3c(text: &str) -> Option<String> {
-    let ["00", trace, parent, flags] = text.splitn(4, '-').collect::<Vec<_>>()[..] else {
-        return None;
-    };
-    let sampled = u8::from_str_radix(flags, 16).ok()? & 1;
-    let (time, unique) = trace.split_at_checked(8)?;
-    (is_hex(trace, 32) && is_hex(parent, 16))
-        .then(|| format!("Root=1-{time}-{unique};Parent={parent};Sampled={sampled}"))
-}
-
-fn is_hex(text: &str, digits: usize) -> bool {
-    text.len() == digits && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    let context = TraceContext::parse(text.as_bytes(), b"")?;
+    let mut fields = context.parent().split('-').skip(1);
+    let ((time, unique), parent) = (fields.next()?.split_at_checked(8)?, fields.next()?);
+    let sampled = u8::from(context.is_sampled());
+    Some(format!("Root=1-{time}-{unique};Parent={parent};Sampled={sampled}"))
 }

@@ -11,7 +11,7 @@ use crate::batch::{self, BatchMembers};
 use crate::call::{RequestContext, TIMEOUT};
 use crate::fault::Fault;
 use crate::message::attributes::Attributes;
-use crate::message::{self, notification};
+use crate::message::{self, notification, trace};
 use crate::wire::json::parse_document;
 use crate::wire::text::{as_xml_text, is_xml_char};
 use crate::wire::{Input, Member, Writer};
@@ -133,7 +133,8 @@ fn parse_message(
     }
     let (group, deduplication_id) = topic.fifo_rules().ids(input, original)?;
     let attributes = Attributes::read(input, Member::query("MessageAttributes.entry"))?;
-    let (id, headers) = (call.gateway.unique_id(), attributes.headers());
+    let (id, mut headers) = (call.gateway.unique_id(), attributes.headers());
+    trace::store_from_request(&call.head.headers, &mut headers);
     Ok(ValidatedMessage {
         id,
         message: NewMessage {

@@ -35,7 +35,7 @@ pub(super) async fn send_one(
     queue: &AuthorizedQueue<'_>,
     out: &mut Writer,
 ) -> Result<(), Fault> {
-    let ValidatedMessage { message, bytes, digests } = parse_message(queue, call.input)?;
+    let ValidatedMessage { message, bytes, digests } = parse_message(call, queue, call.input)?;
     batch::check_message_bytes(bytes, message_bytes_max(&queue.info))?;
     for sent in store(queue, vec![message]).await? {
         write_result(call, queue, &digests, &sent, out);
@@ -54,7 +54,7 @@ pub(super) async fn send_batch(
         // batch, with a different error code than in `SendMessage`.
         fifo_rules(queue).check(*entry).map_err(|fault| Fault::invalid(fault.message))?;
     }
-    let all: Vec<_> = entries.into_iter().map(|entry| parse_message(queue, entry)).collect();
+    let all: Vec<_> = entries.into_iter().map(|entry| parse_message(call, queue, entry)).collect();
     batch::check_bytes(all.iter().flatten().map(|it| it.bytes).sum(), MESSAGE_BYTES_MAX as usize)?;
     let (mut messages, bytes_max) = (Vec::with_capacity(all.len()), message_bytes_max(&queue.info));
     let accept = |validated: Result<ValidatedMessage, Fault>| {
@@ -110,7 +110,11 @@ fn fifo_rules(queue: &AuthorizedQueue<'_>) -> FifoRules {
     FifoRules { resource: "queue", is_fifo: settings.fifo, is_content_based }
 }
 
-fn parse_message(queue: &AuthorizedQueue<'_>, input: Input<'_>) -> Result<ValidatedMessage, Fault> {
+fn parse_message(
+    call: &RequestContext<'_>,
+    queue: &AuthorizedQueue<'_>,
+    input: Input<'_>,
+) -> Result<ValidatedMessage, Fault> {
     let body = message::body(input, "MessageBody")?.clone();
     let fifo_rules = fifo_rules(queue);
     let delay_ms = match (input.number("DelaySeconds", 0..=DELAY_S_MAX)?, fifo_rules.is_fifo) {
@@ -135,6 +139,7 @@ fn parse_message(queue: &AuthorizedQueue<'_>, input: Input<'_>) -> Result<Valida
         }
         trace::store(&attribute.text(), &mut headers);
     }
+    trace::store_from_request(&call.head.headers, &mut headers);
     if let Principal::User(name) = queue.session.client().principal() {
         headers.push(Header::new(SENDER, name.to_string()));
     }

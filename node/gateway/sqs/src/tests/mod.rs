@@ -9,3 +9,4 @@ mod restore;
 mod sns;
 mod validation;
 mod tracking;
+mod traces;
