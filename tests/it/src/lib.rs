@@ -15,11 +15,13 @@
 //! | [`fixture`] | a cluster with running writers, and the final check |
 //! | [`wait`] | polling for conditions instead of sleeping |
 //! | [`s3`] | a mock S3 server for backups |
+//! | [`collector`] | a mock OpenTelemetry collector |
 //!
 //! [`process::binary`] selects the executable under test.
 
 pub mod api;
 pub mod cluster;
+pub mod collector;
 pub mod files;
 pub mod fixture;
 pub mod http;

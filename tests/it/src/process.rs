@@ -89,6 +89,8 @@ impl NodeSpec {
 pub struct Node {
     /// The settings that stay the same across restarts.
     pub spec: NodeSpec,
+    /// Additional environment variables for the next start.
+    pub environment: Vec<(&'static str, String)>,
     arguments: Vec<String>,
     child: Option<Child>,
 }
@@ -121,7 +123,7 @@ impl Node {
             fs::write(&path, config).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
             arguments.push(format!("--config={}", path.display()));
         }
-        Self { spec, arguments, child: None }
+        Self { spec, environment: Vec::new(), arguments, child: None }
     }
 
     /// Starts the process without waiting for it to be ready.
@@ -143,7 +145,13 @@ impl Node {
             shell.arg(command.get_program()).args(command.get_args());
             command = shell;
         }
-        command.args(&self.arguments);
+        // A node must not export traces to a collector of the machine that runs the tests.
+        for (name, _) in std::env::vars_os() {
+            if name.as_encoded_bytes().starts_with(b"OTEL_") {
+                command.env_remove(name);
+            }
+        }
+        command.args(&self.arguments).envs(self.environment.iter().cloned());
         command.stdin(Stdio::null());
         command.stdout(log.try_clone().expect("the file descriptor can be duplicated")).stderr(log);
         let child = command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}"));

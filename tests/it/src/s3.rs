@@ -36,12 +36,12 @@ struct Shared {
     stalled: watch::Sender<bool>,
 }
 
-struct HttpRequest {
+pub(crate) struct HttpRequest {
     method: String,
-    path: String,
+    pub(crate) path: String,
     query: String,
-    headers: BTreeMap<String, String>,
-    body: Vec<u8>,
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) body: Vec<u8>,
 }
 
 impl MockS3 {
@@ -188,7 +188,10 @@ fn is_signed(request: &HttpRequest) -> bool {
         && header("x-amz-content-sha256") == digest
 }
 
-async fn next_request(connection: &mut TcpStream, read: &mut Vec<u8>) -> Option<HttpRequest> {
+pub(crate) async fn next_request(
+    connection: &mut TcpStream,
+    read: &mut Vec<u8>,
+) -> Option<HttpRequest> {
     let mut more = vec![0; 64 << 10];
     let head_bytes = loop {
         if let Some(at) = read.windows(4).position(|four| four == b"\r\n\r\n") {

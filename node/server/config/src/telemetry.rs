@@ -13,17 +13,19 @@ pub struct TelemetryOptions {
     /// `info,openraft=error,openraft::raft=off`, which omits openraft errors that are already
     /// returned to the caller.
     pub log_filter: String,
-    /// OTLP (gRPC) endpoint for traces, such as `http://127.0.0.1:4317`. If unset, tracing is
-    /// disabled.
+    /// OTLP endpoint for traces, such as `http://127.0.0.1:4317`. The protocol is HTTP for port
+    /// 4318, and otherwise gRPC. If unset, traces are exported only if a variable such as
+    /// `OTEL_EXPORTER_OTLP_ENDPOINT` requests it.
     pub otlp_endpoint: Option<String>,
     /// Fraction of requests to trace when the caller has made no sampling decision. 0.0 ..= 1.0;
-    /// default 0.01.
-    pub otlp_sampling_ratio: f64,
-    /// Timeout for exporting spans to the collector. 100 ..= 60,000; default 5,000.
-    pub otlp_timeout_ms: u64,
+    /// default `OTEL_TRACES_SAMPLER`, or else 0.01.
+    pub otlp_sampling_ratio: Option<f64>,
+    /// Timeout for exporting spans to the collector. 100 ..= 60,000; default
+    /// `OTEL_EXPORTER_OTLP_TIMEOUT`, or else 5,000.
+    pub otlp_timeout_ms: Option<u64>,
     /// Maximum spans queued for export; additional spans are dropped. 64 ..= 1,048,576; default
-    /// 4,096.
-    pub otlp_queue_max: usize,
+    /// `OTEL_BSP_MAX_QUEUE_SIZE`, or else 4,096.
+    pub otlp_queue_max: Option<usize>,
 }
 
 impl Default for TelemetryOptions {
@@ -32,9 +34,9 @@ impl Default for TelemetryOptions {
             log_format: LogFormat::Auto,
             log_filter: "info,openraft=error,openraft::raft=off".to_owned(),
             otlp_endpoint: None,
-            otlp_sampling_ratio: 0.01,
-            otlp_timeout_ms: 5_000,
-            otlp_queue_max: 4_096,
+            otlp_sampling_ratio: None,
+            otlp_timeout_ms: None,
+            otlp_queue_max: None,
         }
     }
 }
@@ -62,20 +64,18 @@ impl TelemetryOptions {
             return invalid("log_filter", format!("= {:?}: {error}", self.log_filter));
         }
         let endpoint = self.otlp_endpoint.as_deref();
-        if let Some(endpoint) = endpoint.filter(|endpoint| !endpoint.starts_with("http://")) {
-            let reason = format!("= {endpoint:?}: must be http://host:port (TLS is not supported)");
+        let has_scheme = |url: &str| url.starts_with("http://") || url.starts_with("https://");
+        if let Some(endpoint) = endpoint.filter(|endpoint| !has_scheme(endpoint)) {
+            let reason = format!("= {endpoint:?}: must be http://host:port or https://host:port");
             return invalid("otlp_endpoint", reason);
         }
-        let ratio = self.otlp_sampling_ratio;
-        if !(0.0..=1.0).contains(&ratio) {
+        if let Some(ratio) = self.otlp_sampling_ratio.filter(|it| !(0.0..=1.0).contains(it)) {
             return invalid("otlp_sampling_ratio", format!("= {ratio}: must be 0.0 to 1.0"));
         }
-        crate::server::in_range(
-            "",
-            &[
-                ("otlp_timeout_ms", self.otlp_timeout_ms, 100, 60_000),
-                ("otlp_queue_max", self.otlp_queue_max as u64, 64, 1 << 20),
-            ],
-        )
+        let limits = [
+            self.otlp_timeout_ms.map(|ms| ("otlp_timeout_ms", ms, 100, 60_000)),
+            self.otlp_queue_max.map(|max| ("otlp_queue_max", max as u64, 64, 1 << 20)),
+        ];
+        crate::server::in_range("", &limits.into_iter().flatten().collect::<Vec<_>>())
     }
 }

@@ -4,12 +4,13 @@ use std::io::{IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use kontiki_broker::access::AUDIT_TARGET;
-use opentelemetry_sdk::trace::SdkTracerProvider;
+use tracing::Dispatch;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
-use tracing_subscriber::{EnvFilter, Layer};
+use tracing_subscriber::{EnvFilter, Layer, Registry};
 
-use super::{text, traces};
+use super::text;
+use super::traces::Traces;
 use crate::config::log_filter::{FilterError, filter};
 use crate::config::{LogFormat, TelemetryOptions};
 
@@ -27,9 +28,6 @@ pub enum TelemetryError {
     /// The log filter is invalid.
     #[error("telemetry.log_filter: {0}")]
     Filter(#[from] FilterError),
-    /// The trace exporter cannot be created.
-    #[error("telemetry.otlp_endpoint: {0}")]
-    Traces(#[from] opentelemetry_otlp::ExporterBuildError),
     /// A global subscriber is already installed.
     #[error("logging is already initialized")]
     Installed(#[from] tracing_subscriber::util::TryInitError),
@@ -38,7 +36,7 @@ pub enum TelemetryError {
 /// Logging and tracing of this process.
 #[derive(Debug)]
 pub struct Telemetry {
-    traces: Option<SdkTracerProvider>,
+    traces: Option<Traces>,
 }
 
 impl Telemetry {
@@ -58,20 +56,41 @@ impl Telemetry {
         } else {
             text::json_layer(std::io::stderr).boxed()
         };
-        let traces = traces::provider(options, node)?;
-        tracing_subscriber::registry()
-            .with(lines.with_filter(filter))
-            .with(traces.as_ref().map(traces::layer))
-            .try_init()?;
+        let (traces, warnings) = Traces::start(options, node, &|name| std::env::var_os(name));
+        subscriber(lines, filter, traces.as_ref()).try_init()?;
         log_panics();
+        for warning in warnings {
+            tracing::warn!("{warning}");
+        }
+        if let Some(traces) = &traces {
+            tracing::info!(collector = traces.collector, "exporting traces");
+        }
         Ok(Self { traces })
     }
 
-    /// Flushes pending spans. Blocks for up to the export timeout.
+    /// Flushes pending spans. Blocks for up to 5 seconds.
     pub fn finish(self) {
-        if let Some(Err(error)) = self.traces.map(|traces| traces.shutdown()) {
+        if let Some(Err(error)) = self.traces.map(Traces::shutdown) {
             tracing::warn!(%error, "failed to flush traces");
         }
+    }
+}
+
+/// Combines the log and the trace exporter. The log never enables message spans, because they have
+/// a cost for each message.
+fn subscriber(
+    lines: Box<dyn Layer<Registry> + Send + Sync>,
+    filter: EnvFilter,
+    traces: Option<&Traces>,
+) -> Dispatch {
+    let no_messages = format!("{}=off", kontiki_broker::trace::TARGET);
+    let filter = filter.add_directive(no_messages.parse().expect("the directive is valid"));
+    let registry = tracing_subscriber::registry();
+    match traces {
+        Some(traces) => registry.with(lines.with_filter(filter)).with(traces.layer()).into(),
+        // The filter is global here, because a per-layer filter can leave a span enabled although
+        // no layer records it.
+        None => registry.with(lines).with(filter).into(),
     }
 }
 
@@ -114,6 +133,7 @@ fn log_panics() {
 
 #[cfg(test)]
 mod tests {
+    use kontiki_broker::trace::{MessageSpan, Operation};
     use tracing::Level;
 
     use super::*;
@@ -124,6 +144,18 @@ mod tests {
             let subscriber = tracing_subscriber::registry().with(command_filter(text).unwrap());
             tracing::subscriber::with_default(subscriber, || {
                 assert!(tracing::enabled!(target: "kontiki_cli::commands", Level::INFO), "{text}");
+            });
+        }
+    }
+
+    #[test]
+    fn without_an_exporter_no_log_level_enables_message_spans() {
+        for text in ["info", "debug", "trace", "kontiki=debug", "debug,[connection]=trace"] {
+            let lines = text::layer(std::io::sink, false).boxed();
+            let dispatch = subscriber(lines, filter(text).unwrap(), None);
+            tracing::dispatcher::with_default(&dispatch, || {
+                let span = MessageSpan::start(Operation::Send, None, "jobs", |_| {});
+                assert!(span.enabled().is_none(), "{text}");
             });
         }
     }

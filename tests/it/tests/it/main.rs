@@ -32,6 +32,7 @@
 //! | `tracking` | finding messages with the command line |
 //! | `released` | data, flags and settings of earlier releases |
 //! | `slow_consumers` | streams that are opened and never read |
+//! | `traces` | exporting spans that link to messages |
 //!
 //! Tests with background writers compare the sent, acknowledged and read records one by one.
 
@@ -66,5 +67,6 @@ mod self_recovery;
 mod slow_consumers;
 mod subscriptions;
 mod tracking;
+mod traces;
 mod transaction_commands;
 mod transactions;
