@@ -23,7 +23,7 @@ fullnameOverride: ""
 # sizes accept units. A change triggers a rolling restart.
 settings: {}
 #  cluster.shards: 8             # cannot be changed after installation
-#  telemetry.otlp_endpoint: http://collector.monitoring:4317
+#  telemetry.otlp_endpoint: http://collector.monitoring:4317   # or OTEL_* in containerSpec.env
 
 # TLS for all ports.
 tls:
