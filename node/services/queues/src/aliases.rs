@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     fn record(headers: &[(&'static str, &'static str)]) -> Record {
-        let headers = headers.iter().map(|(name, value)| Header::new(*name, *value)).collect();
+        let headers = headers.iter().map(|(name, value)| Header::new(name, *value)).collect();
         Record { key: None, value: None, headers, timestamp_ms: 0 }
     }
 

@@ -14,7 +14,7 @@ use crate::{error_classes as classes, settings as topics};
 
 /// The names of the queue settings in display order, except those with a user-defined part, such as
 /// `label.KEY`.
-const NAMES: [&str; 45] = [
+const NAMES: [&str; 46] = [
     "attempts_counted",
     "attempts_max",
     "auto_delete",
