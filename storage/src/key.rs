@@ -26,6 +26,7 @@
 //!   11 rule        [rule u64]
 //!   12 subscription [subscription u64]
 //!   13 parameter   [component u8][virtual host][0][name]
+//!   14 and 15: the schema registry, see [`schema`]
 //!   16 partition   [partition u64]
 //!   17 batch       [partition u64][base offset u64]             refers to a payload
 //!                  partition 0 holds the batches that units of work have staged
@@ -62,6 +63,7 @@ mod log;
 pub mod parameter;
 mod partition;
 pub mod queue;
+pub mod schema;
 pub mod transaction;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -104,6 +106,8 @@ const ROLE: u8 = 10;
 const RULE: u8 = 11;
 const SUBSCRIPTION: u8 = 12;
 const PARAMETER: u8 = 13;
+const SCHEMA: u8 = 14;
+const SUBJECT: u8 = 15;
 const PARTITION: u8 = 16;
 const BATCH: u8 = 17;
 const PRODUCER: u8 = 18;

@@ -16,6 +16,7 @@ use kontiki_proto::node::peer_server::PeerServer;
 use kontiki_proto::node::raft_server::RaftServer;
 use kontiki_queues::{Events, Queues};
 use kontiki_raft::{Clock, Committer, Dialer, FatalHook, RaftService, RecipientCheck};
+use kontiki_schemas::Schemas;
 use kontiki_shards::memory::Memory;
 use kontiki_shards::{Error, InvalidOption, Node, Options};
 use kontiki_state::catalog::{Catalog, NodeSpec, NodeState};
@@ -177,6 +178,7 @@ impl Broker {
         let tracking = kontiki_tracking::Tracking::new(&node);
         let transactions = Transactions::new(&node, &log, &queues, &groups, &stores);
         let feeds = Feeds::new(&node, &log, &queues, &transactions);
+        let schemas = Schemas::new(&node);
         let sampler = Sampler::default();
         let services = Arc::new(Services {
             node,
@@ -189,6 +191,7 @@ impl Broker {
             lookups,
             tracking,
             feeds,
+            schemas,
             backups,
             sampler,
         });
@@ -329,6 +332,7 @@ impl Broker {
         self.auth.register(registry);
         registry.register_collector(Box::new(queues.gauges()));
         registry.register_collector(groups.gauges());
+        registry.register_collector(self.services.schemas.gauges());
         log.collectors().into_iter().for_each(|collector| registry.register_collector(collector));
         registry.register_collector(Box::new(self.cluster.metrics()));
         registry.register_collector(Box::new(RequestCollector(Arc::clone(&self.counters))));

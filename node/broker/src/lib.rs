@@ -9,6 +9,7 @@
 //! * [`groups`]: consumer groups
 //! * [`transactions`]: units of work and Kafka transactions
 //! * [`tracking`]: finds messages by their ids
+//! * [`schemas`]: the schema registry
 //! * [`cluster`]: node membership and shard placement
 //! * [`access`]: authentication and authorization
 //! * [`backup`]: backup of all shards, and restore into a new cluster
@@ -42,6 +43,7 @@ pub use kontiki_log::{ProducerInfo, fetch, offsets, produce, records, subscripti
 pub use kontiki_lookups as lookups;
 pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, requests};
+pub use kontiki_schemas as schemas;
 pub use kontiki_shards::{
     Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, error, memory, options,
     validation,

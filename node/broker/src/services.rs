@@ -11,6 +11,7 @@ use kontiki_log::Log;
 use kontiki_lookups::Lookups;
 use kontiki_queues::{QueueRequest, Queues};
 use kontiki_raft::Shard;
+use kontiki_schemas::Schemas;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::Request;
 use kontiki_shards::{Error, Node, ReadHandler};
@@ -34,6 +35,7 @@ pub(crate) struct Services {
     pub(crate) lookups: Arc<Lookups>,
     pub(crate) tracking: Tracking,
     pub(crate) feeds: Arc<Feeds>,
+    pub(crate) schemas: Arc<Schemas>,
     pub(crate) backups: Backups,
     pub(crate) sampler: Sampler,
 }

@@ -19,20 +19,15 @@ impl Verb {
     #[rustfmt::skip]
     pub(crate) fn changed_kind(self) -> Option<&'static str> {
         match self {
-            Self::CreateTopic
-            | Self::AddPartitions
-            | Self::AlterTopic
-            | Self::DeleteTopic
+            Self::CreateTopic | Self::AddPartitions | Self::AlterTopic | Self::DeleteTopic
             | Self::DeleteRecords => Some("topic"),
             Self::CreateSubscription | Self::DeleteSubscription => Some("subscription"),
             Self::CreateFeed | Self::SetFeedLabel => Some("subscription"),
+            Self::RegisterSchema | Self::DeleteSchemas | Self::AlterSubjectConfig
+            | Self::SetConverter | Self::DeleteConverter => Some("subject"),
             Self::ResetOffsets | Self::DeleteGroup => Some("group"),
-            Self::CreateQueue
-            | Self::AlterQueue
-            | Self::DeleteQueue
-            | Self::PurgeQueue
-            | Self::Redrive
-            | Self::CancelRedrive => Some("queue"),
+            Self::CreateQueue | Self::AlterQueue | Self::DeleteQueue | Self::PurgeQueue
+            | Self::Redrive | Self::CancelRedrive => Some("queue"),
             Self::CreateExchange
             | Self::AlterExchange
             | Self::DeleteExchange
@@ -43,6 +38,7 @@ impl Verb {
             Self::SetParameter | Self::ClearParameter => Some("parameter"),
             // A backup changes nothing, but is audited like a change because it exposes all data.
             Self::BeginBackup
+            | Self::AlterRegistryConfig
             | Self::AddNode
             | Self::RemoveNode
             | Self::KeepNode
@@ -65,6 +61,10 @@ impl Verb {
             | Self::GetRecords | Self::ListRecords | Self::FindMessage | Self::DescribeProcessing
             | Self::DescribeProducers | Self::Subscribe | Self::ListSubscriptions
             | Self::DescribeFeed | Self::ListFeeds
+            | Self::CheckSchema | Self::LookupSchema | Self::GetSchema | Self::GetSchemaVersion
+            | Self::ListSchemaVersions | Self::ListSchemaReferrers | Self::ListSubjects
+            | Self::ListSchemas | Self::GetSubjectConfig | Self::GetRegistryConfig
+            | Self::ListConverters
             | Self::JoinGroup | Self::CommitOffsets | Self::FetchOffsets
             | Self::DescribeGroup | Self::ListGroups | Self::DescribeQueue
             | Self::ListQueues | Self::Send | Self::Receive | Self::Settle | Self::Peek

@@ -5,6 +5,7 @@
 //! | `topics` | topics and metadata |
 //! | `log` | records and subscriptions |
 //! | `feeds` | subscriptions that copy their records to a queue |
+//! | `schemas` | the schema registry |
 //! | `lookups` | records by key |
 //! | `tracking` | messages by id, and the processing figures of queues |
 //! | `queues` | queues, their messages, requests and replies |
@@ -44,6 +45,7 @@ mod replies;
 mod revocation;
 mod routes;
 mod spans;
+mod schemas;
 mod suspended;
 mod topics;
 mod tracking;
@@ -265,6 +267,9 @@ fn session_futures_are_send(
     assert_send(session.create_topic(create));
     assert_send(session.create_topic_feed(Default::default()));
     assert_send(session.describe_feed("a"));
+    let schema = kontiki_schemas::Definition::new(kontiki_schemas::Format::Json, "{}");
+    assert_send(session.register_schema(kontiki_schemas::Registration::new("a", schema)));
+    assert_send(session.delete_schemas("a", None, false));
     assert_send(session.receive(receive));
     assert_send(session.find_message(Default::default()));
     assert_send(session.publish(publish.clone()));

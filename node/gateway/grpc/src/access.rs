@@ -204,7 +204,7 @@ const RIGHTS: [(v1::Right, Right); 6] = [
 ];
 
 /// Maps each resource kind in the API to the kind in a stored rule.
-const KINDS: [(v1::ResourceKind, Kind); 8] = [
+const KINDS: [(v1::ResourceKind, Kind); 9] = [
     (v1::ResourceKind::Topic, Kind::Topic),
     (v1::ResourceKind::Queue, Kind::Queue),
     (v1::ResourceKind::Exchange, Kind::Exchange),
@@ -213,6 +213,7 @@ const KINDS: [(v1::ResourceKind, Kind); 8] = [
     (v1::ResourceKind::Cluster, Kind::Cluster),
     (v1::ResourceKind::Access, Kind::Access),
     (v1::ResourceKind::Transaction, Kind::Transaction),
+    (v1::ResourceKind::Subject, Kind::Subject),
 ];
 
 fn rule_from_wire(rule: v1::Rule) -> Result<Rule, Error> {
@@ -309,7 +310,7 @@ mod tests {
         for (wire, kind) in KINDS {
             let rights = vec![v1::Right::Write.into()];
             let rule = v1::Rule { rights, kind: wire.into(), ..Default::default() };
-            if kind != Kind::Transaction {
+            if !matches!(kind, Kind::Transaction | Kind::Subject) {
                 let released = rule.kind().as_str_name().replace("THING", "RESOURCE");
                 assert_eq!(released, wire.as_str_name());
             }

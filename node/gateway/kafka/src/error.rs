@@ -50,7 +50,7 @@ pub(crate) fn code(error: &Error, resource: ResourceKind) -> ResponseError {
             ) => ResponseError::TopicAuthorizationFailed,
             (_, ResourceKind::Group) => ResponseError::GroupAuthorizationFailed,
             (_, ResourceKind::Transaction) => ResponseError::TransactionalIdAuthorizationFailed,
-            (_, ResourceKind::Cluster | ResourceKind::Access) => {
+            (_, ResourceKind::Cluster | ResourceKind::Access | ResourceKind::Subject) => {
                 ResponseError::ClusterAuthorizationFailed
             }
         },

@@ -159,7 +159,8 @@ impl Client {
             | Kind::Exchange
             | Kind::Subscription
             | Kind::Group
-            | Kind::Transaction => {
+            | Kind::Transaction
+            | Kind::Subject => {
                 format!("{kind} {name:?}")
             }
         };

@@ -359,6 +359,10 @@ mod tests {
         assert!(writer.allow(Right::Write, Kind::Transaction, "key"));
         assert!(!writer.allow(Right::Alter, Kind::Transaction, "key"));
         assert!(!reader.allow(Right::Write, Kind::Transaction, "key"));
+        assert!(writer.allow(Right::Write, Kind::Subject, "s"));
+        assert!(!writer.allow(Right::Delete, Kind::Subject, "s"));
+        assert!(reader.allow(Right::Read, Kind::Subject, "s"));
+        assert!(!reader.allow(Right::Write, Kind::Subject, "s"));
         assert!(writer.allow(Right::Describe, Kind::Cluster, "cluster"));
         assert!(!writer.allow(Right::Read, Kind::Cluster, "cluster"));
         assert!(!writer.allow(Right::Describe, Kind::Access, "access"));

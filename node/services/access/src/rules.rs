@@ -35,12 +35,13 @@ fn pattern(names: &ResourceNames) -> String {
 
 /// Rejects a rule that the nodes of an older release could not decode.
 pub(crate) fn check_level(rule: &Rule, current: FeatureLevel) -> Result<(), Error> {
-    let needed = FeatureLevel::TRANSACTIONS;
-    if rule.kind != Some(Kind::Transaction) || current >= needed {
-        return Ok(());
-    }
+    let newer =
+        [(Kind::Transaction, FeatureLevel::TRANSACTIONS), (Kind::Subject, FeatureLevel::SCHEMAS)];
+    let is_too_new =
+        |(kind, needed): &(Kind, FeatureLevel)| rule.kind == Some(*kind) && current < *needed;
+    let Some((kind, needed)) = newer.into_iter().find(is_too_new) else { return Ok(()) };
     let detail = format!(
-        "rules for transactions require feature level {needed}, but the cluster is at {current}: \
+        "rules for {kind}s require feature level {needed}, but the cluster is at {current}: \
          upgrade all nodes, then run `kontiki cluster raise-feature-level`"
     );
     Err(Error::new(ErrorKind::Conflict, Code::UNSUPPORTED, detail))
@@ -91,7 +92,7 @@ fn has_wildcard(text: &str) -> bool {
         || name.split('.').any(|word| matches!(word, "#" | ">"))
 }
 
-/// Whether a rule matches an existing topic, queue or exchange.
+/// Whether a rule matches an existing topic, queue, exchange or subject.
 pub(crate) fn matches_existing(rule: &Rule, catalog: &Catalog) -> bool {
     let matches = |kind, name: &str| {
         rule.kind.is_none_or(|rule_kind| rule_kind == kind)
@@ -103,6 +104,7 @@ pub(crate) fn matches_existing(rule: &Rule, catalog: &Catalog) -> bool {
     catalog.active_topics().any(|topic| {
         matches(if topic.queue.is_some() { Kind::Queue } else { Kind::Topic }, &topic.name)
     }) || catalog.routes().exchanges().any(|exchange| matches(Kind::Exchange, &exchange.name))
+        || catalog.schemas().subjects("", "", true).any(|(name, _)| matches(Kind::Subject, name))
 }
 
 #[cfg(test)]
@@ -137,6 +139,9 @@ mod tests {
             ("queue", "a b#1", true),
             ("queue", "a\n", false),
             ("transaction", "a\n", true),
+            ("subject", "a/b c.proto", true),
+            ("subject", "a\n", false),
+            ("subject", "*-value", false),
             ("exchange", "amq.default", false),
             ("access", "ann", false),
             ("access", "access", true),

@@ -27,7 +27,8 @@ impl Scope {
             | Kind::Exchange
             | Kind::Subscription
             | Kind::Group
-            | Kind::Transaction => None,
+            | Kind::Transaction
+            | Kind::Subject => None,
         }
     }
 

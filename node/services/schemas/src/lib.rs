@@ -1,3 +1,71 @@
 //! The schema registry: subjects, compatibility checks and converters.
+//!
+//! The catalog stores the registry, and never parses a schema. The node that receives a change
+//! checks it against its own copy of the catalog, and proposes it on the condition that the subject
+//! is unchanged.
+//!
+//! * `request`: requests and results; `read`: lookups and lists
+//! * `register`: registers, checks and finds schemas; `compatibility`: compares them
+//! * `change`: deletions, settings and converters; `proposal`: conditional proposals
+//! * `compile`: parses schemas; `view`: subjects for the data path; `cache`: keeps both
+//! * `validation`: checks written values; [`reading`]: converts and decodes values for readers
+//! * `metrics`: the registry's size
 
+mod cache;
+mod change;
+mod compatibility;
+mod compile;
+mod metrics;
+mod proposal;
+mod read;
+pub mod reading;
+mod register;
+mod request;
 mod validation;
+mod view;
+
+use std::sync::Arc;
+
+pub use kontiki_formats::{self as formats, Format};
+use kontiki_shards::Node;
+use kontiki_state::catalog::schemas::Guid;
+pub use kontiki_state::catalog::schemas::{
+    Compatibility, Config, Configs, Converter, Mode, Reference, Selector,
+};
+use tokio::sync::Semaphore;
+
+use self::cache::Cache;
+pub use self::request::{
+    ConfigChange, Definition, Registration, SchemaInfo, SchemaKey, Subjects, Version,
+};
+pub(crate) use self::view::SubjectView;
+
+/// Maximum number of requests on a node that parse or compare schemas at the same time.
+const WORKERS_MAX: usize = 2;
+/// The estimated memory of the parsed schemas that a node keeps, in bytes.
+const COMPILED_BYTES_MAX: usize = 64 << 20;
+/// The estimated memory of the definitions that a node keeps, and also of its views, in bytes.
+const COPIES_BYTES_MAX: usize = 16 << 20;
+
+/// The schema registry of a cluster, as seen from one node.
+pub struct Schemas {
+    pub(crate) node: Arc<Node>,
+    workers: Arc<Semaphore>,
+    compiled: Cache<Guid, formats::Schema>,
+    definitions: Cache<Guid, Definition>,
+    views: Cache<String, SubjectView>,
+}
+
+impl Schemas {
+    /// Creates the schema service of a node.
+    #[must_use]
+    pub fn new(node: &Arc<Node>) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(node),
+            workers: Arc::new(Semaphore::new(WORKERS_MAX)),
+            compiled: Cache::new(COMPILED_BYTES_MAX),
+            definitions: Cache::new(COPIES_BYTES_MAX),
+            views: Cache::new(COPIES_BYTES_MAX),
+        })
+    }
+}

@@ -187,6 +187,8 @@ impl Code {
     pub const CONDITION_SCAN_LIMIT: Self = Self(1137);
     /// The events of an append exceed the store's size limit.
     pub const APPEND_TOO_LARGE: Self = Self(1138);
+    /// Other clients kept changing the subject until the request timed out.
+    pub const SUBJECT_CHANGED: Self = Self(320);
     /// The schema registry has no such subject.
     pub const SUBJECT_NOT_FOUND: Self = Self(1140);
     /// The subject has no such version.

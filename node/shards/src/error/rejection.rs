@@ -1,13 +1,19 @@
 //! Converts a state machine's committed rejection into an [`Error`].
 
 use kontiki_state::Rejection;
-use kontiki_state::rejection::{AccessRejection, ExchangeRejection, TransactionRejection};
+use kontiki_state::rejection::{
+    AccessRejection, ExchangeRejection, SchemaRejection, TransactionRejection,
+};
 
 use super::{Code, Error, Kind};
 
 impl From<Rejection> for Error {
     fn from(rejection: Rejection) -> Self {
-        let code = Code(rejection.code().into());
+        let code = if let Rejection::Schema(rejection) = &rejection {
+            schema_error(rejection).1
+        } else {
+            Code(rejection.code().into())
+        };
         Self::new(kind(&rejection), code, detail(&rejection))
     }
 }
@@ -48,6 +54,7 @@ fn kind(rejection: &Rejection) -> Kind {
         Rejection::Exchange(rejection) => exchange_kind(rejection),
         Rejection::Access(rejection) => access_kind(rejection),
         Rejection::Transaction(rejection) => transaction_kind(rejection),
+        Rejection::Schema(rejection) => schema_error(rejection).0,
         Rejection::InvalidArgument { .. }
         | Rejection::InvalidSetting { .. }
         | Rejection::UnsupportedSetting { .. }
@@ -123,6 +130,21 @@ fn access_kind(rejection: &AccessRejection) -> Kind {
         AccessRejection::InUse { .. } | AccessRejection::FeatureLevelTooLow { .. } => {
             Kind::Conflict
         }
+    }
+}
+
+fn schema_error(rejection: &SchemaRejection) -> (Kind, Code) {
+    match rejection {
+        SchemaRejection::Changed(_) => (Kind::Conflict, Code::SUBJECT_CHANGED),
+        SchemaRejection::UnknownSubject(_) => (Kind::NotFound, Code::SUBJECT_NOT_FOUND),
+        SchemaRejection::UnknownVersion(..) => (Kind::NotFound, Code::SCHEMA_VERSION_NOT_FOUND),
+        SchemaRejection::Invalid(_) => (Kind::Invalid, Code::INVALID_SCHEMA),
+        SchemaRejection::InUse(_) => (Kind::Conflict, Code::SCHEMA_IN_USE),
+        SchemaRejection::NotPermitted(_) => (Kind::Conflict, Code::SCHEMA_NOT_PERMITTED),
+        SchemaRejection::NotSoftDeleted(..) => (Kind::Conflict, Code::SCHEMA_NOT_SOFT_DELETED),
+        SchemaRejection::SoftDeleted(_) => (Kind::NotFound, Code::SCHEMA_SOFT_DELETED),
+        SchemaRejection::Full(_) => (Kind::Conflict, Code::REGISTRY_FULL),
+        SchemaRejection::UnknownConverter(..) => (Kind::NotFound, Code::CONVERTER_NOT_FOUND),
     }
 }
 

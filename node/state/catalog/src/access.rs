@@ -107,6 +107,9 @@ named! {
         /// A Kafka transactional id or an idempotency key. Rules of this kind require feature level
         /// [`TRANSACTIONS`](crate::FeatureLevel::TRANSACTIONS): older releases cannot decode them.
         Transaction = 7 "transaction",
+        /// A subject of the schema registry. Rules of this kind require feature level
+        /// [`SCHEMAS`](crate::FeatureLevel::SCHEMAS).
+        Subject = 8 "subject",
     }
 }
 

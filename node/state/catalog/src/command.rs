@@ -13,6 +13,7 @@ use super::cluster::Limits;
 use super::exchange::{Exchange, ExchangeKind, Labels, Route};
 use super::node::NodeSpec;
 use super::parameter::{Parameter, ParameterKey};
+use super::schemas::SchemaCommand;
 use super::subscription::{Feed, Start};
 use super::topic::RequestId;
 use super::{FeatureLevel, PlacementVersion};
@@ -258,6 +259,9 @@ pub enum Command {
         #[n(1)]
         label: String,
     },
+    /// Changes the schema registry. Requires feature level [`SCHEMAS`](FeatureLevel::SCHEMAS).
+    #[n(42)]
+    Schemas(#[n(0)] Box<SchemaCommand>),
 }
 
 /// See [`Command::CreateUser`].

@@ -1,5 +1,5 @@
 //! The catalog (shard 0): cluster metadata, nodes, replica placements, topics and their partitions,
-//! exchanges and bindings.
+//! exchanges, bindings and schemas.
 //!
 //! [`Catalog`] is the state machine. Every node keeps all of it in memory, bounded by [`Limits`].
 //! [`plan`] computes which replicas should move. The broker carries out the decisions recorded
@@ -22,6 +22,7 @@ mod reply;
 mod restoring;
 mod routes;
 mod rows;
+pub mod schemas;
 pub mod sns;
 mod state;
 mod subscription;

@@ -4,6 +4,7 @@ use kontiki_storage::id::{ProducerId, ReplicaId, ShardId, SubscriptionId, TopicI
 use minicbor::{Decode, Encode};
 
 use super::PlacementVersion;
+use super::schemas::Version;
 use super::topic::PartitionPlacement;
 use crate::settings::Settings;
 
@@ -144,6 +145,9 @@ pub enum Reply {
         #[n(1)]
         existed: bool,
     },
+    /// The version of the subject that has the schema.
+    #[n(23)]
+    SchemaRegistered(#[n(0)] Version),
 }
 
 /// A replica that lost its data.

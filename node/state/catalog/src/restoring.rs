@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::id::{SubscriptionId, TopicId};
 use kontiki_storage::key::{self, Space};
@@ -13,7 +14,7 @@ use minicbor::Decode;
 
 use super::exchange::{Binding, BindingId, Exchange};
 use super::state::Counters;
-use super::{Catalog, Cluster, Parameter, ParameterKey, Subscription, Topic};
+use super::{Catalog, Cluster, Parameter, ParameterKey, Subscription, Topic, schemas};
 use crate::codec;
 use crate::rejection::Rejection;
 use crate::restore::{Progress, RestoredRow, invalid_row};
@@ -69,6 +70,8 @@ pub(super) struct BackupCatalog {
     pub bindings: BTreeMap<BindingId, Binding>,
     pub subscriptions: BTreeMap<SubscriptionId, Subscription>,
     pub parameters: BTreeMap<ParameterKey, Parameter>,
+    /// The rows of the schema registry, by key.
+    pub schemas: BTreeMap<Bytes, schemas::Row>,
 }
 
 impl BackupCatalog {
@@ -80,14 +83,15 @@ impl BackupCatalog {
         space: Space,
         rows: impl Iterator<Item = &'a RestoredRow>,
     ) -> Result<Self, Rejection> {
-        let ranges: [KeyRange; 5] = [
+        let ranges: [KeyRange; 6] = [
             key::topics(space),
             key::exchanges(space),
             key::bindings(space),
             key::subscriptions(space),
             key::parameter::all(space),
+            key::schema::all(space),
         ];
-        let [topics, exchanges, bindings, subscriptions, parameters] = &ranges;
+        let [topics, exchanges, bindings, subscriptions, parameters, registry] = &ranges;
         let (counters, cluster) = (key::counters(space), key::cluster(space));
         let mut contents = Self::default();
         for RestoredRow { key: stripped, value, .. } in rows {
@@ -111,6 +115,9 @@ impl BackupCatalog {
             } else if parameters.contains(&full_key) {
                 let parameter: Parameter = decode("parameter", value)?;
                 contents.parameters.insert(parameter.key.clone(), parameter).is_some()
+            } else if registry.contains(&full_key) {
+                let row: schemas::Row = decode("schema", value)?;
+                contents.schemas.insert(row.key(space), row).is_some()
             } else {
                 false
             };
@@ -133,7 +140,10 @@ impl BackupCatalog {
         let partitions: BTreeSet<_> = placed().map(|placement| placement.partition).collect();
         let routes: BTreeSet<_> = self.bindings.values().map(|binding| &binding.route).collect();
         let names: BTreeSet<_> = self.subscriptions.values().map(|row| &row.name).collect();
+        let mut registry = schemas::Registry::default();
+        self.schemas.values().for_each(|row| registry.insert(row.clone()));
         partitions.len() == placed().count()
+            && registry.is_consistent()
             && routes.len() == self.bindings.len()
             && names.len() == self.subscriptions.len()
             && partitions.last().is_none_or(|last| *last < counters.next_partition)

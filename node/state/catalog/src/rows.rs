@@ -16,7 +16,7 @@ use super::exchange::{Binding, BindingId, Exchange};
 use super::parameter::{Component, Parameter, ParameterKey};
 use super::restoring::RestoreState;
 use super::routes::RoutingChange;
-use super::{Catalog, Cluster, Node, Placement, Subscription, Topic};
+use super::{Catalog, Cluster, Node, Placement, Subscription, Topic, schemas};
 use crate::codec;
 
 pub(super) const VERSION: u8 = 1;
@@ -84,9 +84,25 @@ impl Catalog {
             catalog.insert_parameter(decode(space, "parameter", row)?);
             Ok(())
         })?;
+        for_each_row(view, key::schema::all(space), |row| {
+            catalog.schemas.insert(decode(space, "schema", row)?);
+            Ok(())
+        })?;
         catalog.restoring = RestoreState::load(view, space)?;
         *catalog.topic_changes = TopicChanges::after(catalog.counters.version);
         Ok(catalog)
+    }
+
+    pub(super) fn put_schema_row(&mut self, row: schemas::Row, batch: &mut WriteBatch) {
+        batch.put(Family::State, row.key(self.space), codec::encode(VERSION, &row));
+        self.schemas.insert(row);
+        self.changed = true;
+    }
+
+    pub(super) fn remove_schema_row(&mut self, row: &schemas::Row, batch: &mut WriteBatch) {
+        batch.delete(Family::State, row.key(self.space));
+        self.schemas.remove(row);
+        self.changed = true;
     }
 
     pub(super) fn put_parameter(&mut self, row: Parameter, batch: &mut WriteBatch) {

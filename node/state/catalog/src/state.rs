@@ -21,6 +21,7 @@ use super::parameter::Parameters;
 use super::placement::Placement;
 use super::restoring::RestoreState;
 use super::routes::{Routes, RoutingChange};
+use super::schemas::Registry;
 use super::subscription::Subscription;
 use super::topic::{PartitionPlacement, Topic, collision_key};
 use crate::rejection::Rejection;
@@ -95,6 +96,7 @@ pub struct Catalog {
     /// Users, roles and rules. In an `Arc`, because the authorization code shares them.
     pub(super) access: Arc<Access>,
     pub(super) parameters: Box<Parameters>,
+    pub(super) schemas: Box<Registry>,
     /// Exchange and binding changes made by the command being applied.
     pub(super) routing_changes: Vec<RoutingChange>,
     /// The state of the current or last restore from a backup, if any.
@@ -125,6 +127,7 @@ impl Catalog {
             routes: Box::default(),
             access: Arc::default(),
             parameters: Box::default(),
+            schemas: Box::default(),
             routing_changes: Vec::new(),
             restoring: None,
             changed: false,
@@ -166,6 +169,16 @@ impl Catalog {
     /// Returns the virtual hosts with their permissions and policies.
     pub fn parameters(&self) -> &Parameters {
         &self.parameters
+    }
+
+    /// Returns the schema registry.
+    pub fn schemas(&self) -> &Registry {
+        &self.schemas
+    }
+
+    /// Whether a subject of the schema registry has a version that is not soft-deleted.
+    pub fn has_live_subject(&self, name: &str) -> bool {
+        self.schemas.subject(name).is_some_and(|subject| subject.latest(false).is_some())
     }
 
     /// Returns a node, in any state.

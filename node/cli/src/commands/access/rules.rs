@@ -105,7 +105,7 @@ wire! {
     /// A resource type.
     Kind as ResourceKind {
         Topic Topic, Queue Queue, Exchange Exchange, Subscription Subscription, Group Group,
-        Transaction Transaction, Cluster Cluster, Access Access, Any Unspecified,
+        Transaction Transaction, Subject Subject, Cluster Cluster, Access Access, Any Unspecified,
     }
 }
 
@@ -205,6 +205,7 @@ mod tests {
             ["ann", "read,write", "topic", "orders.*"],
             ["role:crew", "all", "queue", "jobs"],
             ["ann", "write,alter", "transaction", "orders-*"],
+            ["ann", "read,write", "subject", "orders-value"],
             ["everybody", "describe", "any", "*"],
         ] {
             assert_eq!(rule_words(&parse_rule(&words))[1..], words);

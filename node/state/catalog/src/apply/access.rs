@@ -165,6 +165,9 @@ pub(super) fn add_rule(
     if rule.kind == Some(Kind::Transaction) {
         require_level(catalog, FeatureLevel::TRANSACTIONS)?;
     }
+    if rule.kind == Some(Kind::Subject) {
+        require_level(catalog, FeatureLevel::SCHEMAS)?;
+    }
     match &rule.subject {
         RuleSubject::User(name) => check_name("user", name)?,
         RuleSubject::Role(name) if name == ADMINISTRATOR => {

@@ -16,6 +16,7 @@ mod place_shard;
 mod producer_ids;
 mod restore;
 mod restore_access;
+mod schemas;
 mod subscription;
 mod suspend;
 
@@ -127,6 +128,7 @@ impl Catalog {
             Command::SetFeedLabel { name, label } => {
                 subscription::set_label(self, name, label, batch)
             }
+            Command::Schemas(command) => schemas::apply(self, stamp, command, batch),
             Command::CreateUser(create) => access::create_user(self, stamp, create, batch),
             Command::AlterUser(alter) => access::alter_user(self, stamp, alter, batch),
             Command::DeleteUser { name } => access::delete_user(self, name, batch),

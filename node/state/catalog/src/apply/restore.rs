@@ -13,6 +13,7 @@ use crate::era::{Era, Lineage};
 use crate::rejection::Rejection;
 use crate::restore::{NewEra, Progress, QueueEnds, RestoreCommand, RestoreStatus, Step};
 use crate::restoring::{BackupCatalog, RestoreState, VERSION};
+use crate::schemas::Row;
 use crate::state::Counters;
 use crate::{BindingId, Catalog, Cluster, Command, FeatureLevel, Topic};
 
@@ -37,6 +38,7 @@ pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejectio
             | Command::CreateSubscription(_)
             | Command::DeleteSubscription { .. }
             | Command::SetFeedLabel { .. }
+            | Command::Schemas(_)
     );
     if creates && catalog.is_restoring() {
         return Err(Rejection::Restoring(ShardId::CATALOG));
@@ -82,7 +84,8 @@ fn check_unused(catalog: &Catalog) -> Result<(), Rejection> {
         && next_producer == fresh.next_producer
         && last_binding == fresh.last_binding
         && catalog.routes.exchanges_count() == 0
-        && catalog.subscriptions.is_empty();
+        && catalog.subscriptions.is_empty()
+        && !catalog.schemas.is_used();
     if is_unused {
         return Ok(());
     }
@@ -117,6 +120,12 @@ fn finish(
         contents.topics.values_mut().for_each(|topic| begin_era(topic, era, ends));
         Lineage { origin_id: backup.origin_id().to_owned(), era }
     });
+    for mut row in contents.schemas.into_values() {
+        if let (Row::Ids(ids), Some(lineage)) = (&mut row, &lineage) {
+            *ids = ids.restored(lineage.era);
+        }
+        catalog.put_schema_row(row, batch);
+    }
     catalog.put_cluster(Cluster { limits: backup.limits, lineage, ..current }, batch);
     contents.topics.into_values().for_each(|topic| catalog.put_topic(topic, batch));
     contents.exchanges.into_values().for_each(|exchange| catalog.put_exchange(exchange, batch));

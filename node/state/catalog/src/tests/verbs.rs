@@ -164,6 +164,7 @@ fn format_reply(reply: &Reply) -> Vec<String> {
         | Reply::ProducerIds { .. }
         | Reply::RoutingUpdated { .. }
         | Reply::SubscriptionCreated { .. }
+        | Reply::SchemaRegistered(_)
         | Reply::RuleAdded { .. } => format!("{reply:?}"),
     }]
 }

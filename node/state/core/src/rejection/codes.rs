@@ -64,6 +64,7 @@ impl Rejection {
             Self::Restoring(_) => 290,
             Self::NotRestorable(_) => 291,
             Self::Transaction(rejection) => rejection.code(),
+            Self::Schema(rejection) => rejection.code(),
         }
     }
 }

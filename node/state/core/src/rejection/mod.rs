@@ -12,6 +12,7 @@ mod exchanges;
 mod messages;
 mod queues;
 mod reasons;
+mod schemas;
 mod transactions;
 mod variants;
 
@@ -22,6 +23,7 @@ pub use self::cluster::{NodeState, PlacementVersion};
 pub use self::exchanges::ExchangeRejection;
 pub use self::queues::{QueueBytesExceeded, QueueFull, RedriveUnfinished, TransferOverlap};
 pub use self::reasons::{BatchFault, Policy, StoreOperation, TopicNameFault};
+pub use self::schemas::SchemaRejection;
 pub use self::transactions::{TransactionLimit, TransactionRejection};
 pub use self::variants::Rejection;
 use crate::codec::{self, Undecodable};

@@ -550,4 +550,8 @@ pub enum Rejection {
     #[error("{0}")]
     #[n(300)]
     Transaction(#[n(0)] super::TransactionRejection),
+    /// A change of the schema registry was rejected.
+    #[error("{0}")]
+    #[n(320)]
+    Schema(#[n(0)] super::SchemaRejection),
 }

@@ -1,0 +1,94 @@
+//! A cache with a size limit, which evicts the least recently used entry.
+
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// The least size that an entry counts. It bounds the number of entries, which an eviction scans.
+const ENTRY_BYTES_MIN: usize = 4 << 10;
+
+pub(crate) struct Cache<K, V> {
+    bytes_max: usize,
+    state: Mutex<State<K, V>>,
+}
+
+struct State<K, V> {
+    entries: BTreeMap<K, Entry<V>>,
+    bytes: usize,
+    uses: u64,
+}
+
+struct Entry<V> {
+    value: Arc<V>,
+    bytes: usize,
+    last_use: u64,
+}
+
+impl<K: Ord + Clone, V> Cache<K, V> {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        let state = State { entries: BTreeMap::new(), bytes: 0, uses: 0 };
+        Self { bytes_max, state: Mutex::new(state) }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State<K, V>> {
+        self.state.lock().expect("nothing panics under this lock")
+    }
+
+    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<Arc<V>>
+    where
+        K: Borrow<Q>,
+    {
+        let state = &mut *self.lock();
+        let entry = state.entries.get_mut(key)?;
+        state.uses += 1;
+        entry.last_use = state.uses;
+        Some(Arc::clone(&entry.value))
+    }
+
+    /// Inserts or replaces an entry, and returns its value. An entry that exceeds the limit by
+    /// itself evicts all others.
+    pub(crate) fn insert(&self, key: K, value: V, bytes: usize) -> Arc<V> {
+        let (value, bytes) = (Arc::new(value), bytes.max(ENTRY_BYTES_MIN));
+        let state = &mut *self.lock();
+        state.remove(&key);
+        while state.bytes + bytes > self.bytes_max {
+            let oldest = state.entries.iter().min_by_key(|(_, entry)| entry.last_use);
+            let Some(oldest) = oldest.map(|(key, _)| key.clone()) else { break };
+            state.remove(&oldest);
+        }
+        state.uses += 1;
+        state.bytes += bytes;
+        state.entries.insert(key, Entry { value: Arc::clone(&value), bytes, last_use: state.uses });
+        value
+    }
+}
+
+impl<K: Ord, V> State<K, V> {
+    fn remove(&mut self, key: &K) {
+        if let Some(entry) = self.entries.remove(key) {
+            self.bytes -= entry.bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_least_recently_used_entries_make_room() {
+        let cache: Cache<u8, char> = Cache::new(3 * ENTRY_BYTES_MIN);
+        let contents =
+            || -> String { cache.lock().entries.values().map(|entry| *entry.value).collect() };
+        for (key, value) in [(1, 'a'), (2, 'b'), (3, 'c'), (3, 'C')] {
+            cache.insert(key, value, 1);
+        }
+        assert_eq!(cache.get(&1_u8).as_deref(), Some(&'a'));
+        cache.insert(4, 'd', 1);
+        assert_eq!(contents(), "aCd");
+        cache.insert(5, 'e', 9 * ENTRY_BYTES_MIN);
+        assert_eq!(contents(), "e");
+        cache.insert(6, 'f', 1);
+        assert_eq!(contents(), "f");
+    }
+}

@@ -1,0 +1,100 @@
+//! Compares a schema with the versions that a compatibility level selects.
+
+use kontiki_formats::{Incompatibility, Schema};
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::schemas::{Compatibility, Registry, Selector};
+
+use crate::Schemas;
+
+/// Maximum number of incompatibilities in an error message.
+const SHOWN_MAX: usize = 10;
+
+/// The versions with which a schema must be compatible.
+pub(crate) struct Comparison {
+    level: Compatibility,
+    /// The number and schema id of each, newest first.
+    versions: Vec<(u32, u32)>,
+}
+
+impl Comparison {
+    /// Selects `against`, or else the live versions that the subject's level requires.
+    pub(crate) fn new(
+        registry: &Registry,
+        subject: &str,
+        against: Option<Selector>,
+    ) -> Result<Self, Error> {
+        let level = registry.configs(subject).compatibility;
+        if let Some(selector) = against {
+            let version = registry.select(subject, selector, false)?;
+            return Ok(Self { level, versions: vec![(version.number, version.id)] });
+        }
+        let count = match level {
+            Compatibility::None => 0,
+            Compatibility::Backward | Compatibility::Forward | Compatibility::Full => 1,
+            Compatibility::BackwardTransitive
+            | Compatibility::ForwardTransitive
+            | Compatibility::FullTransitive => usize::MAX,
+        };
+        let live = registry.subject(subject).into_iter().flat_map(|one| one.versions(false));
+        let versions = live.rev().take(count).map(|one| (one.number, one.id)).collect();
+        Ok(Self { level, versions })
+    }
+
+    /// Returns the incompatibilities with the newest version that has any. Call it on a worker.
+    pub(crate) fn run(&self, schemas: &Schemas, new: &Schema) -> Result<Vec<String>, Error> {
+        let (backward, forward) = match self.level {
+            Compatibility::None => (false, false),
+            Compatibility::Backward | Compatibility::BackwardTransitive => (true, false),
+            Compatibility::Forward | Compatibility::ForwardTransitive => (false, true),
+            Compatibility::Full | Compatibility::FullTransitive => (true, true),
+        };
+        for (number, id) in &self.versions {
+            let old = match schemas.compiled(*id) {
+                // The version was just deleted permanently.
+                Err(error) if error.code == Code::SCHEMA_NOT_FOUND => continue,
+                old => old?,
+            };
+            let mut found = Vec::new();
+            if backward {
+                let text = |one: Incompatibility| {
+                    format!("the new schema cannot read data of version {number}: {one}")
+                };
+                found.extend(new.can_read(&old).into_iter().map(text));
+            }
+            if forward {
+                let text = |one: Incompatibility| {
+                    format!("version {number} cannot read data of the new schema: {one}")
+                };
+                found.extend(old.can_read(new).into_iter().map(text));
+            }
+            if !found.is_empty() {
+                return Ok(found);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Like [`run`](Self::run), but incompatibilities are an error.
+    pub(crate) fn require(
+        &self,
+        schemas: &Schemas,
+        subject: &str,
+        new: &Schema,
+    ) -> Result<(), Error> {
+        let mut found = self.run(schemas, new)?;
+        let count = found.len();
+        if count == 0 {
+            return Ok(());
+        }
+        if count > SHOWN_MAX {
+            found.truncate(SHOWN_MAX);
+            found.push(format!("and {} more", count - SHOWN_MAX));
+        }
+        let (level, found) = (self.level, found.join("; "));
+        let detail = format!(
+            "the schema is incompatible with subject {subject:?} at the level {level}: {found}; \
+             change the schema, or the subject's compatibility level"
+        );
+        Err(Error::new(Kind::Conflict, Code::INCOMPATIBLE_SCHEMA, detail))
+    }
+}

@@ -1,0 +1,202 @@
+//! Lookups and lists. Each sees every change that was acknowledged before it started.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kontiki_shards::{Error, NameFilter};
+use kontiki_state::catalog::schemas::{
+    self as stored, Configs, Converter, Registry, Selector, check_subject,
+};
+
+use crate::compile::unknown_schema;
+use crate::{Definition, SchemaInfo, SchemaKey, Schemas, Subjects, Version};
+
+/// Versions with their schemas. Definitions are copied only after the catalog is unlocked.
+pub(crate) type Rows = Vec<(stored::Version, Arc<stored::Schema>)>;
+
+impl Schemas {
+    /// Returns a schema and all versions that have it.
+    ///
+    /// # Errors
+    /// The schema does not exist, or the catalog is unavailable.
+    pub async fn get(&self, key: SchemaKey) -> Result<SchemaInfo, Error> {
+        let deadline = self.node.default_deadline();
+        self.node.ensure_current_catalog(deadline).await?;
+        if let Some(found) = self.find(key) {
+            return Ok(found);
+        }
+        // Another node may have shown the id before its registration was acknowledged.
+        Box::pin(self.node.catalog_barrier(deadline)).await?;
+        self.find(key).ok_or_else(|| unknown_schema(key))
+    }
+
+    /// Returns a Protobuf schema as a `FileDescriptorProto` in base64; `None` for other formats.
+    ///
+    /// # Errors
+    /// This node's copy of the catalog lacks the schema, or the node is overloaded.
+    pub async fn serialized(self: &Arc<Self>, id: u32) -> Result<Option<String>, Error> {
+        let serialize = move |schemas: &Self| schemas.compiled(id).map(|it| it.serialized());
+        self.on_worker(self.node.default_deadline(), serialize).await
+    }
+
+    /// Returns one version of a subject.
+    ///
+    /// # Errors
+    /// The subject or version does not exist, or the catalog is unavailable.
+    pub async fn version(
+        &self,
+        subject: &str,
+        selector: Selector,
+        with_deleted: bool,
+    ) -> Result<Version, Error> {
+        self.catch_up().await?;
+        let (row, schema) = self.registry(|registry| {
+            let row = registry.select(subject, selector, with_deleted)?;
+            with_schema(registry, row).ok_or_else(|| unknown_schema(SchemaKey::Id(row.id)))
+        })?;
+        Ok(self.version_of(row, &schema))
+    }
+
+    /// Returns the versions of a subject, oldest first.
+    ///
+    /// # Errors
+    /// The subject does not exist, or the catalog is unavailable.
+    pub async fn versions(&self, subject: &str, with_deleted: bool) -> Result<Vec<Version>, Error> {
+        self.catch_up().await?;
+        let rows = self.registry(|registry| Self::rows(registry, subject, with_deleted))?;
+        Ok(self.versions_of(rows))
+    }
+
+    /// Returns the ids of the live schemas that refer to a version, which may be soft-deleted.
+    ///
+    /// # Errors
+    /// The subject or version does not exist, or the catalog is unavailable.
+    pub async fn referenced_by(
+        &self,
+        subject: &str,
+        selector: Selector,
+    ) -> Result<Vec<u32>, Error> {
+        self.catch_up().await?;
+        self.registry(|it| Ok(it.referrers(it.select(subject, selector, true)?, false)))
+    }
+
+    /// Returns the names of the visible subjects, sorted.
+    ///
+    /// # Errors
+    /// The catalog is unavailable.
+    pub async fn subjects(
+        &self,
+        page: &Subjects,
+        visible: &NameFilter,
+    ) -> Result<Vec<String>, Error> {
+        self.catch_up().await?;
+        Ok(self.registry(|registry| {
+            let all = registry.subjects(&page.prefix, &page.after, page.with_deleted);
+            let names = all.map(|(name, _)| name).filter(|name| visible.allows(name));
+            names.take(page.limit).cloned().collect()
+        }))
+    }
+
+    /// Returns the versions of the visible subjects, sorted by subject and number.
+    ///
+    /// # Errors
+    /// The catalog is unavailable.
+    pub async fn list(
+        &self,
+        page: &Subjects,
+        latest_only: bool,
+        visible: &NameFilter,
+    ) -> Result<Vec<Version>, Error> {
+        self.catch_up().await?;
+        let rows: Rows = self.registry(|registry| {
+            let all = registry.subjects(&page.prefix, &page.after, page.with_deleted);
+            let versions = all.filter(|(name, _)| visible.allows(name)).flat_map(|(_, subject)| {
+                let latest = subject.latest(page.with_deleted).map(|latest| latest.number);
+                let versions = subject.versions(page.with_deleted);
+                versions.filter(move |row| !latest_only || Some(row.number) == latest)
+            });
+            versions.take(page.limit).filter_map(|row| with_schema(registry, row)).collect()
+        });
+        Ok(self.versions_of(rows))
+    }
+
+    /// Returns the settings of a subject, which need not exist, or for the empty name those of the
+    /// registry.
+    ///
+    /// # Errors
+    /// The name is invalid, or the catalog is unavailable.
+    pub async fn config(&self, subject: &str) -> Result<Configs, Error> {
+        if !subject.is_empty() {
+            check_subject(subject)?;
+        }
+        self.catch_up().await?;
+        Ok(self.registry(|registry| registry.configs(subject)))
+    }
+
+    /// Returns the converters of a subject, oldest first.
+    ///
+    /// # Errors
+    /// The subject does not exist, or the catalog is unavailable.
+    pub async fn converters(&self, subject: &str) -> Result<Vec<Converter>, Error> {
+        self.catch_up().await?;
+        self.registry(|registry| Ok(registry.require_subject(subject, true)?.converters()))
+    }
+
+    /// Returns a schema in this node's copy of the catalog. If imports gave a GUID several ids, it
+    /// returns the lowest, with the versions of all.
+    pub(crate) fn find(&self, key: SchemaKey) -> Option<SchemaInfo> {
+        let (schema, mut rows) = self.registry(|registry| {
+            let schemas: Vec<&Arc<stored::Schema>> = match key {
+                SchemaKey::Id(id) => registry.schema(id).into_iter().collect(),
+                SchemaKey::Guid(guid) => registry.schemas_with(guid).collect(),
+            };
+            let holders = schemas.iter().flat_map(|schema| registry.holders(schema.id));
+            let rows: Vec<stored::Version> = holders.cloned().collect();
+            schemas.first().copied().map(|first| (Arc::clone(first), rows))
+        })?;
+        rows.sort_by(|one, other| (&one.subject, one.number).cmp(&(&other.subject, other.number)));
+        let (id, guid, definition) = (schema.id, schema.guid, self.definition_of(&schema));
+        let versions = rows.into_iter().map(|row| Version::new(row, guid, Arc::clone(&definition)));
+        let versions = versions.collect();
+        Some(SchemaInfo { id, guid, definition, versions })
+    }
+
+    async fn catch_up(&self) -> Result<(), Error> {
+        self.node.ensure_current_catalog(self.node.default_deadline()).await
+    }
+
+    /// Returns the versions of a subject that has any, oldest first.
+    pub(crate) fn rows(registry: &Registry, name: &str, with_deleted: bool) -> Result<Rows, Error> {
+        let versions = registry.require_subject(name, with_deleted)?.versions(with_deleted);
+        Ok(versions.filter_map(|row| with_schema(registry, row)).collect())
+    }
+
+    pub(crate) fn version_of(&self, row: stored::Version, schema: &stored::Schema) -> Version {
+        Version::new(row, schema.guid, self.definition_of(schema))
+    }
+
+    /// Copies each definition at most once, even if the cache cannot hold them all.
+    pub(crate) fn versions_of(&self, rows: Rows) -> Vec<Version> {
+        let mut copied: BTreeMap<u32, Arc<Definition>> = BTreeMap::new();
+        let mut versions = Vec::with_capacity(rows.len());
+        for (row, schema) in rows {
+            let definition = copied.entry(schema.id).or_insert_with(|| self.definition_of(&schema));
+            versions.push(Version::new(row, schema.guid, Arc::clone(definition)));
+        }
+        versions
+    }
+
+    fn definition_of(&self, schema: &stored::Schema) -> Arc<Definition> {
+        self.definitions.get(&schema.guid).unwrap_or_else(|| {
+            let definition = Definition::from_stored(&schema.definition);
+            self.definitions.insert(schema.guid, definition, schema.definition.bytes())
+        })
+    }
+}
+
+fn with_schema(
+    registry: &Registry,
+    row: &stored::Version,
+) -> Option<(stored::Version, Arc<stored::Schema>)> {
+    Some((row.clone(), Arc::clone(registry.schema(row.id)?)))
+}
