@@ -13,9 +13,8 @@ pub struct TelemetryOptions {
     /// `info,openraft=error,openraft::raft=off`, which omits openraft errors that are already
     /// returned to the caller.
     pub log_filter: String,
-    /// OTLP endpoint for traces, such as `http://127.0.0.1:4317`. The protocol is HTTP for port
-    /// 4318, and otherwise gRPC. If unset, traces are exported only if a variable such as
-    /// `OTEL_EXPORTER_OTLP_ENDPOINT` requests it.
+    /// OTLP/gRPC endpoint for traces, such as `http://127.0.0.1:4317`. If unset, traces are
+    /// exported only if a variable such as `OTEL_EXPORTER_OTLP_ENDPOINT` requests it.
     pub otlp_endpoint: Option<String>,
     /// Fraction of requests to trace when the caller has made no sampling decision. 0.0 ..= 1.0;
     /// default `OTEL_TRACES_SAMPLER`, or else 0.01.

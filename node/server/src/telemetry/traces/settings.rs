@@ -106,7 +106,7 @@ fn collector(
 ) -> Result<Option<Collector>, String> {
     let mut collector = match &options.otlp_endpoint {
         // A protocol variable may describe another collector, so it does not apply.
-        Some(url) => parse_url("telemetry.otlp_endpoint", url, None)?,
+        Some(url) => parse_url("telemetry.otlp_endpoint", url, Some(false))?,
         None if variables.is_true("OTEL_SDK_DISABLED") => return Ok(None),
         None => {
             let Some(collector) = collector_in(variables)? else { return Ok(None) };
