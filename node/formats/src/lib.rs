@@ -1,1 +1,29 @@
 //! Parses, compares and applies Avro, JSON and Protobuf schemas.
+//!
+//! The crate is pure: it reads no clock, and a reference never opens a file or URL. Schemas and
+//! messages come from clients, so all work is bounded by [`limits`].
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `schema` | [`Schema`], the interface to all formats |
+//! | `avro`, `json`, `protobuf` | parsing, compatibility rules and validation of one format |
+//! | [`frame`] | the schema id in a record |
+//! | [`convert`] | converters between versions of JSON messages |
+//! | `value`, `text` | JSON messages and JSON text |
+
+mod avro;
+pub mod convert;
+mod dependency;
+mod error;
+pub mod frame;
+mod json;
+pub mod limits;
+mod protobuf;
+mod schema;
+mod text;
+mod value;
+
+pub use dependency::Dependency;
+pub use error::{Incompatibility, SchemaError, Violation};
+pub use schema::{Format, Schema};
+pub use value::JsonValue;

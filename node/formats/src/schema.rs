@@ -1,0 +1,206 @@
+//! One interface to the three formats, with the limits that they share.
+
+use std::fmt;
+
+use crate::avro::Avro;
+use crate::dependency::Dependency;
+use crate::error::{Incompatibility, SchemaError, Violation, truncate};
+use crate::json::Json;
+use crate::limits::{DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
+use crate::protobuf::Protobuf;
+use crate::text::without_bom;
+use crate::value::JsonValue;
+
+/// A schema language.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// Apache Avro.
+    Avro,
+    /// JSON Schema.
+    Json,
+    /// Protocol Buffers.
+    Protobuf,
+}
+
+/// A parsed schema with its references resolved.
+pub struct Schema(Parsed);
+
+enum Parsed {
+    Avro(Box<Avro>),
+    Json(Box<Json>),
+    Protobuf(Box<Protobuf>),
+}
+
+impl Schema {
+    /// Parses a schema. Any text may start with a byte-order mark.
+    ///
+    /// # Errors
+    ///
+    /// The schema is invalid, exceeds a limit, or refers to something that is not a dependency.
+    pub fn parse(
+        format: Format,
+        text: &str,
+        dependencies: &[Dependency<'_>],
+    ) -> Result<Self, SchemaError> {
+        let text = without_bom(text);
+        let dependencies: Vec<_> = dependencies
+            .iter()
+            .map(|dependency| Dependency { text: without_bom(dependency.text), ..*dependency })
+            .collect();
+        let parsed = check_sizes(text, &dependencies).and_then(|()| {
+            Ok(match format {
+                Format::Avro => Parsed::Avro(Box::new(Avro::parse(text, &dependencies)?)),
+                Format::Json => Parsed::Json(Box::new(Json::parse(text, &dependencies)?)),
+                Format::Protobuf => {
+                    Parsed::Protobuf(Box::new(Protobuf::parse(text, &dependencies)?))
+                }
+            })
+        });
+        let schema = Self(parsed.map_err(|error| SchemaError(truncate(error.0)))?);
+        // The canonical text is stored and parsed again, and it can be the longer one.
+        check_sizes(schema.canonical(), &dependencies)?;
+        Ok(schema)
+    }
+
+    /// The schema's language.
+    pub fn format(&self) -> Format {
+        match &self.0 {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Json(_) => Format::Json,
+            Parsed::Protobuf(_) => Format::Protobuf,
+        }
+    }
+
+    /// The text to store, return and compare for identity. Whitespace does not affect it;
+    /// defaults, documentation and the order of members do.
+    pub fn canonical(&self) -> &str {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.canonical(),
+            Parsed::Json(schema) => schema.canonical(),
+            Parsed::Protobuf(schema) => schema.canonical(),
+        }
+    }
+
+    /// The text for Confluent's `normalize=true`, in which order without meaning is removed too.
+    pub fn normalized(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.normalized(),
+            Parsed::Json(schema) => schema.normalized(),
+            Parsed::Protobuf(schema) => schema.normalized(),
+        }
+    }
+
+    /// The base64 `FileDescriptorProto` of a Protobuf schema; `None` for the other formats.
+    pub fn serialized(&self) -> Option<String> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.serialized(),
+            Parsed::Json(_) => None,
+            Parsed::Protobuf(schema) => schema.serialized(),
+        }
+    }
+
+    /// Lists why data written with `writer` cannot be read with this schema; empty if it can.
+    /// With a new schema as `self`, this is backward compatibility.
+    pub fn can_read(&self, writer: &Self) -> Vec<Incompatibility> {
+        let found = match (&self.0, &writer.0) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.can_read(writer),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.can_read(writer),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.can_read(writer),
+            _ => vec![Incompatibility {
+                kind: "SCHEMA_TYPE_CHANGED",
+                path: String::new(),
+                reason: format!(
+                    "the reader's schema is {:?}, but the writer's is {:?}",
+                    self.format(),
+                    writer.format()
+                ),
+            }],
+        };
+        let truncated = |Incompatibility { kind, path, reason }| Incompatibility {
+            kind,
+            path: truncate(path),
+            reason: truncate(reason),
+        };
+        found.into_iter().take(INCOMPATIBILITIES_MAX).map(truncated).collect()
+    }
+
+    /// Validates the bytes after a frame's id. Protobuf's start with the message indexes.
+    ///
+    /// # Errors
+    ///
+    /// The payload does not match the schema.
+    pub fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.validate(payload),
+            Parsed::Json(schema) => schema.validate(payload),
+            Parsed::Protobuf(schema) => schema.validate(payload),
+        }
+        .map_err(Violation::truncated)
+    }
+
+    /// Validates a value that has no frame: JSON text, Avro binary data, or the first message of a
+    /// Protobuf schema.
+    ///
+    /// # Errors
+    ///
+    /// The value does not match the schema.
+    pub fn validate_unframed(&self, payload: &[u8]) -> Result<(), Violation> {
+        match &self.0 {
+            Parsed::Avro(_) | Parsed::Json(_) => self.validate(payload),
+            Parsed::Protobuf(schema) => {
+                schema.validate_message(payload).map_err(Violation::truncated)
+            }
+        }
+    }
+
+    /// Validates a message that is already parsed.
+    ///
+    /// # Errors
+    ///
+    /// The value does not match the schema, or the schema is not a JSON Schema.
+    pub fn validate_json(&self, value: &JsonValue) -> Result<(), Violation> {
+        match &self.0 {
+            Parsed::Json(schema) => schema.validate_json(value),
+            Parsed::Avro(_) | Parsed::Protobuf(_) => {
+                Err(Violation::new("", format!("expected {:?} data, found JSON", self.format())))
+            }
+        }
+    }
+
+    /// Decodes the bytes after a frame's id to JSON text.
+    ///
+    /// # Errors
+    ///
+    /// The payload cannot be decoded, or the text would be too large.
+    pub fn to_json(&self, payload: &[u8]) -> Result<String, Violation> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.to_json(payload),
+            Parsed::Json(_) => JsonValue::parse(payload).map(JsonValue::into_text),
+            Parsed::Protobuf(schema) => schema.to_json(payload),
+        }
+        .map_err(Violation::truncated)
+    }
+}
+
+impl fmt::Debug for Schema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Schema").field(&self.format()).field(&self.canonical()).finish()
+    }
+}
+
+fn check_sizes(text: &str, dependencies: &[Dependency<'_>]) -> Result<(), SchemaError> {
+    let check = |subject: &str, found: usize, unit: &str, limit: usize| {
+        if found > limit {
+            return Err(SchemaError(format!("{subject} {found} {unit}; the limit is {limit}")));
+        }
+        Ok(())
+    };
+    check("the schema has", text.len(), "bytes", SCHEMA_BYTES_MAX)?;
+    check("the schema has", dependencies.len(), "transitive references", DEPENDENCIES_MAX)?;
+    let mut total = text.len();
+    for Dependency { name, text } in dependencies {
+        check(&format!("the reference {name:?} has"), text.len(), "bytes", SCHEMA_BYTES_MAX)?;
+        total += text.len();
+    }
+    check("the schema and its references have", total, "bytes", TOTAL_BYTES_MAX)
+}
