@@ -3,6 +3,9 @@
 
 use crate::error::SchemaError;
 
+/// `serde_json` parses the string under this key as JSON, which would evade the depth limit.
+const RAW_VALUE_KEY: &str = "\"$serde_json::private::RawValue\"";
+
 /// Removes a UTF-8 byte-order mark.
 pub(crate) fn without_bom(text: &str) -> &str {
     text.strip_prefix('\u{feff}').unwrap_or(text)
@@ -28,6 +31,9 @@ pub(crate) fn compact(text: &str, depth_max: usize) -> Result<String, SchemaErro
         } else {
             compact.push_str(token);
         }
+    }
+    if compact.contains(RAW_VALUE_KEY) {
+        return Err(SchemaError(format!("the member name {RAW_VALUE_KEY} is reserved")));
     }
     Ok(compact)
 }
@@ -66,6 +72,11 @@ pub(crate) fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+/// The numbers in valid JSON, as they are spelled.
+pub(crate) fn numbers(text: &str) -> impl Iterator<Item = &str> {
+    tokens(text).filter(|token| token.starts_with(|c: char| c == '-' || c.is_ascii_digit()))
+}
+
 /// The length of the string that `text` starts with, including its quotes.
 fn string_length(text: &[u8]) -> usize {
     let mut index = 1;
@@ -97,6 +108,7 @@ mod tests {
         for text in ["", "{", "1 2", "[1,]", "\"\\", "\"\\ud800\"", "{} x"] {
             assert!(compact(text, 9).unwrap_err().0.starts_with("invalid JSON"), "{text}");
         }
+        assert!(compact(&format!("{{{RAW_VALUE_KEY}:\"1\"}}"), 2).is_err());
         assert!(compact(r#"[["[[["]]"#, 2).is_ok());
         assert!(compact("[[[]]]", 2).unwrap_err().0.contains("limit of 2"));
         assert!(compact(&"[".repeat(1 << 20), 64).unwrap_err().0.contains("limit of 64"));
