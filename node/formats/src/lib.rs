@@ -7,11 +7,13 @@
 //! |---|---|
 //! | `schema` | [`Schema`], the interface to all formats |
 //! | `avro`, `json`, `protobuf` | parsing, compatibility rules and validation of one format |
+//! | `binary` | reading the binary data of Avro and Protobuf |
 //! | [`frame`] | the schema id in a record |
 //! | [`convert`] | converters between versions of JSON messages |
 //! | `value`, `text` | JSON messages and JSON text |
 
 mod avro;
+mod binary;
 pub mod convert;
 mod dependency;
 mod error;

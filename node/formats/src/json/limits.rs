@@ -1,0 +1,38 @@
+//! Limits that only JSON Schema has.
+
+/// Maximum number of subschemas in use, with those of dependencies. The time that `boon` takes to
+/// compile them can grow with the square of this number.
+pub(super) const SUBSCHEMAS_MAX: usize = 10_000;
+
+/// Maximum number of subschemas that apply to one value, counting every path to each.
+pub(super) const EXPANSION_MAX: usize = 4096;
+
+/// Maximum length of a resolved `$id`.
+pub(super) const ID_BYTES_MAX: usize = 2048;
+
+/// Maximum length of a regular expression.
+pub(super) const PATTERN_BYTES_MAX: usize = 4096;
+
+/// The sizes to which a compiled regular expression is rounded up; the last is the maximum.
+pub(super) const PATTERN_SIZES: [usize; 4] = [8 << 10, 64 << 10, 512 << 10, 2 << 20];
+
+/// Maximum sum of the rounded sizes of a schema's regular expressions.
+pub(super) const PATTERNS_SIZE_MAX: usize = 32 << 20;
+
+/// Steps that the validation of any message may take. A step applies one subschema to one value.
+pub(super) const STEPS_BASE: usize = 50_000;
+
+/// Further steps for each byte of the message.
+pub(super) const STEPS_PER_BYTE: usize = 32;
+
+/// Maximum steps of one call of `boon`, which may allocate an error in each.
+pub(super) const LIBRARY_STEPS_MAX: usize = 500_000;
+
+/// Maximum number of nested subschemas during validation, which bounds the stack.
+pub(super) const NESTING_MAX: usize = 512;
+
+/// The levels of [`NESTING_MAX`] that a subschema takes in `boon`, whose stack frames are larger.
+pub(super) const LIBRARY_LEVELS: usize = 8;
+
+/// Maximum work of one comparison, and of the search for branching recursion.
+pub(super) const ANALYSIS_STEPS_MAX: usize = 4_000_000;

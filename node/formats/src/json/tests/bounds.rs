@@ -1,0 +1,140 @@
+//! Tests of the limits on time, memory and stack.
+
+use serde_json::{Map, Value, json};
+
+use super::{accepts, parse, refusal, validate};
+use crate::limits::{ERROR_BYTES_MAX, SCHEMA_BYTES_MAX};
+use crate::{Dependency, Format, Schema};
+
+/// A schema of `count` definitions, each made from a reference to the next.
+fn chain(count: usize, define: impl Fn(Value) -> Value) -> Value {
+    let link = |index: usize| json!({"$ref": format!("#/definitions/{index}")});
+    let mut definitions: Map<_, _> =
+        (0..count).map(|index| (index.to_string(), define(link(index + 1)))).collect();
+    definitions.insert(count.to_string(), json!({"type": "integer"}));
+    json!({"$ref": "#/definitions/0", "definitions": definitions})
+}
+
+fn nest(depth: usize, innermost: Value, wrap: impl Fn(Value) -> Value) -> Value {
+    (0..depth).fold(innermost, |inner, _| wrap(inner))
+}
+
+/// Runs `test` on the stack of a Tokio worker.
+fn on_worker_stack(test: impl FnOnce() + Send + 'static) {
+    std::thread::Builder::new().stack_size(2 << 20).spawn(test).unwrap().join().unwrap();
+}
+
+#[test]
+fn oversized_schemas_are_refused() {
+    assert!(refusal(&json!({"title": "a".repeat(SCHEMA_BYTES_MAX)})).contains("limit is 1048576"));
+    assert!(refusal(&nest(64, json!({}), |a| json!({"items": a}))).contains("limit of 64"));
+    assert!(refusal(&json!({"items": vec![true; 10_000]})).contains("limit of 10000"));
+    assert!(refusal(&json!({"$id": "a".repeat(3000)})).contains("limit of 2048"));
+    let text = json!({"title": "a".repeat(900_000)}).to_string();
+    for (text, count, limit) in [("{}", 257, "limit is 256"), (&text, 5, "limit is 4194304")] {
+        let dependencies = vec![Dependency { name: "a", text }; count];
+        assert!(Schema::parse(Format::Json, "{}", &dependencies).unwrap_err().0.contains(limit));
+    }
+}
+
+#[test]
+fn schemas_that_multiply_work_are_refused() {
+    let this = json!({"$ref": "#"});
+    let next = json!({"properties": {"next": this}});
+    for (schema, expected) in [
+        (this.clone(), "refers to itself"),
+        (json!({"anyOf": [{"type": "null"}, this]}), "refers to itself"),
+        (chain(5000, |next| next), "limit of 64"),
+        (chain(20, |next| json!({"anyOf": [next, next]})), "4096 subschemas apply to one value"),
+        (json!({"allOf": [next, next]}), "4096 subschemas apply to a nested value"),
+        (json!({"items": this, "contains": this}), "apply to a nested value"),
+        (chain(40, |a| json!({"anyOf": [{"items": a}, {"items": a}]})), "apply to a nested value"),
+    ] {
+        assert!(refusal(&schema).contains(expected), "{}", refusal(&schema));
+    }
+}
+
+#[test]
+fn large_patterns_are_refused() {
+    assert!(refusal(&json!({"pattern": r"\s".repeat(3000)})).contains("limit of 4096"));
+    assert!(refusal(&json!({"pattern": "(a{1000}){1000}"})).contains("limit of 2 MiB"));
+    assert!(refusal(&json!({"pattern": format!("(?i){}", "[a]".repeat(200))})).contains("32 MiB"));
+}
+
+#[test]
+fn branching_that_registration_misses_reaches_the_step_limit() {
+    let this = json!({"$ref": "#"});
+    let mut schema = json!({"patternProperties": {"a": this, "^a": this}});
+    let value = nest(50, json!({}), |inner| json!({"a": inner}));
+    for _ in ["the fast path", "the library"] {
+        assert!(validate(&parse(&schema), &value).unwrap_err().reason.contains("steps"));
+        schema["maxProperties"] = 1.into();
+    }
+}
+
+#[test]
+fn a_tagged_recursive_union_works_at_any_depth() {
+    on_worker_stack(|| {
+        let operation = |name| {
+            json!({
+                "type": "object", "required": ["op", "arg"],
+                "properties": {"arg": {"$ref": "#"}, "op": {"const": name}},
+            })
+        };
+        let schema =
+            parse(&json!({"oneOf": [operation("abs"), operation("neg"), {"type": "number"}]}));
+        let value = |innermost| nest(99, innermost, |inner| json!({"arg": inner, "op": "neg"}));
+        assert_eq!(validate(&schema, &value(json!(1))), Ok(()));
+        let violation = validate(&schema, &value(json!({"op": "abs"}))).unwrap_err();
+        assert_eq!(violation.path, "/arg".repeat(100));
+    });
+}
+
+#[test]
+fn deep_recursion_does_not_overflow_the_stack() {
+    on_worker_stack(|| {
+        let value = |depth| nest(depth, json!({}), |inner| json!({"a": inner}));
+        let mut object = json!({"properties": {"a": {"$ref": "#"}}});
+        // The fast path, then the library.
+        for depth in [99, 63] {
+            assert!(accepts(&object, &value(depth)));
+            let schema = parse(&nest(20, object.clone(), |inner| json!({"anyOf": [inner]})));
+            assert!(validate(&schema, &value(depth)).unwrap_err().reason.contains("too deeply"));
+            object["maxProperties"] = 1.into();
+        }
+        let long = parse(&chain(2000, |next| json!({"items": next})));
+        assert_eq!(long.can_read(&long), []);
+    });
+}
+
+#[test]
+fn a_large_schema_works() {
+    let fields = |next: Value| {
+        let fields = (0..20).map(|index| (format!("field{index}"), json!({"type": "string"})));
+        let fields: Value = fields.chain([("next".into(), next)]).collect();
+        json!({"type": "object", "properties": fields})
+    };
+    let schema = parse(&chain(300, fields));
+    let violation = validate(&schema, &json!({"next": {"field7": 7}})).unwrap_err();
+    assert_eq!(violation.path, "/next/field7");
+    assert_eq!(schema.can_read(&parse(&chain(300, fields))), []);
+}
+
+#[test]
+fn unique_items_handles_arrays_that_differ_only_in_nesting() {
+    let bit =
+        |index: usize, bit: usize| if index >> bit & 1 == 0 { json!([]) } else { json!([[]]) };
+    let item = |index| (0..14).map(|position| bit(index, position)).collect::<Value>();
+    let schema = json!({"uniqueItems": true});
+    assert!(accepts(&schema, &(0..1 << 14).map(item).collect()));
+    assert!(!accepts(&schema, &json!([[1, {"a": 0}], [1.0, {"a": -0.0}]])));
+    assert!(accepts(&schema, &json!([u64::MAX, u64::MAX - 1, "1", 1])));
+}
+
+#[test]
+fn violations_in_large_messages_are_located_and_short() {
+    let schema = parse(&json!({"items": {"required": ["a"], "additionalProperties": false}}));
+    assert_eq!(validate(&schema, &json!(vec![json!({}); 300_000])).unwrap_err().path, "/0/a");
+    let violation = validate(&schema, &json!([{"é".repeat(100_000): 1}])).unwrap_err();
+    assert!(violation.path.len().max(violation.reason.len()) <= ERROR_BYTES_MAX);
+}
