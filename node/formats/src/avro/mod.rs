@@ -1,0 +1,75 @@
+//! Avro schemas (specification 1.12), with the canonical text of Confluent's registry.
+//!
+//! `apache-avro` serves only as a reference in the tests. Its parser copies a type for each alias
+//! and refuses schemas that Confluent accepts, and its decoder does not name the failing field.
+
+mod canonical;
+mod compatibility;
+mod decode;
+mod defaults;
+mod document;
+mod parse;
+#[cfg(test)]
+mod tests;
+mod types;
+
+use self::document::Value;
+use self::types::{Id, Types};
+use crate::binary::Output;
+use crate::dependency::Dependency;
+use crate::error::{Incompatibility, SchemaError, Violation};
+
+/// A parsed Avro schema.
+#[derive(Debug)]
+pub(crate) struct Avro {
+    types: Types,
+    root: Id,
+    canonical: String,
+}
+
+impl Avro {
+    pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<Self, SchemaError> {
+        let invalid = |reason| SchemaError(format!("invalid Avro schema: {reason}"));
+        let mut parser = parse::Parser::default();
+        for (index, Dependency { name, text }) in dependencies.iter().enumerate() {
+            // Two references can lead to the same schema under different names.
+            if dependencies[..index].iter().all(|earlier| earlier.text != *text) {
+                Value::parse(text)
+                    .and_then(|document| parser.add(&document))
+                    .map_err(|reason| invalid(format!("reference {name:?}: {reason}")))?;
+            }
+        }
+        let document = Value::parse(text).map_err(invalid)?;
+        let root = parser.add(&document).map_err(invalid)?;
+        let canonical = canonical::text(&document, false);
+        Ok(Self { types: parser.finish(), root, canonical })
+    }
+
+    pub(crate) fn canonical(&self) -> &str {
+        &self.canonical
+    }
+
+    pub(crate) fn normalized(&self) -> String {
+        Value::parse(&self.canonical)
+            .map_or_else(|_| self.canonical.clone(), |document| canonical::text(&document, true))
+    }
+
+    /// Only Protobuf has a serialized form.
+    pub(crate) fn serialized(&self) -> Option<String> {
+        None
+    }
+
+    pub(crate) fn can_read(&self, writer: &Self) -> Vec<Incompatibility> {
+        compatibility::compare(&self.types, self.root, &writer.types, writer.root)
+    }
+
+    pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
+        decode::read(&self.types, self.root, payload, None)
+    }
+
+    pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String, Violation> {
+        let mut output = Output::default();
+        decode::read(&self.types, self.root, payload, Some(&mut output))?;
+        output.finish()
+    }
+}
