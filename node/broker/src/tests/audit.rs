@@ -21,6 +21,7 @@ use crate::groups::coordinator::{Committer, CoordinatorRequest, Heartbeat};
 use crate::produce::{Acks, Data, PartitionRecords, RecordSet};
 use crate::queues::{Receive, Redrive, Send};
 use crate::requests::{Reply, Request};
+use crate::schemas::{ConfigChange, Converter, Definition, Format, Registration, Selector};
 use crate::testing::{self, AuditFile, Disk};
 use crate::transactions::{Decision, ProducerIdentity, TransactionId};
 use crate::{
@@ -212,6 +213,27 @@ async fn use_events(session: &Session) {
     }
 }
 
+async fn use_schemas(session: &Session) {
+    let schema = || Definition::new(Format::Json, "{}");
+    let converter = Converter { from: x(), to: "y".to_owned(), patch: "[]".to_owned() };
+    call! {
+        session.register_schema(Registration::new("x", schema()));
+        session.check_schema("x", schema(), None, false);
+        session.lookup_schema("x", schema(), false, false);
+        session.get_schema_version("x", Selector::Latest, false);
+        session.list_schema_versions("x", false);
+        session.schema_referenced_by("x", Selector::Latest);
+        session.schema_config("x");
+        session.schema_config("");
+        session.alter_schema_config("x", ConfigChange::default());
+        session.alter_schema_config("", ConfigChange::default());
+        session.set_converter("x", converter);
+        session.list_converters("x");
+        session.delete_converter("x", "x", "y");
+        session.delete_schemas("x", None, false);
+    }
+}
+
 /// Returns the operation names in these audit log entries, and asserts that none occurs twice.
 fn verbs(entries: &[String]) -> BTreeSet<&str> {
     let verbs: BTreeSet<_> = entries.iter().filter_map(|entry| entry.split(' ').nth(2)).collect();
@@ -240,6 +262,9 @@ async fn every_denial_is_logged_once_in_every_protocol() {
         Box::pin(read_and_write(&session)).await;
         Box::pin(use_transactions(&session, prepared)).await;
         Box::pin(use_events(&session)).await;
+        // All calls together exceed the number of denials that are logged per second.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        Box::pin(use_schemas(&session)).await;
         assert!(session.add_node(NodeId(9), "").await.is_err());
         let entries = file.take(&broker);
         let is_checked = |verb: Verb| {
@@ -264,6 +289,7 @@ async fn every_change_and_nothing_else_is_logged_once_in_every_protocol() {
         Box::pin(read_and_write(&session)).await;
         Box::pin(use_transactions(&session, prepared(&broker).await)).await;
         Box::pin(use_events(&session)).await;
+        Box::pin(use_schemas(&session)).await;
         Box::pin(change_cluster(&session)).await;
         // `AddNode` is not exercised, because this test has only one node.
         let expected = names(|verb| verb.changed_kind().is_some() && verb != Verb::AddNode);

@@ -50,6 +50,7 @@ mod redrives;
 mod requests;
 mod routes;
 mod row_cleanup;
+mod schemas;
 mod sqs_amqp;
 mod stale_catalog;
 mod subscribing;

@@ -170,6 +170,15 @@ fn a_rule_for_transactions_requires_their_feature_level() {
     }
 }
 
+#[test]
+fn a_rule_for_subjects_requires_their_feature_level() {
+    let rule = Rule { kind: Some(Kind::Subject), ..rule(RuleSubject::AllUsers) };
+    for (level, expected) in [(FeatureLevel(7), 284), (FeatureLevel::SCHEMAS, 0)] {
+        let add = Command::AddRule { rule: rule.clone() };
+        assert_eq!(code(&mut bootstrapped(level), add), expected);
+    }
+}
+
 /// Frozen encodings of version 1: changing a line breaks every existing log.
 #[test]
 fn encoding_is_frozen() {

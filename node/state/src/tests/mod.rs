@@ -6,6 +6,7 @@ mod groups;
 mod partitions;
 mod queues;
 mod restoring;
+mod schemas;
 mod subscriptions;
 mod transactions;
 mod verbs;

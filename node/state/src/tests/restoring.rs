@@ -67,7 +67,12 @@ impl Shard {
         self.restored_in_era(new, reload, None)
     }
 
-    fn restored_in_era(&mut self, mut new: Self, reload: bool, era: Option<NewEra>) -> Self {
+    pub(crate) fn restored_in_era(
+        &mut self,
+        mut new: Self,
+        reload: bool,
+        era: Option<NewEra>,
+    ) -> Self {
         restore_status(new.apply(RestoreCommand::Begin { backup: BACKUP }, &[]));
         let parts = parts(self);
         for (part, payloads) in &parts {
