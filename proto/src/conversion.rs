@@ -1,6 +1,8 @@
 //! The request metadata with which a read asks for converted or decoded values. `schemas.proto`
 //! describes its effect.
 
+use crate::v1;
+
 /// The key of the subject whose converters apply. Its value is percent-encoded.
 pub const SUBJECT_KEY: &str = "kontiki-convert-subject";
 /// The key of the version to convert to. Its value is percent-encoded.
@@ -11,3 +13,32 @@ pub const DECODE_KEY: &str = "kontiki-decode";
 pub const DECODE_JSON: &str = "json";
 /// The header that says why a value is returned unchanged.
 pub const ERROR_HEADER: &str = "kontiki.convert.error";
+
+impl v1::Record {
+    /// Returns the reason why the value is as stored, although the read asked for a conversion.
+    #[must_use]
+    pub fn conversion_error(&self) -> Option<&str> {
+        error_in(&self.headers)
+    }
+}
+
+impl v1::IncomingMessage {
+    /// Returns the reason why the body is as stored, although the read asked for a conversion.
+    #[must_use]
+    pub fn conversion_error(&self) -> Option<&str> {
+        error_in(&self.headers)
+    }
+}
+
+impl v1::Event {
+    /// Returns the reason why the data is as stored, although the read asked for a conversion.
+    #[must_use]
+    pub fn conversion_error(&self) -> Option<&str> {
+        Some(self.convert_error.as_str()).filter(|reason| !reason.is_empty())
+    }
+}
+
+fn error_in(headers: &[v1::Header]) -> Option<&str> {
+    let header = headers.iter().rfind(|header| header.name == ERROR_HEADER)?;
+    std::str::from_utf8(header.value.as_deref()?).ok()
+}

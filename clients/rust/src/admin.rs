@@ -9,12 +9,13 @@ use v1::feeds_client::FeedsClient;
 use v1::groups_client::GroupsClient;
 use v1::pub_sub_client::PubSubClient;
 use v1::queue_client::QueueClient;
+use v1::schemas_client::SchemasClient;
 use v1::topics_client::TopicsClient;
 
 use crate::client::RetryPolicy;
 use crate::{Client, Error};
 
-/// A client for managing topics, queues, exchanges, groups, users and the cluster.
+/// A client for managing topics, queues, exchanges, groups, schemas, users and the cluster.
 ///
 /// Created by [`Client::admin`]. Each method makes one call of the gRPC API, with the request and
 /// response types of [`v1`]. Clones are cheap.
@@ -99,6 +100,31 @@ calls! {
     FeedsClient IfNoEffect create_feed(CreateFeedRequest) -> CreateFeedResponse;
     /// Returns the definition and progress of a feed.
     FeedsClient Always describe_feed(DescribeFeedRequest) -> DescribeFeedResponse;
+
+    /// Adds a schema to a subject as its next version, or returns the version that already has it.
+    SchemasClient Always register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse;
+    /// Returns the reasons why a schema could not be added to a subject, if any.
+    SchemasClient Always check_schema(CheckSchemaRequest) -> CheckSchemaResponse;
+    /// Returns the version of a subject that has a given schema.
+    SchemasClient Always lookup_schema(LookupSchemaRequest) -> LookupSchemaResponse;
+    /// Returns a schema by its id, and the versions that have it.
+    SchemasClient Always get_schema(GetSchemaRequest) -> GetSchemaResponse;
+    /// Returns one version of a subject.
+    SchemasClient Always get_schema_version(GetSchemaVersionRequest) -> GetSchemaVersionResponse;
+    /// Returns one page of subject names.
+    SchemasClient Always list_subjects(ListSubjectsRequest) -> ListSubjectsResponse;
+    /// Returns the versions and converters of a subject.
+    SchemasClient Always describe_subject(DescribeSubjectRequest) -> DescribeSubjectResponse;
+    /// Deletes one version of a subject, or all of them.
+    SchemasClient IfNoEffect delete_schemas(DeleteSchemasRequest) -> DeleteSchemasResponse;
+    /// Returns the compatibility level and mode of a subject or of the registry.
+    SchemasClient Always get_schema_config(GetSchemaConfigRequest) -> SchemaConfig;
+    /// Changes the compatibility level or mode of a subject or of the registry.
+    SchemasClient Always alter_schema_config(AlterSchemaConfigRequest) -> SchemaConfig;
+    /// Adds a converter to a subject, or replaces the one between the same versions.
+    SchemasClient Always set_converter(SetConverterRequest) -> SetConverterResponse;
+    /// Deletes a converter.
+    SchemasClient IfNoEffect delete_converter(DeleteConverterRequest) -> DeleteConverterResponse;
 
     /// Creates a queue.
     QueueClient IfNoEffect create_queue(CreateQueueRequest) -> CreateQueueResponse;

@@ -14,6 +14,7 @@ use v1::log_client::LogClient;
 
 use crate::availability::Availability;
 use crate::backoff::Backoff;
+use crate::conversion::Conversion;
 use crate::metadata::MetadataCache;
 use crate::pool::{Connect, Pool, Tcp};
 use crate::security::Channel;
@@ -27,6 +28,7 @@ use crate::{
 pub struct Client {
     shared: Arc<Shared>,
     isolation: Isolation,
+    conversion: Conversion,
 }
 
 #[derive(Debug)]
@@ -90,14 +92,33 @@ impl Client {
         let refreshing = AtomicBool::new(false);
         let availability = Availability::default();
         let shared = Arc::new(Shared { options, pool, metadata, refreshing, availability });
-        Ok(Self { shared, isolation: Isolation::default() })
+        Ok(Self { shared, isolation: Isolation::default(), conversion: Conversion::default() })
     }
 
     /// Returns a clone whose consumers and group consumers read with this isolation level. The
     /// default is [`Isolation::ReadCommitted`], which subscriptions always use.
     #[must_use]
     pub fn with_isolation(&self, isolation: Isolation) -> Self {
-        Self { shared: Arc::clone(&self.shared), isolation }
+        Self { isolation, ..self.clone() }
+    }
+
+    /// Returns a clone that reads every record, message and event as JSON of the version with the
+    /// label `version`, using the converters of `subject`. Reads fail if there is no such subject.
+    ///
+    /// A value that cannot be converted arrives unchanged, with the reason in
+    /// [`ConsumedRecord::conversion_error`](crate::ConsumedRecord::conversion_error),
+    /// [`v1::IncomingMessage::conversion_error`], [`v1::Record::conversion_error`] or
+    /// [`v1::Event::conversion_error`].
+    #[must_use]
+    pub fn converting(&self, subject: &str, version: &str) -> Self {
+        Self { conversion: self.conversion.converting(subject, version), ..self.clone() }
+    }
+
+    /// Returns a clone that reads values and keys in Confluent's wire format as plain JSON. Other
+    /// values arrive unchanged. Failures are reported as for [`Client::converting`].
+    #[must_use]
+    pub fn decoding(&self) -> Self {
+        Self { conversion: self.conversion.decoding(), ..self.clone() }
     }
 
     /// Returns the isolation level of this client's consumers.
@@ -183,6 +204,13 @@ impl Client {
 
     pub(crate) fn pool(&self) -> &Arc<Pool> {
         &self.shared.pool
+    }
+
+    /// Returns a channel to a node that asks for this client's conversion.
+    pub(crate) async fn channel(&self, address: &Arc<str>) -> Result<Channel, Error> {
+        let mut channel = self.pool().get(address).await?;
+        channel.conversion = self.conversion.clone();
+        Ok(channel)
     }
 
     /// Returns a gRPC client of the log service with this client's message size limits.
@@ -391,7 +419,7 @@ impl Client {
         F: Fn(Channel, Request<Q>) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
-        let channel = self.pool().get(address).await?;
+        let channel = self.channel(address).await?;
         let mut request = Request::new(request);
         request.set_timeout(timeout);
         let failure = match tokio::time::timeout(timeout, send(channel, request)).await {

@@ -1,6 +1,6 @@
 //! The Rust client for Kontiki: an idempotent producer, a prefetching consumer, consumer groups,
 //! subscriptions, queue workers, exchange publishers, request/reply messaging, [`transactions`],
-//! [`events`], lookups by key and administration.
+//! [`events`], lookups by key, converted reads and administration.
 //!
 //! Start with [`Client`]. See `docs/clients/rust.md` for examples.
 //!
@@ -23,6 +23,7 @@ mod backoff;
 mod client;
 mod connection;
 mod consumer;
+mod conversion;
 mod error;
 pub mod events;
 mod group;

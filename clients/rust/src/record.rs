@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_proto::conversion::ERROR_HEADER;
+use kontiki_proto::v1;
 pub use kontiki_records::Header;
 
 /// A record to send with a [`Producer`](crate::Producer).
@@ -88,4 +90,26 @@ pub struct ConsumedRecord {
     pub value: Option<Bytes>,
     /// The headers, in the order in which they were written.
     pub headers: Vec<Header>,
+}
+
+impl ConsumedRecord {
+    /// Returns the reason why the value is as stored, although the client is
+    /// [converting](crate::Client::converting) or [decoding](crate::Client::decoding).
+    #[must_use]
+    pub fn conversion_error(&self) -> Option<&str> {
+        let header = self.headers.iter().rfind(|header| header.name == ERROR_HEADER)?;
+        std::str::from_utf8(header.value.as_deref()?).ok()
+    }
+
+    pub(crate) fn from_wire(record: v1::Record) -> Self {
+        let v1::Record { offset, timestamp_ms, key, value, headers } = record;
+        let header = |v1::Header { name, value }| Header { name: name.into(), value };
+        Self {
+            offset,
+            timestamp_ms,
+            key,
+            value,
+            headers: headers.into_iter().map(header).collect(),
+        }
+    }
 }

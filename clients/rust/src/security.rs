@@ -18,6 +18,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::Error;
 use crate::connection::Connection;
+use crate::conversion::Conversion;
 
 /// Time after which a token file is read again.
 const TOKEN_CACHE_TTL: Duration = Duration::from_secs(10);
@@ -163,6 +164,7 @@ impl Security {
             transport: connection.transport.clone(),
             connection,
             credentials: self.credentials.clone(),
+            conversion: Conversion::default(),
         }
     }
 }
@@ -226,6 +228,7 @@ pub(crate) struct Channel {
     transport: tonic::transport::Channel,
     pub(crate) connection: Arc<Connection>,
     credentials: Credentials,
+    pub(crate) conversion: Conversion,
 }
 
 impl fmt::Debug for Channel {
@@ -253,6 +256,7 @@ impl Service<http::Request<Body>> for Channel {
         if let Some(value) = value {
             request.headers_mut().insert(http::header::AUTHORIZATION, value);
         }
+        self.conversion.apply(request.headers_mut());
         let open_call = self.connection.begin_call();
         let response = Service::call(&mut self.transport, request);
         Box::pin(async move {

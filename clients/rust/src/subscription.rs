@@ -16,7 +16,7 @@ use v1::{ErrorKind, content_filter::Filter, start_at::At};
 use crate::backoff::Backoff;
 use crate::error::code;
 use crate::options::in_range;
-use crate::{Client, ConsumedRecord, Error, Header};
+use crate::{Client, ConsumedRecord, Error};
 
 /// Capacity of the channel of outgoing stream requests.
 const REQUESTS_MAX: usize = 16;
@@ -267,7 +267,7 @@ impl Subscription {
         Some(Published {
             topic: response.topic,
             partition: response.partition,
-            records: response.records.into_iter().map(to_consumed).collect(),
+            records: response.records.into_iter().map(ConsumedRecord::from_wire).collect(),
             next_offset,
         })
     }
@@ -356,7 +356,7 @@ impl Subscription {
         let options = self.client.options();
         let timeout = Duration::from_millis(options.request_timeout_ms);
         let bytes_max = options.message_bytes_max;
-        let channel = self.client.pool().get(address).await?;
+        let channel = self.client.channel(address).await?;
         let (requests, received) = mpsc::channel(REQUESTS_MAX);
         let first = v1::SubscribeRequest {
             subscribe: Some(self.subscription_request()),
@@ -422,18 +422,6 @@ fn positions(known: BTreeMap<(String, u32), u64>) -> Vec<v1::SubscriptionPositio
     let position =
         |((topic, partition), offset)| v1::SubscriptionPosition { topic, partition, offset };
     known.into_iter().map(position).collect()
-}
-
-fn to_consumed(record: v1::Record) -> ConsumedRecord {
-    let header =
-        |header: v1::Header| Header { name: header.name.into_bytes().into(), value: header.value };
-    ConsumedRecord {
-        offset: record.offset,
-        timestamp_ms: record.timestamp_ms,
-        key: record.key,
-        value: record.value,
-        headers: record.headers.into_iter().map(header).collect(),
-    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Decodes fetched record batches into records. Performs no I/O.
 
+use kontiki_proto::v1;
 use kontiki_records::{Batch, Decompressor, Limits};
 
 use crate::{ConsumedRecord, Error};
@@ -59,6 +60,14 @@ pub(crate) fn decode(
         decoded.next = end;
     }
     Ok(decoded)
+}
+
+/// Like [`decode`], for a response in which the node has already decoded the batches.
+pub(crate) fn select(records: Vec<v1::Record>, start_offset: u64) -> DecodedRecords {
+    let gap = records.first().is_some_and(|first| first.offset > start_offset);
+    let next = records.last().map_or(start_offset, |last| start_offset.max(last.offset + 1));
+    let wanted = records.into_iter().filter(|record| record.offset >= start_offset);
+    DecodedRecords { records: wanted.map(ConsumedRecord::from_wire).collect(), next, gap }
 }
 
 #[cfg(test)]

@@ -134,11 +134,15 @@ impl Reader {
     }
 
     async fn serve(&mut self, session: &mut FetchSession) -> Result<StreamEnd, Error> {
-        let channel = self.client.pool().get(&self.address).await?;
+        let channel = self.client.channel(&self.address).await?;
         let (requests, outgoing) = mpsc::channel(REQUESTS_MAX);
-        // The first request grants the initial credit and selects the format of the returned
-        // records.
-        let _ = requests.try_send(session.grant(self.options.credit_bytes, true));
+        // The first request grants the initial credit and selects the format. Batches are cheaper,
+        // but the node converts only single records.
+        let mut first = FetchSession::grant(self.options.credit_bytes);
+        if !channel.conversion.is_active() {
+            first.set_format(v1::RecordFormat::Batches);
+        }
+        let _ = requests.try_send(first);
         let mut log = self.client.log(channel);
         let to_error = |status: tonic::Status| Error::from_status(&status, &self.address);
         let request = tonic::Request::new(ReceiverStream::new(outgoing));
@@ -237,10 +241,9 @@ impl FetchSession {
         }
     }
 
-    fn grant(&self, bytes: u32, first: bool) -> v1::FetchStreamRequest {
-        let format = if first { v1::RecordFormat::Batches } else { v1::RecordFormat::Records };
+    fn grant(bytes: u32) -> v1::FetchStreamRequest {
         let request = Some(Request::Credit(Credit { bytes }));
-        v1::FetchStreamRequest { request, format: format.into() }
+        v1::FetchStreamRequest { request, format: v1::RecordFormat::Records.into() }
     }
 
     /// Returns a request that lets the node send more bytes, once the application has consumed a
@@ -251,7 +254,7 @@ impl FetchSession {
             return None;
         }
         self.freed_credit.bytes.fetch_sub(bytes, Ordering::AcqRel);
-        Some(self.grant(u32::try_from(bytes).unwrap_or(u32::MAX), false))
+        Some(Self::grant(u32::try_from(bytes).unwrap_or(u32::MAX)))
     }
 
     fn handle_command(&mut self, command: ReaderCommand) -> CommandEffects {
@@ -308,10 +311,12 @@ impl FetchSession {
             return FetchOutput::Nothing;
         };
         let FetchPosition { generation, next, may_be_stale } = position;
-        // A response without batches does not show where it starts.
-        let only_skips = part.batches.is_empty() && part.next_offset > next;
+        // A response without data does not show where it starts.
+        let only_skips =
+            part.batches.is_empty() && part.records.is_empty() && part.next_offset > next;
         let decoded = match part.error {
             Some(error) => Err(error.into()),
+            None if part.batches.is_empty() => Ok(decode::select(part.records, next)),
             None => decode::decode(part.batches, next, &self.limits, &mut self.decompressor),
         };
         let DecodedRecords { records, next, gap } = match decoded {

@@ -103,6 +103,27 @@ fn without_batches() -> v1::FetchStreamResponse {
 }
 
 #[tokio::test]
+async fn converted_records_follow_the_same_rules_after_a_seek() {
+    let converted = |offsets: &[u64]| {
+        let mut response = without_batches();
+        let record = |&offset: &u64| v1::Record { offset, ..v1::Record::default() };
+        response.partition.as_mut().unwrap().records = offsets.iter().map(record).collect();
+        skipping_to(offsets[offsets.len() - 1] + 1, response)
+    };
+    let mut session = session();
+    open(&mut session, 1, 0);
+    open(&mut session, 2, 7);
+    assert!(matches!(session.handle_response(converted(&[0, 1])), FetchOutput::Nothing));
+    let FetchOutput::Item(item) = session.handle_response(converted(&[6, 7, 9])) else {
+        panic!("records")
+    };
+    let PrefetchItem::Fetched { fetched, .. } = *item else { panic!("records") };
+    let offsets: Vec<u64> = fetched.records.iter().map(|record| record.offset).collect();
+    assert_eq!((offsets, fetched.next_offset), (vec![7, 9], 10));
+    assert!(matches!(session.handle_response(converted(&[12])), FetchOutput::Restart));
+}
+
+#[tokio::test]
 async fn offsets_that_the_node_skips_advance_the_position() {
     let mut session = session();
     open(&mut session, 1, 0);
