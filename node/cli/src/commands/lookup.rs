@@ -8,6 +8,7 @@ use kontiki_text::escape;
 
 use super::CommandError;
 use super::consume::sink::{self, RecordFormat};
+use super::conversion::ConversionArgs;
 
 /// The API's limit on the number of records in a page.
 const PAGE_MAX: u32 = 1_000;
@@ -27,6 +28,8 @@ pub struct GetArgs {
     partition: Option<u32>,
     #[command(flatten)]
     after: AfterArgs,
+    #[command(flatten)]
+    conversion: ConversionArgs,
 }
 
 /// Arguments of `topic list-keys`.
@@ -53,6 +56,8 @@ pub struct ListKeysArgs {
     values: bool,
     #[command(flatten)]
     after: AfterArgs,
+    #[command(flatten)]
+    conversion: ConversionArgs,
 }
 
 #[derive(Debug, Args)]
@@ -77,8 +82,8 @@ impl AfterArgs {
 }
 
 pub(super) async fn get(client: &Client, args: GetArgs, json: bool) -> Result<(), CommandError> {
-    let GetArgs { topic, key, partition, after } = args;
-    let mut reader = after.reader(client, &topic);
+    let GetArgs { topic, key, partition, after, conversion } = args;
+    let mut reader = after.reader(&conversion.apply(client), &topic);
     if let Some(partition) = partition {
         reader = reader.partition(partition);
     }
@@ -91,7 +96,7 @@ pub(super) async fn get(client: &Client, args: GetArgs, json: bool) -> Result<()
         )));
     }
     let format = if json { RecordFormat::Json } else { RecordFormat::for_stdout(None) };
-    print(&topic, Some(&format), vec![found])
+    print(&topic, Some(&format), &conversion, vec![found])
 }
 
 pub(super) async fn list_keys(
@@ -99,8 +104,8 @@ pub(super) async fn list_keys(
     args: ListKeysArgs,
     json: bool,
 ) -> Result<(), CommandError> {
-    let ListKeysArgs { topic, prefix, start, end, max, values, after } = args;
-    let reader = after.reader(client, &topic);
+    let ListKeysArgs { topic, prefix, start, end, max, values, after, conversion } = args;
+    let reader = after.reader(&conversion.apply(client), &topic);
     let with_values = || values.then(|| RecordFormat::for_stdout(Some("\t".to_owned())));
     let format = json.then_some(RecordFormat::Json).or_else(with_values);
     let mut request = v1::ListRecordsRequest::default();
@@ -112,7 +117,7 @@ pub(super) async fn list_keys(
         request.limit = u32::try_from(left).unwrap_or(PAGE_MAX).min(PAGE_MAX);
         let page = reader.list(request.clone()).await?;
         left = left.saturating_sub(page.records.len() as u64);
-        print(&topic, format.as_ref(), page.records)?;
+        print(&topic, format.as_ref(), &conversion, page.records)?;
         if page.next_page_token.is_empty() {
             break;
         }
@@ -125,6 +130,7 @@ pub(super) async fn list_keys(
 fn print(
     topic: &str,
     format: Option<&RecordFormat>,
+    conversion: &ConversionArgs,
     records: Vec<v1::KeyedRecord>,
 ) -> Result<(), CommandError> {
     let mut out = BufWriter::new(io::stdout().lock());
@@ -139,6 +145,7 @@ fn print(
         let header = |v1::Header { name, value }| Header { name: name.into(), value };
         let headers = headers.into_iter().map(header).collect();
         let record = ConsumedRecord { offset, timestamp_ms, key, value, headers };
+        conversion.report(topic, found.partition, &record);
         sink::write(&mut out, format, topic, found.partition, &record)?;
     }
     Ok(out.flush()?)

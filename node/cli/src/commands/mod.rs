@@ -9,6 +9,7 @@ mod access;
 mod backup;
 mod cluster;
 mod consume;
+mod conversion;
 pub mod discovery;
 mod error;
 mod event;
@@ -25,6 +26,7 @@ mod publish;
 mod queue;
 mod raw_json;
 mod requests;
+mod schema;
 mod security;
 mod sim;
 mod subscribe;
@@ -71,6 +73,9 @@ pub enum ClientCommand {
     /// Manage durable subscriptions and list active subscriptions
     #[command(subcommand)]
     Subscription(subscription::SubscriptionCommand),
+    /// Manage the schema registry: schemas, their compatibility, and converters
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     /// Manage consumer groups
     #[command(subcommand)]
     Group(group::GroupCommand),
@@ -125,6 +130,7 @@ pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), Comman
         ClientCommand::Consume(args) => Box::pin(consume::run(args, globals)).await,
         ClientCommand::Subscribe(args) => Box::pin(subscribe::run(args, globals)).await,
         ClientCommand::Subscription(command) => Box::pin(subscription::run(command, globals)).await,
+        ClientCommand::Schema(command) => Box::pin(schema::run(command, globals)).await,
         ClientCommand::Group(command) => Box::pin(group::run(command, globals)).await,
         ClientCommand::Transaction(command) => Box::pin(transaction::run(command, globals)).await,
         ClientCommand::Event(args) => Box::pin(event::run(args, globals)).await,

@@ -11,6 +11,7 @@ use kontiki_text::escape;
 use serde_json::{Map, Value, json};
 
 use self::settings::SETTINGS;
+use super::conversion::ConversionArgs;
 use super::globals::ms;
 use super::message::{body, headers, headers_json};
 use super::output::{self, counted, line};
@@ -90,6 +91,9 @@ pub enum QueueCommand {
         /// Position to start at, as printed at the end of the previous page ("next" in JSON)
         #[arg(long, default_value_t = 0, value_name = "NUMBER")]
         from: u64,
+        /// Flags that ask for converted or decoded bodies.
+        #[command(flatten)]
+        conversion: ConversionArgs,
     },
 }
 
@@ -187,6 +191,8 @@ pub struct ReceiveArgs {
     /// Acknowledge the messages immediately after printing them
     #[arg(long)]
     ack: bool,
+    #[command(flatten)]
+    conversion: ConversionArgs,
 }
 
 /// Arguments that identify leased messages.
@@ -282,7 +288,9 @@ pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), 
             redrive::cancel(&admin, queue, redrive, json).await
         }
         QueueCommand::Send(args) => send(&admin, args, json).await,
-        QueueCommand::Receive(args) => receive(&admin, args, json).await,
+        QueueCommand::Receive(args) => {
+            receive(&args.conversion.apply(&client).admin(), args, json).await
+        }
         QueueCommand::Ack(AckArgs { which, even_if_ended }) => {
             let SettleArgs { queue, receipts } = which;
             let request = v1::AcknowledgeRequest { queue, receipts, even_if_ended };
@@ -314,9 +322,9 @@ pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), 
                 json,
             )
         }
-        QueueCommand::Peek { queue, max, from } => {
+        QueueCommand::Peek { queue, max, from, conversion } => {
             let request = v1::PeekRequest { queue, from, max_messages: max };
-            print_peeked(&admin.peek(request).await?, json)
+            print_peeked(&conversion.apply(&client).admin().peek(request).await?, json)
         }
     }
 }
@@ -437,7 +445,8 @@ async fn send(admin: &Admin, args: SendArgs, json: bool) -> Result<(), CommandEr
 }
 
 async fn receive(admin: &Admin, args: ReceiveArgs, json: bool) -> Result<(), CommandError> {
-    let ReceiveArgs { queue, max, wait_ms, lease_ms, consumer, priority, attempt_id, ack } = args;
+    let ReceiveArgs { queue, max, wait_ms, lease_ms, consumer, priority, attempt_id, ack, .. } =
+        args;
     let request = v1::ReceiveRequest {
         queue: queue.clone(),
         max_messages: max,

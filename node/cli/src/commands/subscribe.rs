@@ -9,6 +9,7 @@ use v1::content_filter::Filter;
 use v1::start_at::At;
 
 use super::consume::sink::{RecordFormat, write};
+use super::conversion::ConversionArgs;
 use super::globals::strip_bom;
 use super::position::{Start, TIME_FORMS};
 use super::{CommandError, Globals, output};
@@ -132,11 +133,13 @@ pub struct SubscribeArgs {
     /// Print each record's topic and this separator before its value
     #[arg(long, value_name = "TEXT")]
     topic_separator: Option<String>,
+    #[command(flatten)]
+    conversion: ConversionArgs,
 }
 
 /// Runs `kontiki subscribe`.
 pub(super) async fn run(args: SubscribeArgs, globals: &Globals) -> Result<(), CommandError> {
-    let client = globals.client()?;
+    let client = args.conversion.apply(&globals.client()?);
     let from = args.from.map(|from| from.0);
     if let (Some(name), Some(pattern)) = (&args.name, &args.pattern) {
         let request = v1::CreateSubscriptionRequest {
@@ -188,6 +191,7 @@ async fn print_records(
         remaining -= published.records.len() as u64;
         let topic = kontiki_text::escape(&published.topic);
         for record in &published.records {
+            args.conversion.report(&published.topic, published.partition, record);
             let separator = args.topic_separator.as_ref().filter(|_| *form != RecordFormat::Json);
             if let Some(separator) = separator {
                 write!(out, "{topic}{separator}")?;

@@ -11,6 +11,7 @@ use kontiki_client::{
     Client, Consumer, ConsumerOptions, Fetched, Isolation, OutOfRange, Position, v1,
 };
 
+use super::conversion::ConversionArgs;
 use super::position::Start;
 use super::{CommandError, Globals, output};
 use sink::Sink;
@@ -36,6 +37,7 @@ Examples:
   kontiki consume letters --partition 0 --from @1700000000000 --max-records 10 --output json
   kontiki consume letters --from earliest --until-end --output-file photo.tar
   kontiki consume letters --group archive
+  kontiki consume orders --subject orders-value --as-version 2.0
   kontiki consume 'orders.*' --group billing --from earliest")]
 pub struct ConsumeArgs {
     /// Topic name; with --group, also a topic pattern such as 'orders.*'
@@ -69,6 +71,8 @@ pub struct ConsumeArgs {
     /// Write the raw values to this file, overwriting it
     #[arg(long, short = 'o', value_name = "FILE", conflicts_with = "key_separator")]
     output_file: Option<PathBuf>,
+    #[command(flatten)]
+    conversion: ConversionArgs,
 }
 
 impl ConsumeArgs {
@@ -96,7 +100,7 @@ pub(super) async fn run(args: ConsumeArgs, globals: &Globals) -> Result<(), Comm
     if let Some(hint) = args.output_file.as_deref().and_then(format_hint) {
         output::notice(&hint);
     }
-    let mut client = globals.client()?;
+    let mut client = args.conversion.apply(&globals.client()?);
     if args.read_uncommitted {
         client = client.with_isolation(Isolation::ReadUncommitted);
     }

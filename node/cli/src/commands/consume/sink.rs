@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 
 use super::ConsumeArgs;
 use crate::commands::CommandError;
+use crate::commands::conversion::ConversionArgs;
 use crate::commands::output::{json_line, put_bytes};
 
 const BUFFER_BYTES: usize = 1 << 20;
@@ -38,6 +39,7 @@ pub(super) struct Sink {
     form: RecordFormat,
     out: BufWriter<Box<dyn Write + Send>>,
     file: Option<(File, String)>,
+    conversion: ConversionArgs,
 }
 
 impl Sink {
@@ -60,7 +62,8 @@ impl Sink {
             (false, Some(_)) => RecordFormat::Bytes,
             (false, None) => RecordFormat::for_stdout(args.key_separator.clone()),
         };
-        Ok(Self { form, out: BufWriter::with_capacity(BUFFER_BYTES, out), file })
+        let out = BufWriter::with_capacity(BUFFER_BYTES, out);
+        Ok(Self { form, out, file, conversion: args.conversion.clone() })
     }
 
     pub(super) fn write(
@@ -69,6 +72,7 @@ impl Sink {
         partition: u32,
         record: &ConsumedRecord,
     ) -> Result<(), CommandError> {
+        self.conversion.report(topic, partition, record);
         let written = write(&mut self.out, &self.form, topic, partition, record);
         written.map_err(|error| self.with_file_name(error))
     }

@@ -10,6 +10,7 @@ use kontiki_text::{escape, escape_multiline};
 use serde_json::{Map, Value};
 
 use super::streams::check_exists;
+use crate::commands::conversion::{ConversionArgs, report_unchanged};
 use crate::commands::position::time_ms;
 use crate::commands::{CommandError, output};
 
@@ -66,6 +67,8 @@ pub(super) struct ReadArgs {
     /// Omit events appended before this time
     #[arg(long, value_name = "TIME", value_parser = time_ms, allow_hyphen_values = true)]
     since: Option<i64>,
+    #[command(flatten)]
+    conversion: ConversionArgs,
 }
 
 /// Arguments of `event subscribe`.
@@ -91,6 +94,8 @@ pub(super) struct SubscribeArgs {
     /// Exit after this many events
     #[arg(long, visible_alias = "limit", value_name = "NUMBER")]
     count: Option<u64>,
+    #[command(flatten)]
+    conversion: ConversionArgs,
 }
 
 impl SelectionArgs {
@@ -138,6 +143,7 @@ pub(super) async fn read(
     args: ReadArgs,
     json: bool,
 ) -> Result<(), CommandError> {
+    let store = &args.conversion.apply(store.client()).events(store.name());
     let mut printer = Printer::new(json, args.limit);
     let mut pages = store.pages(args.to_read());
     while printer.remaining > 0 {
@@ -155,6 +161,7 @@ pub(super) async fn subscribe(
     args: SubscribeArgs,
     json: bool,
 ) -> Result<(), CommandError> {
+    let store = &args.conversion.apply(store.client()).events(store.name());
     let mut printer = Printer::new(json, args.count);
     let start = (!args.new).then(|| args.from.unwrap_or(0));
     let mut subscription = store.subscribe(args.selection.to_selection(), start).await?;
@@ -205,6 +212,9 @@ impl Printer {
     fn print(&mut self, events: &[v1::Event]) -> io::Result<()> {
         let mut out = BufWriter::new(io::stdout().lock());
         for event in events.iter().take(usize::try_from(self.remaining).unwrap_or(usize::MAX)) {
+            if let Some(reason) = event.conversion_error() {
+                report_unchanged(&format!("event {}", event.position), reason);
+            }
             write_event(&mut out, self.format, event)?;
             self.remaining -= 1;
         }
@@ -244,6 +254,9 @@ fn event_json(event: &v1::Event) -> Value {
         fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     output::put_bytes(&mut object, "data", Some(&event.data[..]));
     output::put_bytes(&mut object, "metadata", Some(&event.metadata[..]));
+    if let Some(reason) = event.conversion_error() {
+        object.insert("convert_error".to_owned(), Value::from(reason));
+    }
     Value::Object(object)
 }
 

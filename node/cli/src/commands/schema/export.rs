@@ -1,0 +1,92 @@
+//! `kontiki schema export`: prints the registry as JSON lines.
+
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::io::{self, BufWriter, Write as _};
+
+use kontiki_client::{Admin, v1};
+use serde_json::json;
+
+use super::config::{self, REGISTRY};
+use super::converter::Converter;
+use super::entry::{Entry, Version};
+use super::input::Schema;
+use super::subjects::{by_id, describe, names};
+use crate::commands::{CommandError, output};
+
+/// Reads everything before it prints, so that a failure leaves no export that looks complete.
+pub(super) async fn run(admin: &Admin) -> Result<(), CommandError> {
+    let default = config::get(admin, REGISTRY).await?.compatibility;
+    let mut settings =
+        vec![Entry::Config { subject: REGISTRY.to_owned(), compatibility: default.clone() }];
+    let (mut versions, mut schemas) = (Vec::new(), BTreeMap::new());
+    for subject in names(admin, String::new(), true).await? {
+        let described = describe(admin, &subject, true).await?;
+        for version in &described.versions {
+            if let btree_map::Entry::Vacant(entry) = schemas.entry(version.id) {
+                entry.insert(Schema::from_wire(by_id(admin, version.id).await?.schema)?);
+            }
+        }
+        versions.extend(described.versions);
+        let converter = |wire| Entry::Converter(Converter::from_wire(&subject, wire));
+        settings.extend(described.converters.into_iter().map(converter));
+        let compatibility = config::get(admin, &subject).await?.compatibility;
+        if compatibility != default {
+            settings.push(Entry::Config { subject, compatibility });
+        }
+    }
+    let versions = references_first(versions, &schemas).into_iter().map(|version| {
+        let v1::SchemaVersion { subject, version, id, label, deleted, .. } = version;
+        let schema = schemas[&id].clone();
+        Entry::Version(Version { subject, version, id, label, deleted, schema })
+    });
+    let mut out = BufWriter::new(io::stdout().lock());
+    for entry in versions.chain(settings) {
+        output::json_line(&mut out, &json!(entry))?;
+    }
+    Ok(out.flush()?)
+}
+
+/// Sorts versions so that each follows those that it refers to. Ids do not give that order,
+/// because imported ones are arbitrary.
+fn references_first(
+    mut pending: Vec<v1::SchemaVersion>,
+    schemas: &BTreeMap<u32, Schema>,
+) -> Vec<v1::SchemaVersion> {
+    let mut sorted = Vec::with_capacity(pending.len());
+    loop {
+        let waiting: BTreeSet<(String, u32)> =
+            pending.iter().map(|one| (one.subject.clone(), one.version)).collect();
+        let (ready, rest): (Vec<_>, Vec<_>) = pending.into_iter().partition(|one| {
+            let mut references = schemas[&one.id].references.iter();
+            !references.any(|to| waiting.contains(&(to.subject.clone(), to.version)))
+        });
+        if ready.is_empty() {
+            // Only changes during the export can make the rest a cycle.
+            sorted.extend(rest);
+            return sorted;
+        }
+        sorted.extend(ready);
+        pending = rest;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::input::{Format, Reference};
+    use super::*;
+
+    #[test]
+    fn a_version_follows_its_references_whatever_the_ids_and_names() {
+        let (mut versions, mut schemas) = (Vec::new(), BTreeMap::new());
+        for (id, subject, to) in [(1, "a", "b"), (2, "b", "c"), (3, "c", "hidden"), (4, "d", "d")] {
+            let mut version = v1::SchemaVersion::default();
+            (version.subject, version.version, version.id) = (subject.to_owned(), 1, id);
+            versions.push(version);
+            let references =
+                vec![Reference { name: to.to_owned(), subject: to.to_owned(), version: 1 }];
+            schemas.insert(id, Schema { format: Format::Avro, text: String::new(), references });
+        }
+        let ids: Vec<u32> = references_first(versions, &schemas).iter().map(|one| one.id).collect();
+        assert_eq!(ids, [3, 2, 1, 4]);
+    }
+}
