@@ -109,6 +109,9 @@ fn put_field(
         Type::String if field.name().ends_with("address") => text(b"127.0.0.1:1"),
         // Meets the minimum password length.
         Type::String if field.name().ends_with("password") => text(b"xxxxxxxxxxxx"),
+        // An unknown name would be refused before the permission is checked.
+        Type::String if field.name() == "compatibility" => text(b"NONE"),
+        Type::String if field.name() == "mode" => text(b"READWRITE"),
         Type::String if field.name() == "transaction_id" => text(TRANSACTION_ID),
         Type::String | Type::Bytes if field.name() == "backup_id" => text(&[b'x'; 16]),
         Type::String | Type::Bytes => text(b"x"),

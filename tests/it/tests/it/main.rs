@@ -16,6 +16,7 @@
 //! | `node_failures` | killing, pausing and restarting nodes during writes |
 //! | `disk` | lost and corrupt disks |
 //! | `compaction` | compacted topics: node failures, disk space, backup and restore |
+//! | `schemas` | the registry, converted reads, export and import |
 //! | `access` | authentication and authorization |
 //! | `limits` | users who exceed their quotas |
 //! | `listeners` | clients that connect through different listeners |
@@ -63,6 +64,7 @@ mod records;
 mod redrives;
 mod released;
 mod requests;
+mod schemas;
 mod self_recovery;
 mod slow_consumers;
 mod subscriptions;
