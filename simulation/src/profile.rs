@@ -55,6 +55,8 @@ pub enum Profile {
     KafkaTransactions,
     /// An event store only, with the faults of another profile that the seed selects.
     Events,
+    /// Schemas and tracking only, with the faults of another profile that the seed selects.
+    Schemas,
 }
 
 /// The profiles that lend their faults and settings to a profile that runs only one suite.
@@ -91,6 +93,7 @@ impl Profile {
             Self::Transactions => "transactions",
             Self::KafkaTransactions => "kafka-transactions",
             Self::Events => "events",
+            Self::Schemas => "schemas",
         }
     }
 
@@ -117,11 +120,12 @@ impl Profile {
             Self::Transactions => "units of work only, with the faults of each profile in turn",
             Self::KafkaTransactions => "Kafka transactions only, with the faults of each profile",
             Self::Events => "an event store only, with the faults of each profile in turn",
+            Self::Schemas => "schemas and tracking only, with the faults of each profile in turn",
         }
     }
 
     /// All profiles.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -139,6 +143,7 @@ impl Profile {
         Self::Transactions,
         Self::KafkaTransactions,
         Self::Events,
+        Self::Schemas,
     ];
 
     /// Returns the profile to run for a seed. This is `self`, except that `swarm` runs a
@@ -150,7 +155,7 @@ impl Profile {
             (Self::Swarm, 7 | 17) => Self::Identity,
             (Self::Swarm, 8) => Self::Restore,
             (Self::Swarm, 5 | 15) => Self::Liveness,
-            (Self::Transactions | Self::KafkaTransactions | Self::Events, _) => {
+            (Self::Transactions | Self::KafkaTransactions | Self::Events | Self::Schemas, _) => {
                 FAULT_PROFILES[seed as usize % FAULT_PROFILES.len()]
             }
             _ => self,
@@ -163,6 +168,7 @@ impl Profile {
             (Self::Transactions, Suite::Units),
             (Self::KafkaTransactions, Suite::KafkaTransactions),
             (Self::Events, Suite::Events),
+            (Self::Schemas, Suite::Schemas),
         ]
         .into_iter()
         .find_map(|(profile, suite)| (profile == self).then_some(suite))
@@ -273,7 +279,8 @@ impl SeedParams {
             | Profile::Swarm
             | Profile::Transactions
             | Profile::KafkaTransactions
-            | Profile::Events => params,
+            | Profile::Events
+            | Profile::Schemas => params,
         }
     }
 
@@ -299,7 +306,8 @@ impl SeedParams {
             | Profile::Compaction
             | Profile::Transactions
             | Profile::KafkaTransactions
-            | Profile::Events => 2_000,
+            | Profile::Events
+            | Profile::Schemas => 2_000,
             Profile::Swarm => rng.random_range(1_500..8_000),
         };
         let clients = clients(seed, &mut rng);
@@ -448,7 +456,8 @@ impl SeedParams {
             | Profile::Compaction
             | Profile::Transactions
             | Profile::KafkaTransactions
-            | Profile::Events => 1,
+            | Profile::Events
+            | Profile::Schemas => 1,
         }
     }
 }
@@ -474,7 +483,8 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
         | Profile::Amqp
         | Profile::Transactions
         | Profile::KafkaTransactions
-        | Profile::Events => all.collect(),
+        | Profile::Events
+        | Profile::Schemas => all.collect(),
         Profile::Compaction => all.filter(|name| suits_compaction(name)).collect(),
         Profile::Nemesis | Profile::Groups => KINDS
             .iter()

@@ -80,6 +80,21 @@ fn events_runs_under_every_fault_profile() {
 }
 
 #[test]
+fn schemas_runs_under_every_fault_profile_and_in_no_other() {
+    for (seed, profile) in (0..).zip(FAULT_PROFILES) {
+        let params = SeedParams::new(seed, Profile::Schemas, None, None);
+        assert_eq!(params.profile, profile, "seed {seed}");
+        assert_eq!(params.clients, [Workload::Schemas], "seed {seed}");
+    }
+    for profile in Profile::ALL.into_iter().filter(|it| *it != Profile::Schemas) {
+        for seed in 0..20 {
+            let clients = SeedParams::new(seed, profile, None, None).clients;
+            assert!(!clients.contains(&Workload::Schemas), "seed {seed} of {profile:?}");
+        }
+    }
+}
+
+#[test]
 fn regression_and_mutant_seeds_get_the_events_suite_only_in_its_profile() {
     let mut runs = Vec::new();
     for line in include_str!("../seeds.txt").lines().filter(|line| !line.starts_with('#')) {

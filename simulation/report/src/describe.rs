@@ -126,6 +126,7 @@ pub fn call(call: &Call) -> String {
         Call::Compaction(call) => format!("{call:?} on a compacted topic"),
         Call::Unit(call) => truncate(&format!("{call:?}"), TEXT_CHARS_MAX),
         Call::Events(call) => truncate(&format!("{call:?} on the event store"), TEXT_CHARS_MAX),
+        Call::Schemas(call) => truncate(&format!("{call:?}"), TEXT_CHARS_MAX),
         Call::Count { queue } => format!("count {queue}"),
         Call::Group { group, call } => format!("{}, {group}{}", call.name(), group_arguments(call)),
     }
@@ -229,6 +230,7 @@ fn response(response: &OpResponse) -> String {
         OpResponse::Unit(UnitResponse::Records(records)) => format!("{} records", records.len()),
         OpResponse::Unit(response) => truncate(&format!("{response:?}"), TEXT_CHARS_MAX),
         OpResponse::Events(response) => truncate(&format!("{response:?}"), TEXT_CHARS_MAX),
+        OpResponse::Schemas(response) => truncate(&format!("{response:?}"), TEXT_CHARS_MAX),
         OpResponse::Counted(counts) => format!("{counts:?}"),
         OpResponse::Group(response) => group_response(response),
         OpResponse::Sent { message_id, duplicate } => {

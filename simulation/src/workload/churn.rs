@@ -85,6 +85,7 @@ pub(super) async fn execute(client: &Client, call: Call) -> Result<OpResponse, E
         | Call::Compaction(_)
         | Call::Unit(_)
         | Call::Events(_)
+        | Call::Schemas(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => unreachable!("not a topic administration call"),
     }

@@ -23,6 +23,7 @@ mod redrive;
 mod restore_state;
 mod retention;
 mod rewind;
+mod schemas;
 mod setup;
 mod streams;
 mod subscribe;
@@ -152,6 +153,8 @@ pub enum Workload {
     OutlivingProducer,
     /// Runs the writers, readers, subscribers and projectors of an event store, all on one host.
     Events,
+    /// Runs the clients of the schema registry and of a validated, tracked queue, all on one host.
+    Schemas,
 }
 
 impl Workload {
@@ -248,6 +251,7 @@ impl Topics {
         let suites = Suite::DRAWN
             .into_iter()
             .chain(Suite::ADDED.iter().copied())
+            .chain([Suite::Schemas])
             .filter(|suite| clients.iter().any(|kind| suite.clients().contains(kind)));
         let suites: Vec<Suite> = suites.collect();
         let has_groups = suites.contains(&Suite::Groups);
@@ -339,6 +343,7 @@ pub async fn run(kind: Workload, context: Context) -> Result<(), String> {
         Workload::KafkaTransactions => Box::pin(kafka::run(context)).await?,
         Workload::OutlivingProducer => Box::pin(kafka::outlive_restore(context)).await,
         Workload::Events => Box::pin(events::run(context)).await,
+        Workload::Schemas => Box::pin(schemas::run(context)).await,
     }
     Ok(())
 }

@@ -78,6 +78,11 @@ pub async fn set_up(
             .await
             .map_err(|error| format!("failed to set up the event store: {error}"))?;
     }
+    if topics.suites.contains(&Suite::Schemas) {
+        with_retries(|| Box::pin(kontiki_schemas_workload::set_up(client)))
+            .await
+            .map_err(|error| format!("failed to set up the schemas and their queues: {error}"))?;
+    }
     Ok(())
 }
 

@@ -31,6 +31,8 @@ pub enum Suite {
     KafkaTransactions,
     /// An event store, with a feed and a read model.
     Events,
+    /// The schema registry, and a queue that validates and tracks its messages.
+    Schemas,
 }
 
 /// The deduplication window: longer than a run, even with clock faults.
@@ -107,6 +109,7 @@ impl Suite {
             Self::Compaction => &[Workload::KeyedWriter],
             Self::KafkaTransactions => &[Workload::KafkaTransactions],
             Self::Events => &[Workload::Events],
+            Self::Schemas => &[Workload::Schemas],
             Self::Units => &[
                 Workload::UnitWriter,
                 Workload::UnitWriter,
@@ -163,7 +166,8 @@ impl Suite {
             | Self::Compaction
             | Self::Units
             | Self::KafkaTransactions
-            | Self::Events => Vec::new(),
+            | Self::Events
+            | Self::Schemas => Vec::new(),
             Self::Streams => {
                 let attempts = BULKY_ATTEMPTS_MAX.to_string();
                 let settings = [("attempts_max", attempts.as_str()), ("dead_letter", BULKY_DEAD)];
@@ -223,6 +227,7 @@ impl Workload {
             | Self::KafkaTransactions
             | Self::OutlivingProducer
             | Self::Events
+            | Self::Schemas
             | Self::QueueProcessor
             | Self::TopicProcessor
             | Self::AllNodesWriter

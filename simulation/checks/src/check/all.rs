@@ -54,6 +54,9 @@ use super::restore::{self, RESTORE_FENCES_PRODUCERS, RESTORE_KEEPS_PREPARED};
 use super::routed_as_bound::ROUTED_AS_BOUND;
 use super::same_entries_applied::SAME_ENTRIES_APPLIED;
 use super::same_state_at_same_index::SAME_STATE_AT_SAME_INDEX;
+use super::schemas::{
+    SCHEMA_IDS_UNIQUE, SCHEMAS_COMPATIBLE, SCHEMAS_FOUND, TRACKING_COMPLETE, VALIDATION_EXACT,
+};
 use super::subscription_complete::SUBSCRIPTION_COMPLETE;
 use super::subscription_in_order::SUBSCRIPTION_IN_ORDER;
 use super::units_atomic::UNITS_ATOMIC;
@@ -132,6 +135,11 @@ pub const ALL: &[&Check] = &[
     &EVENTS_FEED_EXACT,
     &EVENTS_MODEL_EXACT,
     &EVENTS_FINISH,
+    &SCHEMA_IDS_UNIQUE,
+    &SCHEMAS_FOUND,
+    &SCHEMAS_COMPATIBLE,
+    &VALIDATION_EXACT,
+    &TRACKING_COMPLETE,
     &CATALOG_LINEARIZABLE,
     &FULL_DISKS,
     &LIVENESS_DURING_FAULTS,

@@ -89,6 +89,7 @@ fn topic_of(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
         | Call::Compaction(_)
         | Call::Unit(_)
         | Call::Events(_)
+        | Call::Schemas(_)
         | Call::Group { .. }
         | Call::DeleteRecords { .. } => None,
     }

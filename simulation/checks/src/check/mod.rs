@@ -53,6 +53,7 @@ mod same_entries_applied;
 mod same_state_at_same_index;
 #[cfg(test)]
 mod sample;
+mod schemas;
 mod subscription_complete;
 mod subscription_history;
 mod subscription_in_order;

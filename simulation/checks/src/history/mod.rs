@@ -12,6 +12,7 @@ pub mod kafka;
 mod ledger;
 pub mod linearizable;
 mod recorder;
+pub mod schemas;
 mod unit;
 
 use std::collections::BTreeMap;
@@ -232,6 +233,8 @@ pub enum Call {
     Kafka(kafka::KafkaCall),
     /// An operation of the event store's workload.
     Events(events::EventsCall),
+    /// An operation of the workload of schemas and tracking.
+    Schemas(schemas::SchemasCall),
 }
 
 /// A binding of a queue to an exchange. A simulation run creates each one at most once.
@@ -336,6 +339,7 @@ impl Call {
             Self::Group { call, .. } => call.name(),
             Self::Kafka(call) => call.name(),
             Self::Events(call) => call.name(),
+            Self::Schemas(call) => call.name(),
         }
     }
 }
@@ -438,6 +442,8 @@ pub enum OpResponse {
     Unit(UnitResponse),
     /// Response to [`Call::Events`].
     Events(events::EventsResponse),
+    /// Response to [`Call::Schemas`].
+    Schemas(schemas::SchemasResponse),
 }
 
 /// The message counters of a queue.

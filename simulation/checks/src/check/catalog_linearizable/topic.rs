@@ -114,6 +114,7 @@ impl<'a> TopicOp<'a> {
             | Call::Compaction(_)
             | Call::Unit(_)
             | Call::Events(_)
+            | Call::Schemas(_)
             | Call::Group { .. }
             | Call::DeleteRecords { .. } => None,
         }
