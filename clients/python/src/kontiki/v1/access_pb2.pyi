@@ -112,6 +112,8 @@ class _ResourceKindEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._E
     """Users, roles and rules. The resource name is `access`."""
     RESOURCE_KIND_TRANSACTION: _ResourceKind.ValueType  # 8
     """A Kafka transactional id or an idempotency key. Requires feature level 8."""
+    RESOURCE_KIND_SUBJECT: _ResourceKind.ValueType  # 9
+    """A subject of the schema registry. Requires feature level 8."""
 
 class ResourceKind(_ResourceKind, metaclass=_ResourceKindEnumTypeWrapper):
     """The type of a resource: the values of `ThingKind`, with the same numbers, and newer ones.
@@ -131,6 +133,8 @@ RESOURCE_KIND_ACCESS: ResourceKind.ValueType  # 7
 """Users, roles and rules. The resource name is `access`."""
 RESOURCE_KIND_TRANSACTION: ResourceKind.ValueType  # 8
 """A Kafka transactional id or an idempotency key. Requires feature level 8."""
+RESOURCE_KIND_SUBJECT: ResourceKind.ValueType  # 9
+"""A subject of the schema registry. Requires feature level 8."""
 global___ResourceKind = ResourceKind
 
 @typing.final

@@ -139,6 +139,7 @@ class Event(google.protobuf.message.Message):
     REVISION_FIELD_NUMBER: builtins.int
     POSITION_FIELD_NUMBER: builtins.int
     TIME_MS_FIELD_NUMBER: builtins.int
+    CONVERT_ERROR_FIELD_NUMBER: builtins.int
     stream: builtins.str
     """The stream that the event belongs to."""
     id: builtins.str
@@ -157,6 +158,8 @@ class Event(google.protobuf.message.Message):
     """Number of the event in the store, from 1."""
     time_ms: builtins.int
     """Append time, in milliseconds since 1970. It never decreases with the position."""
+    convert_error: builtins.str
+    """The reason why `data` is unchanged, if the read asked for a conversion; see `Schemas`."""
     @property
     def tags(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """The event's tags."""
@@ -174,8 +177,9 @@ class Event(google.protobuf.message.Message):
         revision: builtins.int = ...,
         position: builtins.int = ...,
         time_ms: builtins.int = ...,
+        convert_error: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["content_type", b"content_type", "data", b"data", "id", b"id", "metadata", b"metadata", "position", b"position", "revision", b"revision", "stream", b"stream", "tags", b"tags", "time_ms", b"time_ms", "type", b"type"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["content_type", b"content_type", "convert_error", b"convert_error", "data", b"data", "id", b"id", "metadata", b"metadata", "position", b"position", "revision", b"revision", "stream", b"stream", "tags", b"tags", "time_ms", b"time_ms", "type", b"type"]) -> None: ...
 
 global___Event = Event
 
