@@ -12,3 +12,5 @@ def test_the_examples_of_the_manual_run(cluster, capsys):
     printed = capsys.readouterr().out
     for expected in ("b'alice'", "resize photo 7", "RecordPosition", "send reminder", "total 50"):
         assert expected in printed
+    for expected in ('"/total"', '"currency":"EUR"', "parcels available", "ProcessingInfo(sent=1"):
+        assert expected in printed

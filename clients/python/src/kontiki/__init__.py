@@ -4,6 +4,7 @@ from kontiki.admin import PartitionInfo, QueueInfo, TopicInfo
 from kontiki.client import Client
 from kontiki.conditions import Conflict, Count, Expected, Revision, StreamInfo, TagCondition, Tagged
 from kontiki.consumer import Consumer
+from kontiki.conversion import Conversion
 from kontiki.errors import (
     AppendConflictError,
     ClosedError,
@@ -11,8 +12,10 @@ from kontiki.errors import (
     DeniedError,
     ExistsError,
     FencedError,
+    IncompatibleSchemaError,
     InternalError,
     InvalidError,
+    InvalidSchemaError,
     KontikiError,
     LeaseEndedError,
     NotFoundError,
@@ -20,6 +23,7 @@ from kontiki.errors import (
     OffsetOutOfRangeError,
     ProjectorBehindError,
     RequestFailedError,
+    SchemaViolationError,
     StreamTombstonedError,
     ThrottledError,
     UnauthenticatedError,
@@ -32,7 +36,26 @@ from kontiki.feeds import FeedInfo, FeedPartition
 from kontiki.lookups import After, Lookups
 from kontiki.messages import Message, OutgoingMessage, Record, RecordPosition, Reply
 from kontiki.producer import Producer
+from kontiki.schemas import (
+    Converter,
+    RegisteredSchema,
+    Schema,
+    SchemaConfig,
+    SchemaInfo,
+    SchemaReference,
+    SchemaRegistry,
+    SchemaVersion,
+    SubjectInfo,
+)
 from kontiki.security import Security
+from kontiki.tracking import (
+    MessageStep,
+    ProcessingInfo,
+    RecordReader,
+    TrackedMessage,
+    TrackedRecord,
+    TrackingReport,
+)
 from kontiki.transactions import KeyInfo, TransactionInfo
 from kontiki.unit import Outcome, Prepared, Unit
 from kontiki.worker import Reject, Retry, Worker
@@ -46,6 +69,8 @@ __all__ = [
     "Conflict",
     "ConflictError",
     "Consumer",
+    "Conversion",
+    "Converter",
     "Count",
     "DeniedError",
     "Event",
@@ -59,13 +84,16 @@ __all__ = [
     "FeedInfo",
     "FeedPartition",
     "FencedError",
+    "IncompatibleSchemaError",
     "InternalError",
     "InvalidError",
+    "InvalidSchemaError",
     "KeyInfo",
     "KontikiError",
     "LeaseEndedError",
     "Lookups",
     "Message",
+    "MessageStep",
     "NewEvent",
     "NotFoundError",
     "OffsetChangedError",
@@ -74,23 +102,37 @@ __all__ = [
     "OutgoingMessage",
     "PartitionInfo",
     "Prepared",
+    "ProcessingInfo",
     "Producer",
     "ProjectorBehindError",
     "QueueInfo",
     "Record",
     "RecordPosition",
+    "RecordReader",
+    "RegisteredSchema",
     "Reject",
     "Reply",
     "RequestFailedError",
     "Retry",
     "Revision",
+    "Schema",
+    "SchemaConfig",
+    "SchemaInfo",
+    "SchemaReference",
+    "SchemaRegistry",
+    "SchemaVersion",
+    "SchemaViolationError",
     "Security",
     "StreamInfo",
     "StreamTombstonedError",
+    "SubjectInfo",
     "TagCondition",
     "Tagged",
     "ThrottledError",
     "TopicInfo",
+    "TrackedMessage",
+    "TrackedRecord",
+    "TrackingReport",
     "TransactionInfo",
     "UnauthenticatedError",
     "UnavailableError",

@@ -14,6 +14,7 @@ import grpc
 from google.protobuf.message import Message
 
 from kontiki._status import from_status
+from kontiki.conversion import Metadata
 from kontiki.errors import (
     ClosedError,
     InvalidError,
@@ -109,6 +110,7 @@ class Connection:
         timeout: float | None = None,
         wait: float = 0.0,
         check: Callable[[R], object] | None = None,
+        metadata: Metadata = (),
     ) -> R:
         """Calls a method such as "Log/Produce", and retries it on other nodes.
 
@@ -117,6 +119,7 @@ class Connection:
             timeout: Total time for retries. Default: the client's timeout.
             wait: Time for which the node may hold the request, in addition to the timeouts.
             check: Raises the errors inside a response, so that they are retried like a status.
+            metadata: Further headers of the call, such as `Conversion.metadata`.
         """
         timeout = self.timeout if timeout is None else timeout
         deadline = time.monotonic() + timeout
@@ -126,7 +129,7 @@ class Connection:
             remaining = max(deadline - time.monotonic(), min(timeout, 1.0))
             limit = min(remaining, self.attempt_timeout) + wait
             try:
-                response = self.attempt(method, request, response_type, limit)
+                response = self.attempt(method, request, response_type, limit, metadata)
                 try:
                     if check is not None:
                         check(response)
@@ -143,7 +146,14 @@ class Connection:
             failures += 1
             self.closed.wait(delay)
 
-    def attempt(self, method: str, request: Message, response_type: type[R], timeout: float) -> R:
+    def attempt(
+        self,
+        method: str,
+        request: Message,
+        response_type: type[R],
+        timeout: float,
+        metadata: Metadata = (),
+    ) -> R:
         """Makes one attempt of a call, on the current node."""
         data = request.SerializeToString()
         if len(data) > _REQUEST_BYTES_MAX:
@@ -153,7 +163,8 @@ class Connection:
             )
         node = self.node()
         try:
-            return response_type.FromString(self._send(node, f"kontiki.v1.{method}", data, timeout))
+            response = self._send(node, f"kontiki.v1.{method}", data, timeout, metadata)
+            return response_type.FromString(response)
         except grpc.RpcError as status:
             raise self.failed(node, from_status(status, node.address)) from None
 
@@ -195,7 +206,7 @@ class Connection:
         if node is not None:
             self.failed(node, error)
 
-    def metadata(self) -> tuple[tuple[str, str], ...]:
+    def metadata(self) -> Metadata:
         """Returns the headers of a call."""
         return (*self._login.metadata(), ("kontiki-isolation", "read_committed"))
 
@@ -237,12 +248,14 @@ class Connection:
             return grpc.insecure_channel(target, self._options)
         return grpc.secure_channel(target, self._credentials, self._options)
 
-    def _send(self, node: Node, method: str, data: bytes, timeout: float) -> bytes:
+    def _send(
+        self, node: Node, method: str, data: bytes, timeout: float, metadata: Metadata = ()
+    ) -> bytes:
         try:
             call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = node.channel.unary_unary(
                 f"/{method}"
             )
-            return call(data, timeout=timeout, metadata=self.metadata())
+            return call(data, timeout=timeout, metadata=self.metadata() + metadata)
         except ValueError:
             if self.closed.is_set():
                 raise ClosedError("the client is closed") from None

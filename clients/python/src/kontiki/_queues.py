@@ -7,6 +7,7 @@ from google.protobuf.message import Message as Request
 
 from kontiki import messages
 from kontiki._connection import Connection
+from kontiki.conversion import Conversion, metadata_of
 from kontiki.errors import InvalidError, RequestFailedError, from_proto
 from kontiki.messages import Action, Data, Headers, Message, OutgoingMessage, Reply, to_ms
 from kontiki.v1 import queue_pb2 as pb
@@ -43,12 +44,14 @@ class QueueCalls:
         wait: float = 0,
         lease: float = 0,
         consumer: str = "",
+        convert: Conversion | None = None,
     ) -> list[Message]:
         """Leases messages, waiting up to `wait` seconds (at most 60) for the first one.
 
         Args:
             lease: Seconds until an unsettled message is redelivered; 0 means the queue's setting.
             consumer: Consumer id. Required by exclusive and single-active-consumer queues.
+            convert: The version or format in which to return the bodies.
         """
         receive = pb.ReceiveRequest(
             queue=queue,
@@ -59,7 +62,12 @@ class QueueCalls:
         )
         request = pb.ReceiveAttemptRequest(receive=receive, attempt_id=uuid.uuid4().hex)
         response = self._connection.call(
-            "Queue/ReceiveAttempt", request, pb.ReceiveResponse, idempotent=True, wait=wait
+            "Queue/ReceiveAttempt",
+            request,
+            pb.ReceiveResponse,
+            idempotent=True,
+            wait=wait,
+            metadata=metadata_of(convert),
         )
         return [messages.decode_message(queue, message) for message in response.messages]
 

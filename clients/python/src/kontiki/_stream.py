@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 
 from kontiki._connection import Connection, R, backoff
 from kontiki._status import from_status
+from kontiki.conversion import Metadata
 from kontiki.errors import ClosedError, KontikiError, UnavailableError
 
 # A call that stayed open for this long was working, even if it had nothing to deliver.
@@ -35,12 +36,14 @@ class Stream(Generic[R]):
         response_type: type[R],
         *,
         bidirectional: bool = False,
+        metadata: Metadata = (),
     ) -> None:
         self._connection = connection
         self._method = f"/kontiki.v1.{method}"
         self._first = first
         self._response_type = response_type
         self._bidirectional = bidirectional
+        self._metadata = metadata
         self._requests: SimpleQueue[bytes | None] | None = None
         self._cancel: Callable[[], object] = lambda: None
         self._closed = threading.Event()
@@ -89,7 +92,8 @@ class Stream(Generic[R]):
             try:
                 method: grpc.StreamStreamMultiCallable[bytes, bytes]
                 method = node.channel.stream_stream(self._method)
-                call = method(itertools.chain([first], rest), metadata=self._connection.metadata())
+                metadata = self._connection.metadata() + self._metadata
+                call = method(itertools.chain([first], rest), metadata=metadata)
             except ValueError:
                 raise ClosedError("the client is closed") from None
             self._cancel = call.cancel

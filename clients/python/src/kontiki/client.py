@@ -8,18 +8,21 @@ from kontiki._connection import Connection
 from kontiki._queues import QueueCalls
 from kontiki.admin import AdminCalls
 from kontiki.consumer import Consumer, Start
+from kontiki.conversion import Conversion
 from kontiki.errors import InvalidError
 from kontiki.event_store import EventStore
 from kontiki.feeds import FeedCalls
 from kontiki.lookups import Lookups
 from kontiki.messages import Data, Message, Reply
 from kontiki.producer import Compression, Producer
+from kontiki.schemas import SchemaRegistry
 from kontiki.security import Security
+from kontiki.tracking import TrackingCalls
 from kontiki.transactions import TransactionCalls
 from kontiki.worker import Worker, responder
 
 
-class Client(AdminCalls, FeedCalls, QueueCalls, TransactionCalls):
+class Client(AdminCalls, FeedCalls, QueueCalls, TrackingCalls, TransactionCalls):
     """A connection to a cluster. Thread-safe; create one for each process, after any `fork`.
 
     Args:
@@ -90,6 +93,7 @@ class Client(AdminCalls, FeedCalls, QueueCalls, TransactionCalls):
         auto_commit: bool = True,
         session_timeout: float = 45.0,
         rebalance_timeout: float = 300.0,
+        convert: Conversion | None = None,
     ) -> Consumer:
         """Joins a consumer group.
 
@@ -99,10 +103,18 @@ class Client(AdminCalls, FeedCalls, QueueCalls, TransactionCalls):
             auto_commit: Commit processed records every second, before a rebalance and on close.
             session_timeout: Seconds without contact after which the member loses its partitions.
             rebalance_timeout: Seconds that a rebalance waits for the application to poll again.
+            convert: The version or format in which to return the values.
         """
         names = [topics] if isinstance(topics, str) else list(topics)
         return Consumer(
-            self._connection, group, names, start, auto_commit, session_timeout, rebalance_timeout
+            self._connection,
+            group,
+            names,
+            start,
+            auto_commit,
+            session_timeout,
+            rebalance_timeout,
+            convert,
         )
 
     def worker(
@@ -112,6 +124,7 @@ class Client(AdminCalls, FeedCalls, QueueCalls, TransactionCalls):
         *,
         concurrency: int = 1,
         lease: float = 0,
+        convert: Conversion | None = None,
     ) -> Worker:
         """Returns a worker that calls `handler` for each message. Call `run`, or use `with`.
 
@@ -119,8 +132,10 @@ class Client(AdminCalls, FeedCalls, QueueCalls, TransactionCalls):
             concurrency: Number of messages that are processed at once, each in its own thread.
             lease: Seconds until the messages of a crashed worker are redelivered; 0 means the
                 queue's setting.
+            convert: The version or format of the bodies. The handler also gets the messages that
+                have a `convert_error`.
         """
-        return Worker(self._connection, queue, handler, concurrency, lease)
+        return Worker(self._connection, queue, handler, concurrency, lease, convert)
 
     def serve(
         self,
@@ -129,20 +144,26 @@ class Client(AdminCalls, FeedCalls, QueueCalls, TransactionCalls):
         *,
         concurrency: int = 1,
         lease: float = 0,
+        convert: Conversion | None = None,
     ) -> Worker:
         """Returns a worker that replies to each request with the result of `handler`.
 
         The text of an exception is sent to the caller as an error reply, except for `Retry`.
         """
-        return self.worker(queue, responder(self, handler), concurrency=concurrency, lease=lease)
+        respond = responder(self, handler)
+        return self.worker(queue, respond, concurrency=concurrency, lease=lease, convert=convert)
 
     def events(self, store: str = "") -> EventStore:
         """Returns the event store with this name; by default `_events`."""
         return EventStore(self._connection, store)
 
-    def lookups(self, topic: str) -> Lookups:
+    def lookups(self, topic: str, *, convert: Conversion | None = None) -> Lookups:
         """Returns a reader of the keys of a compacted topic that has the setting `lookups=true`."""
-        return Lookups(self._connection, topic)
+        return Lookups(self._connection, topic, convert)
+
+    def schemas(self) -> SchemaRegistry:
+        """Returns the schema registry."""
+        return SchemaRegistry(self._connection)
 
     def close(self) -> None:
         """Cancels all open calls. Close producers, consumers and workers first."""

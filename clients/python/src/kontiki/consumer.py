@@ -9,6 +9,7 @@ from typing import Literal
 
 from kontiki._connection import Connection, logger
 from kontiki._membership import Membership, Partition
+from kontiki.conversion import Conversion, metadata_of
 from kontiki.errors import (
     ClosedError,
     DeniedError,
@@ -45,6 +46,7 @@ class Consumer:
         auto_commit: bool,
         session_timeout: float,
         rebalance_timeout: float,
+        convert: Conversion | None = None,
     ) -> None:
         if start not in ("earliest", "latest"):
             raise InvalidError(f'start is {start!r}, expected "earliest" or "latest"')
@@ -54,6 +56,7 @@ class Consumer:
             connection.partition_count(topic)  # A misspelled topic would just stay silent.
         self._connection = connection
         self._start = start
+        self._metadata = metadata_of(convert)
         self._auto_commit = auto_commit
         self._lock = threading.RLock()
         self._stopped = threading.Event()
@@ -193,7 +196,13 @@ class Consumer:
                         raise error
 
         response = self._connection.call(
-            "Log/Fetch", request, pb.FetchResponse, idempotent=True, wait=wait, check=check
+            "Log/Fetch",
+            request,
+            pb.FetchResponse,
+            idempotent=True,
+            wait=wait,
+            check=check,
+            metadata=self._metadata,
         )
         for part in response.partitions:
             self._accept(part)

@@ -33,6 +33,14 @@ class InvalidError(KontikiError, ValueError):
     """The request violates a rule or limit."""
 
 
+class InvalidSchemaError(InvalidError):
+    """A schema or converter cannot be parsed, or exceeds a limit."""
+
+
+class SchemaViolationError(InvalidError):
+    """A value does not match the schema that its destination requires. The text names the field."""
+
+
 class NotFoundError(KontikiError):
     """The topic, queue or other resource does not exist."""
 
@@ -94,6 +102,10 @@ class StreamTombstonedError(ConflictError):
     """The stream is deleted permanently."""
 
 
+class IncompatibleSchemaError(ConflictError):
+    """A schema violates its subject's compatibility level. The text names the fields."""
+
+
 class ThrottledError(KontikiError):
     """A limit is temporarily exceeded. The request had no effect."""
 
@@ -152,6 +164,9 @@ _BY_CODE: dict[int, type[KontikiError]] = {
     1130: AppendConflictError,
     1131: ProjectorBehindError,
     1132: StreamTombstonedError,
+    1143: InvalidSchemaError,
+    1144: IncompatibleSchemaError,
+    1151: SchemaViolationError,
 }
 
 

@@ -9,6 +9,7 @@ from kontiki import events as codec
 from kontiki._connection import Connection
 from kontiki._stream import Stream
 from kontiki.conditions import Conflict, Expected, StreamInfo, TagCondition, TagQuery
+from kontiki.conversion import Conversion, metadata_of
 from kontiki.errors import AppendConflictError, InvalidError, UnavailableError, from_proto
 from kontiki.events import Appended, Event, EventFilter, NewEvent
 from kontiki.messages import to_ms
@@ -40,10 +41,17 @@ class EventReader:
         first: The first page.
     """
 
-    def __init__(self, connection: Connection, request: pb.ReadEventsRequest, limit: int) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        request: pb.ReadEventsRequest,
+        limit: int,
+        convert: Conversion | None = None,
+    ) -> None:
         self._connection = connection
         self._request = request
         self._limit = limit
+        self._metadata = metadata_of(convert)
         self.first = self._fetch(None, limit)
 
     def __iter__(self) -> Iterator[Event]:
@@ -68,7 +76,9 @@ class EventReader:
         request = pb.ReadEventsRequest()
         request.CopyFrom(self._request)
         request.MergeFrom(pb.ReadEventsRequest(start=start, limit=min(limit, _PAGE_EVENTS)))
-        page = self._connection.call("Events/Read", request, pb.ReadEventsResponse, idempotent=True)
+        page = self._connection.call(
+            "Events/Read", request, pb.ReadEventsResponse, idempotent=True, metadata=self._metadata
+        )
         return EventPage(
             tuple(map(codec.decode_event, page.events)),
             page.next if page.HasField("next") else None,
@@ -89,12 +99,20 @@ class EventSubscription:
     """
 
     def __init__(
-        self, connection: Connection, selection: pb.EventSelection, start: int | None
+        self,
+        connection: Connection,
+        selection: pb.EventSelection,
+        start: int | None,
+        convert: Conversion | None = None,
     ) -> None:
         self._by_revision = selection.HasField("stream")
         self._request = pb.SubscribeEventsRequest(selection=selection, start=start)
         self._stream = Stream(
-            connection, "Events/Subscribe", lambda: self._request, pb.SubscribeEventsResponse
+            connection,
+            "Events/Subscribe",
+            lambda: self._request,
+            pb.SubscribeEventsResponse,
+            metadata=metadata_of(convert),
         )
         self._responses = iter(self._stream)
         self._received: deque[Event] = deque()
@@ -218,6 +236,7 @@ class EventStore:
         since: datetime | None = None,
         as_of: datetime | None = None,
         limit: int | None = None,
+        convert: Conversion | None = None,
     ) -> EventReader:
         """Reads a stream, the events with some tags, or else the whole store.
 
@@ -228,6 +247,7 @@ class EventStore:
             end: The last cursor to read.
             since: Omit the events appended before this time.
             as_of: Omit the events appended after this time.
+            convert: The version or format in which to return the data.
         """
         if limit is not None and limit < 1:
             raise InvalidError(f"limit is {limit}, expected 1 or more, or None")
@@ -240,7 +260,7 @@ class EventStore:
             since_ms=None if since is None else codec.to_epoch_ms(since + round_up),
             as_of_ms=None if as_of is None else codec.to_epoch_ms(as_of),
         )
-        return EventReader(self._connection, request, limit or 2**64)
+        return EventReader(self._connection, request, limit or 2**64, convert)
 
     def subscribe(
         self,
@@ -249,9 +269,11 @@ class EventStore:
         tags: TagQuery | None = None,
         filter: EventFilter | None = None,
         start: int | None = 0,
+        convert: Conversion | None = None,
     ) -> EventSubscription:
         """Subscribes to the events from the cursor `start` on; with None, only to new ones."""
-        return EventSubscription(self._connection, self._selection(stream, tags, filter), start)
+        selection = self._selection(stream, tags, filter)
+        return EventSubscription(self._connection, selection, start, convert)
 
     def head(self) -> int:
         """Returns the position of the last event, or 0."""

@@ -51,6 +51,7 @@ class Event:
         revision: Its number in the stream, from 0.
         position: Its number in the store, from 1.
         time: The time of the append, in UTC. It never decreases with the position.
+        convert_error: The reason why `data` is unchanged, if the reader's `Conversion` failed.
     """
 
     stream: str
@@ -63,6 +64,7 @@ class Event:
     revision: int
     position: int
     time: datetime
+    convert_error: str | None = None
 
 
 @dataclass(frozen=True)
@@ -102,6 +104,10 @@ def to_epoch_ms(time: datetime) -> int:
     if time.utcoffset() is None:
         raise InvalidError(f"time {time} has no time zone: set one, such as timezone.utc")
     return (time - _EPOCH) // timedelta(milliseconds=1)
+
+
+def from_epoch_ms(time_ms: int) -> datetime:
+    return _EPOCH + timedelta(milliseconds=time_ms)
 
 
 def encode_append(
@@ -175,7 +181,8 @@ def decode_event(event: pb.Event) -> Event:
         tags=tuple(event.tags),
         revision=event.revision,
         position=event.position,
-        time=_EPOCH + timedelta(milliseconds=event.time_ms),
+        time=from_epoch_ms(event.time_ms),
+        convert_error=event.convert_error or None,
     )
 
 

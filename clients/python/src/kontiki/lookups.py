@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from kontiki._connection import Connection
+from kontiki.conversion import Conversion, metadata_of
 from kontiki.errors import InvalidError
 from kontiki.messages import Data, Record, decode_record, to_bytes, to_ms
 from kontiki.v1 import lookups_pb2 as pb
@@ -27,8 +28,11 @@ class After:
 class Lookups:
     """The newest record of each key in a topic with `lookups=true`, from `Client.lookups`."""
 
-    def __init__(self, connection: Connection, topic: str) -> None:
+    def __init__(
+        self, connection: Connection, topic: str, convert: Conversion | None = None
+    ) -> None:
         self._connection = connection
+        self._metadata = metadata_of(convert)
         self.topic = topic
 
     def get(
@@ -51,7 +55,12 @@ class Lookups:
                 topic=self.topic, keys=page, partition=partition, after=_encode(after)
             )
             response = self._connection.call(
-                "Lookups/Get", request, pb.GetRecordsResponse, idempotent=True, wait=_wait(after)
+                "Lookups/Get",
+                request,
+                pb.GetRecordsResponse,
+                idempotent=True,
+                wait=_wait(after),
+                metadata=self._metadata,
             )
             found += (self._decode(r) if r.HasField("record") else None for r in response.records)
         return found
@@ -82,7 +91,12 @@ class Lookups:
         while remaining > 0:
             request.limit = min(remaining, _RECORDS_PER_CALL)
             page = self._connection.call(
-                "Lookups/List", request, pb.ListRecordsResponse, idempotent=True, wait=_wait(after)
+                "Lookups/List",
+                request,
+                pb.ListRecordsResponse,
+                idempotent=True,
+                wait=_wait(after),
+                metadata=self._metadata,
             )
             yield from map(self._decode, page.records)
             if not page.next_page_token:

@@ -23,6 +23,12 @@ class _HasHeaders:
         """Returns the value of the last header with this name, or None."""
         return next((value for key, value in reversed(self.headers) if key == name), None)
 
+    @property
+    def convert_error(self) -> str | None:
+        """The reason why the value is unchanged, if the reader's `Conversion` failed for it."""
+        reason = self.header("kontiki.convert.error")
+        return None if reason is None else reason.decode(errors="replace")
+
 
 @dataclass(frozen=True, slots=True)
 class Record(_HasHeaders):

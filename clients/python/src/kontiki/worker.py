@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from kontiki._connection import Connection, logger
 from kontiki._queues import QueueCalls
 from kontiki.admin import AdminCalls
+from kontiki.conversion import Conversion
 from kontiki.errors import InvalidError, KontikiError, NotFoundError, from_proto
 from kontiki.messages import Data, Message, Reply, to_bytes, to_ms
 from kontiki.v1 import queue_pb2 as pb
@@ -50,6 +51,7 @@ class Worker:
         handler: Callable[[Message], object],
         concurrency: int,
         lease: float,
+        convert: Conversion | None = None,
     ) -> None:
         if not 1 <= concurrency <= _MESSAGES_PER_CALL:
             raise InvalidError(f"concurrency is {concurrency}, expected 1 to {_MESSAGES_PER_CALL}")
@@ -59,6 +61,7 @@ class Worker:
         self._calls = QueueCalls(connection)
         self._queue = queue
         self._handler = handler
+        self._convert = convert
         self._concurrency = concurrency
         self._lease = (to_ms(lease) or int(settings["lease_ms"])) / 1000
         self._is_fifo = settings.get("fifo") == "true"
@@ -128,6 +131,7 @@ class Worker:
                     wait=_RECEIVE_SECONDS,
                     lease=self._lease,
                     consumer=consumer,
+                    convert=self._convert,
                 )
             except KontikiError as error:
                 if not error.is_retryable:

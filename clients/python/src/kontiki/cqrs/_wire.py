@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from kontiki.cqrs import _json
 from kontiki.errors import InvalidError
+from kontiki.events import Event
 from kontiki.messages import Message, error_text
 
 TYPE = "type"
@@ -22,10 +23,19 @@ def text(message: Message, header: str) -> str | None:
 
 def decode(message: Message, kinds: Iterable[type]) -> object:
     """Decodes a command, a query, or an event that a feed has copied."""
+    if message.convert_error is not None:
+        raise InvalidError(message.convert_error)
     name = text(message, TYPE) or text(message, "kontiki.event.type")
     if name is None:
         raise InvalidError(f"the message has no header {TYPE!r}")
     return _json.decode_named(name, message.body, kinds)
+
+
+def decode_event(event: Event, kinds: Iterable[type]) -> object:
+    """Decodes a stored event. One of another version could decode too, with another meaning."""
+    if event.convert_error is not None:
+        raise InvalidError(event.convert_error)
+    return _json.decode_named(event.type, event.data, kinds)
 
 
 def first_field(value: object) -> str:

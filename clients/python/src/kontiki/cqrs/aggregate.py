@@ -12,7 +12,8 @@ from typing import Any, ClassVar, Generic, TypeVar
 from kontiki._connection import logger
 from kontiki.client import Client
 from kontiki.conditions import Count, StreamInfo
-from kontiki.cqrs import _json
+from kontiki.conversion import Conversion
+from kontiki.cqrs import _json, _wire
 from kontiki.cqrs.errors import UndecodableEventError
 from kontiki.errors import AppendConflictError, InvalidError, KontikiError
 from kontiki.events import EventFilter, NewEvent
@@ -80,15 +81,24 @@ class Repository(Generic[A]):
         snapshot_every: Store the state after this many events, in the stream `snapshot-<stream>`,
             and load from there. The state must be in the fields of a dataclass. A snapshot with
             other fields is ignored. Delete that stream together with the aggregate's.
+        convert: The version in which to load events. Events of that version need a field
+            `version`, or they would be converted too.
     """
 
     def __init__(
-        self, client: Client, kind: type[A], *, store: str = "", snapshot_every: int = 0
+        self,
+        client: Client,
+        kind: type[A],
+        *,
+        store: str = "",
+        snapshot_every: int = 0,
+        convert: Conversion | None = None,
     ) -> None:
         self.client = client
         self.kind = kind
         self.store = client.events(store)
         self._snapshot_every = snapshot_every
+        self._convert = convert
         self._state = [f.name for f in dataclasses.fields(kind) if not _is_internal(f)]
         if snapshot_every < 0:
             raise InvalidError(f"snapshot_every is {snapshot_every}, expected 0 or more")
@@ -144,10 +154,11 @@ class Repository(Generic[A]):
     def _replay(self, aggregate: A, as_of: datetime | None) -> StreamInfo:
         """Applies the events after the aggregate's version, and returns the stream's state."""
         start = aggregate.version
-        for page in self.store.read(aggregate.stream, start=start, as_of=as_of).pages():
+        reader = self.store.read(aggregate.stream, start=start, as_of=as_of, convert=self._convert)
+        for page in reader.pages():
             for event in page.events:
                 try:
-                    decoded = _json.decode_named(event.type, event.data, aggregate.events)
+                    decoded = _wire.decode_event(event, aggregate.events)
                 except InvalidError as error:
                     where = f"event {event.revision} of stream {event.stream!r}"
                     raise UndecodableEventError(f"{where}: {error}") from None

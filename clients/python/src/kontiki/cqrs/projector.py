@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from kontiki._connection import logger
-from kontiki.cqrs import _callbacks, _json, _wire
+from kontiki.conversion import Conversion
+from kontiki.cqrs import _callbacks, _wire
 from kontiki.cqrs._service import Service
 from kontiki.cqrs.errors import EventFailedError, InconsistentModelError
 from kontiki.cqrs.read_model import ReadModel
@@ -55,13 +56,19 @@ class Projector(Service):
         dead_letter_queue: Send failing events here and continue. A message has the stream as its
             key, the data as its body, and the headers `type`, `position` and `error`.
         cache_bytes: Approximate size limit of the cache of values.
+        convert: The version in which to read events. One that cannot be converted fails.
     """
 
     events: ClassVar[Sequence[type]]
     stream_prefix: ClassVar[str] = ""
 
     def __init__(
-        self, model: ReadModel, *, dead_letter_queue: str | None = None, cache_bytes: int = 64 << 20
+        self,
+        model: ReadModel,
+        *,
+        dead_letter_queue: str | None = None,
+        cache_bytes: int = 64 << 20,
+        convert: Conversion | None = None,
     ) -> None:
         if cache_bytes < 0:
             raise InvalidError(f"cache_bytes is {cache_bytes}, expected 0 or more")
@@ -69,6 +76,7 @@ class Projector(Service):
         self.model = model
         self._dead_letter_queue = dead_letter_queue
         self._cache_bytes = cache_bytes
+        self._convert = convert
         self._filter = EventFilter(
             types=[kind.__name__ for kind in self.events], stream_prefixes=self.stream_prefix or ()
         )
@@ -163,12 +171,14 @@ class Projector(Service):
         """Returns the next events, and the position up to which the store was examined."""
         # A read returns all that was appended during the last commit; a subscription that stayed
         # open would return it in many small responses.
-        store, start = self.model.store, checkpoint + 1
-        page = store.read(filter=self._filter, start=start, limit=limit).first
+        store, start, convert = self.model.store, checkpoint + 1, self._convert
+        page = store.read(filter=self._filter, start=start, limit=limit, convert=convert).first
         position = page.head if page.next is None else page.next - 1
         if position > checkpoint:
             return page.events, position
-        with store.subscribe(filter=self._filter, start=start) as self._subscription:
+        with store.subscribe(
+            filter=self._filter, start=start, convert=convert
+        ) as self._subscription:
             while self._subscription.next <= start and not self._stopped.is_set():
                 if events := self._subscription.poll(limit):
                     return events, self._subscription.next - 1
@@ -185,7 +195,7 @@ class Projector(Service):
             view, cause = View(cache, batch.writes), None
             if (reason := refused.get(event.position)) is None:
                 try:
-                    decoded = _json.decode_named(event.type, event.data, self.events)
+                    decoded = _wire.decode_event(event, self.events)
                     _callbacks.call(self.project, "project", decoded, event, view)
                 except Exception as error:
                     reason, cause = f"{type(error).__name__}: {error}", error
