@@ -88,6 +88,12 @@ pub enum Mutant {
     EventIdsIgnored,
     /// After returning events, a subscription to an event store skips the next cursor.
     EventSubscriptionSkips,
+    /// A registration is applied although its subject has changed since it was checked.
+    RegistrationUnconditional,
+    /// The id of a permanently deleted schema is assigned again.
+    SchemaIdsReused,
+    /// A failed delivery leaves no step in the message's history.
+    FailureUntracked,
 }
 
 /// Whether this deliberate bug is enabled in this process.
@@ -103,7 +109,7 @@ pub use self::armed::{arm, is};
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 43] = [
         Self::DeliverEarly,
         Self::AcknowledgedComesBack,
         Self::LeaseEndsEarly,
@@ -144,6 +150,9 @@ impl Mutant {
         Self::PendingTagsIgnored,
         Self::EventIdsIgnored,
         Self::EventSubscriptionSkips,
+        Self::RegistrationUnconditional,
+        Self::SchemaIdsReused,
+        Self::FailureUntracked,
     ];
 
     /// Returns the mutant's command-line name.
@@ -190,6 +199,9 @@ impl Mutant {
             Self::PendingTagsIgnored => "events-pending-tags-ignored",
             Self::EventIdsIgnored => "events-ids-ignored",
             Self::EventSubscriptionSkips => "events-subscription-skips",
+            Self::RegistrationUnconditional => "schemas-registration-unconditional",
+            Self::SchemaIdsReused => "schemas-ids-reused",
+            Self::FailureUntracked => "schemas-failure-untracked",
         }
     }
 }

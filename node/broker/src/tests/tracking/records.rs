@@ -4,7 +4,7 @@ use kontiki_state::settings::Overrides;
 
 use super::{TRACKED, assert_warning, find, id_header, query, queues};
 use crate::feeds::NewFeed;
-use crate::groups::Offset;
+use kontiki_storage::id::Offset;
 use crate::groups::coordinator::Committer;
 use crate::produce::Record;
 use crate::records::DeleteTarget;

@@ -1,5 +1,6 @@
 //! Applies changes of the schema registry.
 
+use kontiki_state_core::mutant::{self, Mutant};
 use kontiki_storage::batch::WriteBatch;
 
 use crate::era::Era;
@@ -45,6 +46,9 @@ fn check(catalog: &Catalog, command: &SchemaCommand) -> Result<(), Rejection> {
     }
     let mut basis = vec![name, ""];
     if let Change::Register(new) = &command.change {
+        if mutant::is(Mutant::RegistrationUnconditional) {
+            return Ok(());
+        }
         basis.extend(new.definition.references.iter().map(|reference| reference.subject.as_str()));
     }
     if basis.into_iter().any(|subject| catalog.schemas.revision(subject) > command.seen) {

@@ -5,6 +5,8 @@
 //! bits until 2088. That skips the ids that the backup lacks, unless on average more than one was
 //! assigned per second.
 
+use kontiki_state_core::mutant::{self, Mutant};
+
 use super::limits::ID_MAX;
 use super::registry::Registry;
 use super::rows::{Guid, Ids};
@@ -44,6 +46,11 @@ impl Registry {
     /// Returns the next id that no schema has had. `era` matters if the restored backup had no
     /// counters.
     pub(crate) fn next_id(&self, era: Era) -> Result<u32, Rejection> {
+        if mutant::is(Mutant::SchemaIdsReused)
+            && let Some(id) = self.retired.keys().next()
+        {
+            return Ok(*id);
+        }
         let last = self.ids.last.max(self.ids.forgotten).max(start_of(era)).min(ID_MAX);
         let is_free = |id: &u32| self.schema(*id).is_none() && !self.retired.contains_key(id);
         let next = (last + 1..=ID_MAX).find(is_free);

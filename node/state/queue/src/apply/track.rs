@@ -10,6 +10,7 @@ use kontiki_storage::{Error, Family};
 
 use super::QueueUpdate;
 use super::settle::{DeliveryEnd, Failure};
+use crate::mutant::{self, Mutant};
 use crate::search::Detached;
 use crate::state::TrackingState;
 use crate::tracking::page::{self, NewStep, PAGES_MAX, Page};
@@ -94,6 +95,7 @@ impl QueueUpdate<'_> {
             DeliveryEnd::Undelivered => NewStep { reason: "undelivered", ..released },
             DeliveryEnd::Failed(Failure { kind, reason: report }) => {
                 let kind = match kind {
+                    FailureKind::Released if mutant::is(Mutant::FailureUntracked) => return,
                     FailureKind::Released => StepKind::Failed,
                     FailureKind::LeaseExpired => StepKind::LeaseExpired,
                     FailureKind::Rejected => StepKind::Rejected,
