@@ -172,6 +172,9 @@ class CreateQueueRequest(google.protobuf.message.Message):
       deduplication_window_ms
                           Time for which deduplication ids are retained, 1 ms to 1 day. Default
                           300,000.
+      schema_subject      Subject of the schema registry that bodies must match; other messages fail
+                          with INVALID_ARGUMENT, stop a redrive, or pause a feed. Dead letters are
+                          exempt. Requires the right to read the subject. Default: none.
       attempts_max        Maximum number of attempts. When the last one ends without an
                           acknowledgement, the message moves to the dead-letter queue, or is dropped
                           if there is none. 0: unlimited (the default).
@@ -218,6 +221,10 @@ class CreateQueueRequest(google.protobuf.message.Message):
                           deduplication ids.
       label.KEY           Free-form text stored with the queue; at most 256 labels and 64 KiB.
       in_flight_max       Maximum number of leased messages, 1 to 1,000,000. Default 100,000.
+      track_ms            Records each message's history for Tracking.FindMessage, and keeps it this
+                          long after the message has left the queue; 1 s to 30 days. A change also
+                          applies to existing history. 0: off (the default), which deletes all
+                          history. Needs feature level 8.
       consumer_timeout_ms A consumer without a stream or leased messages is removed after this long
                           without a request; 100 ms to 7 days. Default 30,000.
       single_active_consumer

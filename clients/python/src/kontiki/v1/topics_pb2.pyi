@@ -42,6 +42,9 @@ class CreateTopicRequest(google.protobuf.message.Message):
                           Requires a cleanup_policy with compact. Default false.
       event_store         true: the topic is a store of the `Events` service, with one partition and
                           unlimited retention. Can be set only at creation. Default false.
+      schema_subject      Subject of the schema registry that values must match; other writes fail
+                          with INVALID_ARGUMENT. Tombstones, dead letters and system events are
+                          exempt. Requires the right to read the subject. Default: empty (none).
       producer_expiry_ms  Expire an idempotent producer's state after this long without a write; at
                           least 60,000. Default 604,800,000.
       producers_max       Maximum number of idempotent producers tracked per partition, 1 to 50,000;

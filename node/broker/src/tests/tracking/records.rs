@@ -4,8 +4,8 @@ use kontiki_state::settings::Overrides;
 
 use super::{TRACKED, assert_warning, find, id_header, query, queues};
 use crate::feeds::NewFeed;
-use kontiki_storage::id::Offset;
 use crate::groups::coordinator::Committer;
+use crate::groups::offsets::Offset;
 use crate::produce::Record;
 use crate::records::DeleteTarget;
 use crate::tests::events_append::events;

@@ -1,6 +1,6 @@
 //! The property `message-id` finds a message in a tracked queue.
 
-use amq_protocol::protocol::{BasicProperties, basic};
+use amq_protocol::protocol::BasicProperties;
 use kontiki_broker::tracking::{MessageState, Query};
 
 use super::client::recv;
