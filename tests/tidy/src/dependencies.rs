@@ -45,6 +45,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-checks", &[]),
     ("kontiki-report", &["kontiki-checks"]),
     ("kontiki-filter", &[]),
+    ("kontiki-formats", &[]),
     ("kontiki-raft", &["kontiki-storage", "kontiki-proto"]),
     (
         "kontiki-shards",
@@ -78,10 +79,15 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "kontiki-messages",
+        &["kontiki-records", "kontiki-shards", "kontiki-state", "kontiki-storage"],
+    ),
+    (
         "kontiki-queues",
         &[
             "kontiki-state",
             "kontiki-filter",
+            "kontiki-messages",
             "kontiki-proto",
             "kontiki-raft",
             "kontiki-records",
@@ -155,6 +161,19 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-transactions",
         ],
     ),
+    ("kontiki-schemas", &["kontiki-formats", "kontiki-shards", "kontiki-state", "kontiki-storage"]),
+    (
+        "kontiki-tracking",
+        &[
+            "kontiki-events",
+            "kontiki-messages",
+            "kontiki-queues",
+            "kontiki-records",
+            "kontiki-shards",
+            "kontiki-state",
+            "kontiki-storage",
+        ],
+    ),
     ("kontiki-access", &["kontiki-state", "kontiki-shards", "kontiki-text"]),
     (
         "kontiki-backup",
@@ -175,10 +194,12 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-queues",
             "kontiki-raft",
             "kontiki-records",
+            "kontiki-schemas",
             "kontiki-shards",
             "kontiki-state",
             "kontiki-storage",
             "kontiki-topics",
+            "kontiki-tracking",
             "kontiki-transactions",
         ],
     ),
@@ -202,6 +223,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
         &["kontiki-amqp", "kontiki-broker", "kontiki-gateway", "kontiki-storage"],
     ),
     ("kontiki-kurrent", &["kontiki-broker", "kontiki-gateway", "kontiki-grpc", "kontiki-proto"]),
+    ("kontiki-registry", &["kontiki-broker", "kontiki-gateway", "kontiki-text"]),
     ("kontiki-console", &["kontiki-broker", "kontiki-gateway"]),
     ("kontiki-client", &["kontiki-proto", "kontiki-records"]),
     ("kontiki-cqrs", &["kontiki-client"]),
@@ -240,6 +262,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-kafka",
             "kontiki-management",
             "kontiki-raft",
+            "kontiki-registry",
             "kontiki-sqs",
             "kontiki-state",
             "kontiki-storage",
@@ -278,6 +301,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
         "kontiki-kafka-workload",
         &["kontiki-checks", "kontiki-client", "kontiki-records", "kontiki-report"],
     ),
+    ("kontiki-schemas-workload", &["kontiki-checks", "kontiki-client", "kontiki-report"]),
     // The simulation may use the node's crates, except the real server and RocksDB.
     (
         "kontiki-simulation",
@@ -295,6 +319,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-proto",
             "kontiki-raft",
             "kontiki-report",
+            "kontiki-schemas-workload",
             "kontiki-storage",
         ],
     ),
@@ -327,7 +352,8 @@ pub const EXCLUSIVE: &[(&str, &[&str])] = &[
     // The benchmarks and the simulation use it as a client.
     ("kafka-protocol", &["kontiki-kafka", "kontiki-bench", "kontiki-kafka-workload"]),
     ("object_store", &["kontiki-archive"]),
-    ("reqwest", &["kontiki-archive"]),
+    // The server exports traces with it.
+    ("reqwest", &["kontiki-archive", "kontiki-server"]),
     ("lapin", &["kontiki-bench"]),
     ("async-nats", &["kontiki-bench"]),
 ];
@@ -344,6 +370,7 @@ pub const BANNED: &[(&str, &[&str])] = &[
     ("kontiki-state", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
     ("kontiki-records", &["tokio", "rand", "tonic"]),
     ("kontiki-filter", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
+    ("kontiki-formats", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
     ("kontiki-routing", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
 ];
 
