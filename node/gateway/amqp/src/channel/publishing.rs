@@ -115,21 +115,33 @@ impl PublishPipeline {
         Ok(())
     }
 
+    /// Confirms the batch, and returns its first error that closes the channel. A failed message is
+    /// nacked only if a later one was stored, which the client would otherwise publish again.
     fn write_confirms(
         &mut self,
         entries: &[PendingPublish],
         frames: &mut Frames,
     ) -> Result<(), AmqpError> {
         let kind = |entry: &PendingPublish| std::mem::discriminant(&entry.outcome);
-        for run in entries.chunk_by(|one, next| kind(one) == kind(next)) {
+        let failure = entries.iter().enumerate().find_map(|(at, entry)| {
+            let PublishOutcome::Failed(error) = &entry.outcome else { return None };
+            Some((at, error))
+        });
+        let end = failure.map_or(entries.len(), |(at, _)| {
+            let stored =
+                entries.iter().rposition(|it| matches!(it.outcome, PublishOutcome::Stored));
+            stored.map_or(at, |last| at.max(last + 1))
+        });
+        for run in entries[..end].chunk_by(|one, next| kind(one) == kind(next)) {
             let is_accepted = match &run[0].outcome {
                 PublishOutcome::Stored => true,
                 PublishOutcome::Returned => {
                     run.iter().for_each(|entry| self.write_return(&entry.content, frames));
                     true
                 }
-                PublishOutcome::Rejected | PublishOutcome::Pending => false,
-                PublishOutcome::Failed(error) => return Err(error.clone()),
+                PublishOutcome::Rejected | PublishOutcome::Pending | PublishOutcome::Failed(_) => {
+                    false
+                }
             };
             self.has_failed |= !is_accepted;
             if let Some(confirmed) = &mut self.confirmed {
@@ -141,7 +153,7 @@ impl PublishPipeline {
                 });
             }
         }
-        Ok(())
+        failure.map_or(Ok(()), |(_, error)| Err(error.clone()))
     }
 
     fn write_return(&self, content: &Content, frames: &mut Frames) {

@@ -22,6 +22,17 @@ async fn earlier_publishes_are_confirmed_before_an_invalid_one_closes_the_channe
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_publish_that_is_stored_after_an_invalid_one_is_confirmed() {
+    let node = TestNode::start().await;
+    let mut client = connect_with_confirms(&node).await;
+    orders::require(&node.session(), "q").await;
+    client.publish("q", &[VALID, INVALID, VALID, INVALID]).await;
+    assert_eq!(confirms(&mut client, 3).await, "+-+");
+    client.expect_channel_close(406, REFUSAL).await;
+    assert_eq!(client.declare("q", &[]).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_field_is_named_without_confirms_and_in_a_transaction_despite_a_long_name() {
     let node = TestNode::start().await;
     let (mut client, queue) = (node.connect().await, "q".repeat(255));
