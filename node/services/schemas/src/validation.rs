@@ -5,7 +5,8 @@
 //! 1. The one that the header `__value_schema_id` or Confluent's frame names. The subject must have
 //!    it.
 //! 2. For a JSON subject with labels, the version whose label the value declares in its header
-//!    `version`, or else in its member `version`.
+//!    `version`, or else in its member `version`. A value without either is read as
+//!    [`DEFAULT_VERSION`], so the version with that label applies, if there is one.
 //! 3. The latest version.
 
 use std::borrow::Cow;
@@ -13,6 +14,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
+use kontiki_formats::convert::DEFAULT_VERSION;
 use kontiki_formats::frame::{self, HeaderId, VALUE_HEADER};
 use kontiki_formats::{Format, JsonValue, Schema, Violation};
 use kontiki_shards::validator::{BatchValidator, EXEMPT_HEADER, HeaderRef, Mismatch, Validator};
@@ -23,6 +25,7 @@ use crate::{Schemas, SubjectView, Version};
 const VERSION_HEADER: &str = "version";
 /// Maximum number of characters of a declared label that an error shows.
 const LABEL_CHARS_MAX: usize = 32;
+const UNDECLARED_HINT: &str = "; the message declares no version: set \"version\" to its label";
 
 impl Validator for Schemas {
     fn batch(self: Arc<Self>) -> Box<dyn BatchValidator> {
@@ -126,9 +129,10 @@ impl Subject {
         }
         let (latest, bytes) = (&self.view.versions[self.latest], value.bytes);
         let Some((id, payload)) = frame::split(bytes) else {
-            let is_labeled = self.has_labels && latest.definition.format == Format::Json;
-            let version = if is_labeled { self.declared(value)? } else { None };
-            return compiled.check_unframed(version.unwrap_or(latest), value, bytes);
+            if self.has_labels && latest.definition.format == Format::Json {
+                return self.check_labeled(compiled, value);
+            }
+            return compiled.check_unframed(latest, value, bytes);
         };
         match self.newest(|version| version.id == id) {
             Some(version) if version.definition.format == Format::Protobuf => {
@@ -171,6 +175,21 @@ impl Subject {
             return compiled.check_unframed(version, value, bytes);
         }
         compiled.of(version)?.validate(&[indexes, bytes].concat()).map_err(invalid(version))
+    }
+
+    /// Checks an unframed JSON value against a subject with labels.
+    fn check_labeled(&self, compiled: &mut Compiled, value: &mut Value<'_>) -> Result<(), Failure> {
+        let bytes = value.bytes;
+        if let Some(version) = self.declared(value)? {
+            return compiled.check_unframed(version, value, bytes);
+        }
+        let default = self.newest(|version| version.label == DEFAULT_VERSION);
+        let version = default.unwrap_or(&self.view.versions[self.latest]);
+        let mut checked = compiled.check_unframed(version, value, bytes);
+        if let Err(Failure::Invalid(_, violation)) = &mut checked {
+            violation.reason.push_str(UNDECLARED_HINT);
+        }
+        checked
     }
 
     /// Returns the version whose label an unframed JSON value declares, if it declares one.

@@ -38,18 +38,32 @@ async fn node_of(format: Format, schemas: &[(&str, &str)]) -> (TestNode, Vec<Ver
 }
 
 #[tokio::test(start_paused = true)]
-async fn json_is_checked_against_its_declared_label_or_else_the_latest_version() {
+async fn json_is_checked_against_its_declared_label() {
     let (node, _) = node_of(Format::Json, &[(SCHEMA, "1.0"), (NAMED, "2.0")]).await;
     let first = [Header::new("version", "1.0")];
     produce(&node, br#"{"version":"1.0","price":7}"#, &[]).await.unwrap();
     produce(&node, br#"{"version":"2.0","price":7}"#, &first).await.unwrap();
-    produce(&node, br#"{"name":"n"}"#, &[]).await.unwrap();
+    produce(&node, br#"{"version":"2.0","name":"n"}"#, &[]).await.unwrap();
     assert_refused(produce(&node, INVALID.as_bytes(), &first).await, 0, "version 1)");
-    assert_refused(produce(&node, VALID.as_bytes(), &[]).await, 0, "version 2)");
+    assert_refused(produce(&node, br#"{"version":"2.0"}"#, &[]).await, 0, "missing (topic");
     assert_refused(produce(&node, br#"{"version":"3.0","name":"n"}"#, &[]).await, 0, "\"3.0\"");
     for value in ["", "not JSON"] {
         assert_refused(produce(&node, value.as_bytes(), &[]).await, 0, SUBJECT);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn undeclared_json_is_checked_against_the_default_label_or_else_the_latest_version() {
+    let (node, _) = node_of(Format::Json, &[(SCHEMA, "1.0"), (NAMED, "2.0")]).await;
+    let named = br#"{"name":"n"}"#;
+    produce(&node, VALID.as_bytes(), &[]).await.unwrap();
+    let refused = produce(&node, named, &[]).await;
+    assert_refused(refused.clone(), 0, "version 1)");
+    assert_refused(refused, 0, "declares no version");
+
+    node.session.delete_schemas(SUBJECT, Some(Selector::Number(1)), false).await.unwrap();
+    produce(&node, named, &[]).await.unwrap();
+    assert_refused(produce(&node, VALID.as_bytes(), &[]).await, 0, "version 2)");
 }
 
 #[tokio::test(start_paused = true)]
