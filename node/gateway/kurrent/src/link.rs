@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_broker::events::event::Event;
+use kontiki_broker::events::event::{Event, link_target};
 use kontiki_broker::events::request::{Read, Source};
 use kontiki_broker::{Error, Kind, Session};
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ pub(crate) async fn resolve(
     if !resolves_links || event.content.event_type != LINK_TYPE {
         return Ok(Resolved { event: Some(event), link: None });
     }
-    let Some((revision, stream)) = target(&event.content.data) else {
+    let Some((revision, stream)) = link_target(&event.content.data) else {
         return Ok(Resolved { event: None, link: Some(event) });
     };
     let deadline = Instant::now() + THROTTLED_MAX;
@@ -54,20 +54,15 @@ pub(crate) async fn resolve(
     Ok(Resolved { event: target, link: Some(event) })
 }
 
-fn target(data: &[u8]) -> Option<(u64, &str)> {
-    let (revision, stream) = str::from_utf8(data).ok()?.split_once('@')?;
-    Some((revision.parse().ok()?, stream))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_target_is_a_revision_and_a_stream() {
-        assert_eq!(target(b"12@user-a@b"), Some((12, "user-a@b")));
-        for invalid in [&b""[..], b"order", b"-1@order", b"1@\xff"] {
-            assert_eq!(target(invalid), None);
+        assert_eq!(link_target(b"12@user-a@b"), Some((12, "user-a@b")));
+        for invalid in [&b""[..], b"order", b"-1@order", b"1@\xff", b"1@", b"1@a\nb"] {
+            assert_eq!(link_target(invalid), None);
         }
     }
 }

@@ -89,8 +89,23 @@ pub fn is_system(stream: &[u8], event_type: &[u8]) -> bool {
 
 /// Whether an event is exempt from `schema_subject`, because its data is not the application's.
 #[must_use]
-pub fn is_schema_exempt(event_type: &[u8]) -> bool {
-    [METADATA_TYPE, TOMBSTONE_TYPE, LINK_TYPE].iter().any(|name| name.as_bytes() == event_type)
+pub fn is_schema_exempt(stream: &[u8], event_type: &[u8], data: &[u8]) -> bool {
+    match str::from_utf8(event_type) {
+        Ok(METADATA_TYPE) => stream.starts_with(METADATA_PREFIX.as_bytes()),
+        Ok(LINK_TYPE) => link_target(data).is_some(),
+        // Appends refuse this type, so only a deletion writes it.
+        Ok(TOMBSTONE_TYPE) => data.is_empty(),
+        Ok(_) | Err(_) => false,
+    }
+}
+
+/// Returns the revision and the stream that a link's data names, as `revision@stream`.
+#[must_use]
+pub fn link_target(data: &[u8]) -> Option<(u64, &str)> {
+    let (revision, stream) = str::from_utf8(data).ok()?.split_once('@')?;
+    let own = stream.strip_prefix(METADATA_PREFIX).unwrap_or(stream);
+    let is_name = (1..=STREAM_BYTES_MAX).contains(&own.len()) && !own.contains(char::is_control);
+    is_name.then_some((revision.parse().ok()?, stream))
 }
 
 /// Returns the event type in a record's headers, without decoding the other fields.

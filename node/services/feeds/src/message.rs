@@ -77,10 +77,11 @@ impl Converter {
             Header::new(TIMESTAMP, record.timestamp.to_string()),
         ]);
         // A message cannot have a null body, so the queue could not recognize a tombstone.
-        if to.schema_subject.is_some()
-            && (record.value.is_none()
-                || is_schema_exempt(type_of(record.headers.as_refs().iter())))
-        {
+        let is_exempt = |data: &[u8]| {
+            let stream = record.key.as_deref().unwrap_or_default();
+            is_schema_exempt(stream, type_of(record.headers.as_refs().iter()), data)
+        };
+        if to.schema_subject.is_some() && record.value.as_deref().is_none_or(is_exempt) {
             headers.push(Header::new(EXEMPT_HEADER, "true"));
         }
         let group = match record.key.as_deref().filter(|key| !key.is_empty()) {
@@ -219,6 +220,20 @@ mod tests {
         assert_eq!(position(&copy("dead", &copy("store", &event))), None);
         assert_eq!(position(&copy("plain", &[])), None);
         assert!(Origin::of(None, &event).headers.is_empty());
+    }
+
+    #[test]
+    fn a_reserved_event_type_alone_does_not_exempt_a_message_from_validation() {
+        let to = QueueSettings { schema_subject: Some("s".into()), ..QueueSettings::default() };
+        let is_exempt = |(stream, event_type): (&str, &'static str)| {
+            let headers = [Header::new("kontiki.event.type", event_type)];
+            let record = record(Some(stream.as_bytes()), &headers);
+            let message = Converter::new("store", 0).message(0, &record, &to);
+            message.headers.iter().any(|header| header.name == EXEMPT_HEADER)
+        };
+        let events =
+            [("$$s", "$metadata"), ("s", "$metadata"), ("s", "$>"), ("s", "$streamDeleted")];
+        assert_eq!(events.map(is_exempt), [true, false, false, false]);
     }
 
     #[test]

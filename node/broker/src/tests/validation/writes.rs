@@ -164,13 +164,17 @@ async fn events_are_validated_except_system_events() {
     let appends = vec![
         append(&[VALID, INVALID]),
         system("s", "$Custom", INVALID),
+        system("s", "$metadata", INVALID),
+        system("s", "$>", INVALID),
         append(&[VALID]),
         system("$$s", "$metadata", r#"{"$maxCount":5}"#),
         system("links", "$>", "0@s"),
     ];
     let mut results = Box::pin(node.session.append_events("store", appends)).await.unwrap();
     assert_refused(results.remove(0), 1, "event store \"store\"");
-    assert_refused(results.remove(0), 0, "/price");
+    for refused in results.drain(..3) {
+        assert_refused(refused, 0, "/price");
+    }
     assert!(results.iter().all(Result::is_ok), "{results:?}");
     assert_eq!(log_end(&node, "store"), 3);
 }

@@ -134,8 +134,9 @@ impl Events {
         let bytes = validate::append(append, store.bytes_max)?;
         if store.has_schema {
             for (index, event) in append.events.iter().enumerate() {
-                if !is_schema_exempt(event.event_type.as_bytes()) {
-                    validation.check(&[store.location.topic], index, &event.data, &[])?;
+                let NewEvent { stream, event_type, data, .. } = event;
+                if !is_schema_exempt(stream.as_bytes(), event_type.as_bytes(), data) {
+                    validation.check(&[store.location.topic], index, data, &[])?;
                 }
             }
         }
