@@ -15,6 +15,7 @@
 //! * [`memory`], `budget`, `read_limits`: memory limits for clients; [`options`]: settings
 //! * [`batch`]: building record batches; [`filters`]: compiling filters
 //! * [`validation`]: checking values against schemas; [`validator`]: the registry's side of it
+//! * `refusal_log`: warnings about schema violations
 //! * [`trace`]: the trace contexts of messages, and the spans that link to them
 //! * [`NameFilter`]: the names that a client may see; [`error`]: errors returned to callers
 
@@ -36,12 +37,13 @@ mod node;
 pub mod options;
 mod read;
 mod read_limits;
+mod refusal_log;
 mod retry;
 mod route;
 mod serve;
+pub mod trace;
 pub mod validation;
 pub mod validator;
-pub mod trace;
 mod wall_time;
 pub mod wire;
 

@@ -25,6 +25,7 @@ use crate::memory::Memory;
 use crate::options::{InvalidOption, Options};
 use crate::read::ReadHandler;
 use crate::read_limits::ReadLimits;
+use crate::refusal_log::RefusalLog;
 use crate::route::{self, Router};
 use crate::validator::Validator;
 
@@ -99,6 +100,7 @@ pub struct Node {
     read_handler: OnceLock<Weak<dyn ReadHandler>>,
     validator: OnceLock<Weak<dyn Validator>>,
     pub(crate) schema_refusals: Counter,
+    pub(crate) refusal_log: RefusalLog,
     reads_waiting: Gauge,
     raft_metrics: kontiki_raft::Metrics,
     stopping: watch::Sender<bool>,
@@ -172,6 +174,7 @@ impl Node {
             read_handler: OnceLock::new(),
             validator: OnceLock::new(),
             schema_refusals: Counter::default(),
+            refusal_log: RefusalLog::default(),
             reads_waiting,
             raft_metrics,
             stopping: watch::channel(false).0,

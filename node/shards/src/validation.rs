@@ -94,7 +94,9 @@ impl<'a> Validation<'a> {
         };
         node.schema_refusals.inc();
         let refusing = all.find(|one| one.subject == mismatch.subject);
-        Err(violation(index, refusing.map_or("", |one| one.destination.as_str()), &mismatch))
+        let destination = refusing.map_or("", |one| one.destination.as_str());
+        node.refusal_log.warn(destination, &mismatch);
+        Err(violation(index, destination, &mismatch))
     }
 }
 
