@@ -155,6 +155,16 @@ pub fn without_index(error: Error) -> Error {
     }
 }
 
+/// Removes the field and the reason of a schema violation from a status, for a client that may not
+/// read the refused message: both can contain its keys. Leaves other texts unchanged.
+pub fn redact(status: &mut String) {
+    const START: &str = "schema violation";
+    if let Some(at) = status.find(START) {
+        status.truncate(at + START.len());
+        status.push_str(" (the details need the read permission on the source)");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,7 @@
 use kontiki_access::{Kind, Right};
 use kontiki_feeds::{CreateFeed, FeedInfo, FeedOwner, FeedPartition, NewFeed};
 use kontiki_log::subscriptions::NewSubscription;
-use kontiki_shards::Error;
+use kontiki_shards::{Error, validation};
 
 use crate::counters::Verb;
 use crate::session::Session;
@@ -74,7 +74,12 @@ impl Session {
     /// The feed does not exist, or the catalog or all of its partitions are unavailable.
     pub async fn describe_feed(&self, name: &str) -> Result<(FeedInfo, Vec<FeedPartition>), Error> {
         let call = self.caller.start(Verb::DescribeFeed, name)?;
-        let result = Box::pin(self.services.feeds.describe(name)).await;
+        let mut result = Box::pin(self.services.feeds.describe(name)).await;
+        for one in result.iter_mut().flat_map(|(_, partitions)| partitions) {
+            if !self.client().allowed(Right::Read, Kind::Topic, &one.topic) {
+                validation::redact(&mut one.error);
+            }
+        }
         call.finish(result)
     }
 

@@ -10,7 +10,7 @@ use kontiki_queues::{
     Create, Description, List, Message, PeekPage, QueueInfo, QueueListing, QueueSettings, Receive,
     Redrive, RedriveHandle, Send, SendOutcome, Settle, SettlementResult, Status, Task,
 };
-use kontiki_shards::Error;
+use kontiki_shards::{Error, validation};
 
 use crate::counters::Verb;
 use crate::headers;
@@ -309,7 +309,8 @@ impl Session {
     /// The queue does not exist, or its leader does not respond in time.
     pub async fn redrives(&self, queue: &str) -> Result<Vec<Task>, Error> {
         let call = self.caller.start(Verb::ListRedrives, queue)?;
-        let result = self.services.queues.redrives(queue).await;
+        let mut result = self.services.queues.redrives(queue).await;
+        result.iter_mut().flatten().for_each(|task| self.redact_failure(queue, task));
         call.finish(result)
     }
 
@@ -319,8 +320,19 @@ impl Session {
     /// The queue or redrive does not exist, or the queue's leader does not respond in time.
     pub async fn describe_redrive(&self, queue: &str, number: u64) -> Result<Task, Error> {
         let call = self.caller.start(Verb::ListRedrives, queue)?;
-        let result = self.services.queues.describe_redrive(queue, number).await;
+        let mut result = self.services.queues.describe_redrive(queue, number).await;
+        if let Ok(task) = &mut result {
+            self.redact_failure(queue, task);
+        }
         call.finish(result)
+    }
+
+    fn redact_failure(&self, queue: &str, task: &mut Task) {
+        if let Some(failure) = &mut task.failure
+            && !self.client().allowed(Right::Read, Kind::Queue, queue)
+        {
+            validation::redact(failure);
+        }
     }
 
     /// Cancels a redrive. Messages that were already moved are not moved back.

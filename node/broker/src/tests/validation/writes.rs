@@ -18,6 +18,7 @@ use crate::testing::eventually;
 use crate::testing::orders::{INVALID, SCHEMA, VALID};
 use crate::tests::exchanges::{bind, bound, exchange, publication, publish, reject};
 use crate::tests::node::record;
+use crate::tests::routes::ann;
 use crate::transactions::unit::{Unit, UnitWrite};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -225,6 +226,37 @@ async fn a_redrive_is_validated_with_its_header_changes() {
         (plain, Status::Failed),
     ] {
         assert_eq!(node.run_redrive(redrive).await.status, status);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_status_names_the_field_only_to_a_reader_of_the_source() {
+    let node = validating_node().await;
+    node.create_queue("dead", &[]).await;
+    node.send("dead", vec![message(INVALID)]).await;
+    let (queue, target) = ("dead".to_owned(), "q".to_owned());
+    let redrive = Redrive { queue, target, ..Redrive::default() };
+    let number = node.session.start_redrive(redrive).await.unwrap();
+    node.create("source", 1, Overrides::default()).await;
+    node.produce("source", 0, vec![record(INVALID.as_bytes())]).await.unwrap();
+    let [name, topic, queue] = ["f", "source", "q"].map(str::to_owned);
+    let feed = NewFeed { name, topic, queue, ..NewFeed::default() };
+    node.session.create_topic_feed(feed).await.unwrap();
+
+    for (rules, is_shown) in [
+        (["allow describe queue dead", "allow describe subscription f"], false),
+        (["allow read queue dead", "allow read topic source"], true),
+    ] {
+        let ann = ann(&node, &rules).await;
+        eventually("each status has the violation", async || {
+            let statuses = [
+                ann.describe_feed("f").await.unwrap().1.remove(0).error,
+                ann.redrives("dead").await.unwrap().remove(0).failure.unwrap_or_default(),
+                ann.describe_redrive("dead", number).await.unwrap().failure.unwrap_or_default(),
+            ];
+            statuses.iter().all(|it| it.contains("violation") && it.contains("price") == is_shown)
+        })
+        .await;
     }
 }
 
