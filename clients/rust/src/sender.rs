@@ -226,7 +226,7 @@ impl Future for Sending {
                 ready!(self.response_rx.poll_unpin(context)).unwrap_or_else(|_| Err(stopped()));
             match (outcome, self.retry_request.take()) {
                 (Err(error), Some((client, request))) if error.is_retriable() => {
-                    self.retry = Some(resend(client, request).boxed());
+                    self.retry = Some(resend(client, request, error).boxed());
                 }
                 (outcome, _) => return Poll::Ready(outcome),
             }
@@ -234,14 +234,23 @@ impl Future for Sending {
     }
 }
 
-/// Resends a request whose messages have deduplication ids, for up to `retry_timeout_ms`.
-async fn resend(client: Client, request: v1::SendRequest) -> Result<Vec<Sent>, Error> {
+/// Resends a request whose messages have deduplication ids, for up to `retry_timeout_ms`. The
+/// attempt that failed with `first` may have stored the messages, even if a retry is refused.
+async fn resend(
+    client: Client,
+    request: v1::SendRequest,
+    first: Error,
+) -> Result<Vec<Sent>, Error> {
     let queue = request.queue.clone();
     let sent = client.call_near(&queue, RetryPolicy::Always, request, |channel, request| {
         let mut service = service(&client, channel);
         async move { service.send(request).await }
     });
-    sent.await.map(|response| response.results)
+    match sent.await {
+        Ok(response) => Ok(response.results),
+        Err(error) if first.surely_not_done() => Err(error),
+        Err(error) => Err(error.after_unknown()),
+    }
 }
 
 /// The background task that writes a [`Sender`]'s requests to its gRPC stream. It ends once every
@@ -311,5 +320,36 @@ pub(crate) async fn connect_any(
             return Err(last);
         }
         tokio::time::sleep(delay).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+    use tokio_stream::wrappers::TcpListenerStream;
+    use tonic::service::Routes;
+    use tonic::transport::Server;
+    use v1::ErrorKind;
+
+    use super::*;
+    use crate::Options;
+
+    #[tokio::test]
+    async fn a_refused_retry_keeps_the_unknown_outcome_of_the_first_attempt() {
+        // A server without services refuses every call.
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let bootstrap = vec![listener.local_addr().unwrap().to_string()];
+        let router = Server::builder().add_routes(Routes::default());
+        let server = tokio::spawn(router.serve_with_incoming(TcpListenerStream::new(listener)));
+        let client = Client::new(Options { bootstrap, ..Options::default() }).unwrap();
+        for (kind, is_certain) in [(ErrorKind::Unknown, false), (ErrorKind::Throttled, true)] {
+            let (response_tx, response_rx) = oneshot::channel();
+            response_tx.send(Err(Error::new(kind, "first attempt"))).unwrap();
+            let request = v1::SendRequest { queue: "q".to_owned(), ..v1::SendRequest::default() };
+            let retry_request = Some((client.clone(), request));
+            let error = Sending { response_rx, retry_request, retry: None }.await.unwrap_err();
+            assert_eq!((error.kind, error.surely_not_done()), (ErrorKind::Invalid, is_certain));
+        }
+        server.abort();
     }
 }
