@@ -275,6 +275,7 @@ fn config_detail(change: ConfigChange) -> String {
         part("compatibility", change.compatibility),
         part("normalize", change.normalize),
         part("mode", change.mode),
+        part("last_id", change.last_id.map(Some)),
         change.force.then(|| "force".to_owned()),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(" ")

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kontiki_formats::JsonValue;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::Reply;
 use kontiki_state::catalog::schemas::{
@@ -9,7 +10,7 @@ use kontiki_state::catalog::schemas::{
 };
 
 use crate::compatibility::Comparison;
-use crate::compile::Candidate;
+use crate::compile::{Candidate, invalid};
 use crate::proposal::Proposal;
 use crate::{Definition, Registration, Schemas, Version};
 
@@ -46,14 +47,20 @@ impl Schemas {
     fn plan(&self, request: &Registration) -> Result<(NewVersion, Option<stored::Version>), Error> {
         let subject = request.subject.as_str();
         let configs = self.registry(|registry| registry.configs(subject));
+        // An imported id must keep naming the schema that it had.
+        let normalize = request.normalize || configs.normalize && request.id.is_none();
         let Candidate { definition, guid, schema } =
-            self.candidate(&request.definition, request.normalize || configs.normalize)?;
+            self.candidate(&request.definition, normalize)?;
         let (label, id, number) = (request.label.clone(), request.id, request.version);
         let new = NewVersion { guid, definition, label, id, number };
         let (admission, comparison) = self.registry(|registry| {
             (registry.admit(subject, &new), Comparison::new(registry, subject, None))
         });
-        match admission? {
+        // The admission has checked the sizes.
+        let admission = admission?;
+        check_object("metadata", &new.definition.metadata)?;
+        check_object("rule set", &new.definition.rule_set)?;
+        match admission {
             Admission::Existing(row) => return Ok((new, Some(row))),
             Admission::New { .. } if configs.mode != Mode::Import => {
                 comparison?.require(self, subject, &schema)?;
@@ -133,4 +140,17 @@ impl Schemas {
                 .compiled(schema.id)
                 .is_ok_and(|it| it.normalized() == wanted.schema.normalized())
     }
+}
+
+/// Checks a part of a schema that the REST API returns as a JSON object.
+fn check_object(field: &str, text: &str) -> Result<(), Error> {
+    if text.is_empty() {
+        return Ok(());
+    }
+    let reason = match JsonValue::parse(text.as_bytes()) {
+        Ok(_) if text.trim_start().starts_with('{') => return Ok(()),
+        Ok(_) => "it is another JSON value".to_owned(),
+        Err(violation) => violation.reason,
+    };
+    Err(invalid(format!("the schema's {field} must be a JSON object: {reason}")))
 }

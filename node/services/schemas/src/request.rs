@@ -150,6 +150,8 @@ pub struct ConfigChange {
     pub mode: Option<Option<Mode>>,
     /// Whether to enter the mode IMPORT although schemas exist.
     pub force: bool,
+    /// The value to raise the id counter to. Only for the registry, in the mode IMPORT.
+    pub last_id: Option<u32>,
 }
 
 impl ConfigChange {

@@ -156,6 +156,25 @@ async fn normal_forms_are_compared_on_request_or_by_setting() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_imported_schema_keeps_its_form_and_needs_valid_metadata() {
+    let node = node().await;
+    let session = &node.session;
+    let change = ConfigChange { normalize: Some(Some(true)), ..mode(Mode::Import) };
+    session.alter_schema_config("", change).await.unwrap();
+    let schema = Definition::new(Format::Json, r#"{"type":"string","minLength":1}"#);
+    let import = |schema| Registration { id: Some(7), ..Registration::new("s", schema) };
+    for bad in ["{", "[]"] {
+        let metadata = Definition { metadata: bad.to_owned(), ..schema.clone() };
+        let rule_set = Definition { rule_set: bad.to_owned(), ..schema.clone() };
+        for invalid in [metadata, rule_set] {
+            let refused = session.register_schema(import(invalid)).await;
+            assert_eq!(code(refused), Some(Code::INVALID_SCHEMA), "{bad}");
+        }
+    }
+    assert_eq!(*session.register_schema(import(schema.clone())).await.unwrap().definition, schema);
+}
+
+#[tokio::test(start_paused = true)]
 async fn lists_are_paged_and_sizes_are_exported() {
     let node = node().await;
     let session = &node.session;

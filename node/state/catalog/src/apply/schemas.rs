@@ -25,7 +25,9 @@ pub(super) fn apply(
     let reply = match &command.change {
         Change::Register(new) => Reply::SchemaRegistered(edit.register(new, stamp.time_ms)?),
         Change::Delete { is_permanent, selector } => edit.delete(*selector, *is_permanent)?,
-        Change::Configure { config, force } => edit.configure(*config, *force)?,
+        Change::Configure { config, force, last_id } => {
+            edit.configure(*config, *force, *last_id)?
+        }
         Change::SetConverter(converter) => edit.set_converter(converter)?,
         Change::DeleteConverter { from, to } => edit.delete_converter(from, to)?,
     };
@@ -116,16 +118,16 @@ impl Edit<'_> {
         // As in Confluent's registry, the new version replaces soft-deleted ones with its schema.
         let (id, number) = (version.id, version.number);
         for old in self.versions(|old| old.is_deleted && old.id == id && old.number <= number) {
-            if version.label.is_empty() {
+            if version.label.is_empty() && !old.label.is_empty() {
+                // The label is taken, so the old version stays: stored values need its label.
+                if !self.versions(|one| !one.is_deleted && one.label == old.label).is_empty() {
+                    continue;
+                }
                 version.label.clone_from(&old.label);
             }
             if self.catalog.schemas.referrers(&old, true).is_empty() {
                 self.remove(&Row::Version(old));
             }
-        }
-        // A soft-deleted version gives up its label.
-        for old in self.versions(|old| !old.label.is_empty() && old.label == version.label) {
-            self.put(Row::Version(Version { label: String::new(), ..old }));
         }
         self.put(Row::Version(version.clone()));
         Ok(version)
@@ -189,11 +191,16 @@ impl Edit<'_> {
         }
     }
 
-    fn configure(&mut self, config: Config, force: bool) -> Result<Reply, Rejection> {
+    fn configure(
+        &mut self,
+        config: Config,
+        force: bool,
+        last_id: Option<u32>,
+    ) -> Result<Reply, Rejection> {
         let (registry, name) = (&self.catalog.schemas, self.name);
         let current = registry.configs(name);
         let inherited = if name.is_empty() { Config::default() } else { registry.configs("").own };
-        let mode = Configs::new(config, inherited).mode;
+        let mode = Configs::new(config, inherited, current.last_id).mode;
         let stays_read_only = matches!(mode, Mode::ReadOnly | Mode::ReadOnlyOverride);
         let changes_only_mode = config == Config { mode: config.mode, ..current.own };
         if stays_read_only && !changes_only_mode {
@@ -213,6 +220,15 @@ impl Edit<'_> {
         }
         if !name.is_empty() && config != Config::default() {
             registry.require_space(name, 0)?;
+        }
+        if let Some(last_id) = last_id {
+            if !name.is_empty() || mode != Mode::Import {
+                let text = "the last schema id can be raised only for the whole registry, in the \
+                            mode IMPORT: name no subject, and set that mode";
+                return Err(SchemaRejection::NotPermitted(text.to_owned()).into());
+            }
+            let ids = registry.ids.raised(last_id)?;
+            self.put(Row::Ids(ids));
         }
         self.config = config;
         Ok(Reply::Done)

@@ -47,6 +47,9 @@ pub enum Change {
         /// Whether to enter the import mode although live versions exist.
         #[n(1)]
         force: bool,
+        /// The value to raise the id counter to. Only for the registry, in the import mode.
+        #[n(2)]
+        last_id: Option<u32>,
     },
     /// Adds or replaces a converter. The proposer must check that its patch is valid.
     #[n(3)]

@@ -101,12 +101,14 @@ pub struct Configs {
     pub normalize: bool,
     /// The mode in effect.
     pub mode: Mode,
+    /// The registry's id counter: new schemas get higher ids.
+    pub last_id: u32,
 }
 
 impl Configs {
     /// Combines the settings of one level with those that it inherits.
     #[must_use]
-    pub fn new(own: Config, inherited: Config) -> Self {
+    pub fn new(own: Config, inherited: Config, last_id: u32) -> Self {
         let compatibility = own.compatibility.or(inherited.compatibility);
         let overriding = inherited.mode.filter(|mode| *mode == Mode::ReadOnlyOverride);
         Self {
@@ -114,6 +116,7 @@ impl Configs {
             compatibility: compatibility.unwrap_or(Compatibility::Backward),
             normalize: own.normalize.or(inherited.normalize).unwrap_or(false),
             mode: overriding.or(own.mode).or(inherited.mode).unwrap_or(Mode::ReadWrite),
+            last_id,
         }
     }
 }

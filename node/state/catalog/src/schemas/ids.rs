@@ -18,6 +18,9 @@ const EPOCH_S: u64 = 1_577_836_800;
 /// An imported id from here on does not advance the counter. Otherwise one import could leave no
 /// ids to assign.
 const FOLLOWED_MAX: u32 = 1 << 30;
+/// The highest value to which an import can raise the counter, for the same reason. A counter that
+/// has followed an imported id can be above [`FOLLOWED_MAX`].
+const RAISED_MAX: u32 = 3 << 29;
 /// The least number of ids that a restore skips if the backup's ids are ahead of the clock.
 const GAP: u32 = 1 << 20;
 
@@ -31,6 +34,15 @@ impl Ids {
     pub(crate) fn after(self, id: u32, is_imported: bool) -> Self {
         let is_followed = !is_imported || id < FOLLOWED_MAX;
         Self { last: if is_followed { self.last.max(id) } else { self.last }, ..self }
+    }
+
+    /// Returns the counters after an import from a registry that has assigned ids up to `last`.
+    pub(crate) fn raised(self, last: u32) -> Result<Self, Rejection> {
+        if last > RAISED_MAX {
+            let expected = format!("at most {RAISED_MAX}");
+            return Err(Rejection::invalid("the last schema id", last, &expected));
+        }
+        Ok(Self { last: self.last.max(last), ..self })
     }
 
     /// Returns the counters of a backup for the era that its restore starts.

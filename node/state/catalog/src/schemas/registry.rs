@@ -165,7 +165,7 @@ impl Registry {
     /// registry.
     pub fn configs(&self, name: &str) -> Configs {
         let own = |name: &str| self.subject(name).map(|subject| subject.config).unwrap_or_default();
-        Configs::new(own(name), own(""))
+        Configs::new(own(name), own(""), self.ids.last)
     }
 
     pub(crate) fn require_writable(&self, name: &str) -> Result<(), Rejection> {

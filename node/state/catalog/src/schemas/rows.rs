@@ -100,7 +100,7 @@ pub struct Version {
     /// The id of its schema.
     #[n(2)]
     pub id: u32,
-    /// Its name in messages and converters, unique in the subject; empty if it has none.
+    /// Its name in messages and converters, or empty. No two live versions of a subject share it.
     #[n(3)]
     pub label: String,
     /// Whether it is soft-deleted.

@@ -27,7 +27,7 @@ fn changes() -> Vec<(&'static str, Change)> {
     let converter = |to: &str| Converter { from: "1".into(), to: to.into(), patch: "[]".into() };
     vec![
         ("a", Change::Register(schema(1))),
-        ("b", Change::Configure { config, force: true }),
+        ("b", Change::Configure { config, force: true, last_id: None }),
         ("b", Change::Register(import)),
         ("a", Change::SetConverter(converter("2"))),
         ("a", Change::DeleteConverter { from: "1".into(), to: "9".into() }),
@@ -57,6 +57,15 @@ fn commands_replies_and_rows_are_frozen() {
         writeln!(text, "row {} {}", hex(key::strip_space(row_key)), hex(value)).unwrap();
     }
     compare("schemas", &text, include_str!("frozen_8.txt"));
+}
+
+#[test]
+fn raising_the_id_counter_is_frozen() {
+    let config = Config { mode: Some(Mode::Import), ..Config::default() };
+    let change = Change::Configure { config, force: false, last_id: Some(300) };
+    let command = SchemaCommand { subject: String::new(), seen: Fixture::new().version(), change };
+    let bytes = shard::Command::from(Command::Schemas(Box::new(command))).encode();
+    assert_eq!(hex(&bytes), "0182018182182a8183600182028383f6f603f419012c");
 }
 
 #[test]

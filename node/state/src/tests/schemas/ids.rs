@@ -1,7 +1,7 @@
 //! Ids and version numbers. No id ever names two schemas.
 
 use super::{Fixture, NOT_PERMITTED, imported, referring, schema};
-use crate::catalog::schemas::{Change, Converter, ID_MAX, Mode, NewVersion, RETIRED_MAX};
+use crate::catalog::schemas::{Change, Config, Converter, ID_MAX, Mode, NewVersion, RETIRED_MAX};
 use crate::era::Era;
 use crate::restore::{BackupId, NewEra, QueueEnds, RestoreCommand};
 
@@ -65,6 +65,25 @@ fn imports_keep_ids_and_versions_in_any_order() {
     assert_eq!(catalog.register("a", schema(10)), Ok((7, 500)));
     assert_eq!(catalog.register("a", schema(50)), Ok((9, 501)));
     assert_eq!(catalog.versions("a"), "2:4: 7:500: 8:6: 9:501:");
+}
+
+#[test]
+fn only_an_import_into_the_registry_raises_the_counter() {
+    let raise = |mode: Mode, last_id: u32| {
+        let config = Config { mode: Some(mode), ..Config::default() };
+        Change::Configure { config, force: false, last_id: Some(last_id) }
+    };
+    let mut catalog = Fixture::new();
+    assert_eq!(catalog.apply("", raise(Mode::ReadWrite, 90)), Err(NOT_PERMITTED));
+    assert_eq!(catalog.apply("a", raise(Mode::Import, 90)), Err(NOT_PERMITTED));
+    assert_eq!(catalog.apply("", raise(Mode::Import, ID_MAX)), Err(3));
+    for last_id in [40, 7] {
+        catalog.apply("", raise(Mode::Import, last_id)).unwrap();
+    }
+    assert_eq!(catalog.register("a", imported(10, 5, 1)), Ok((1, 5)));
+    catalog.set_mode("", Mode::ReadWrite, false).unwrap();
+    catalog.0.reload();
+    assert_eq!(catalog.register("a", schema(20)), Ok((2, 41)));
 }
 
 #[test]

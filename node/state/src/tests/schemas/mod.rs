@@ -117,7 +117,7 @@ impl Fixture {
 
     fn set_mode(&mut self, name: &str, mode: Mode, force: bool) -> Result<(), u16> {
         let config = Config { mode: Some(mode), ..self.registry().configs(name).own };
-        self.apply(name, Change::Configure { config, force })
+        self.apply(name, Change::Configure { config, force, last_id: None })
     }
 
     /// Describes the versions as `number:id:label`, with `-` before a soft-deleted one. It also

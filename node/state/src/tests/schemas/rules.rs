@@ -12,7 +12,7 @@ use crate::catalog::schemas::{
 
 fn level(compatibility: Compatibility) -> Change {
     let config = Config { compatibility: Some(compatibility), ..Config::default() };
-    Change::Configure { config, force: false }
+    Change::Configure { config, force: false, last_id: None }
 }
 
 fn converter(from: &str, to: &str, patch: &str) -> Change {
@@ -127,7 +127,7 @@ fn the_import_mode_needs_an_empty_scope_or_force() {
 }
 
 #[test]
-fn a_label_belongs_to_one_version() {
+fn a_label_belongs_to_one_live_version() {
     let mut catalog = Fixture::new();
     catalog.register("a", schema(10)).unwrap();
     assert_eq!(catalog.register("a", labelled(10, "1.0")), Ok((1, 1)));
@@ -138,7 +138,9 @@ fn a_label_belongs_to_one_version() {
     assert_eq!(catalog.versions("a"), "1:1:1.0");
     catalog.delete("a", Some(1), false).unwrap();
     catalog.register("a", labelled(20, "1.0")).unwrap();
-    assert_eq!(catalog.versions("a"), "-1:1: 2:2:1.0");
+    assert_eq!(catalog.versions("a"), "-1:1:1.0 2:2:1.0");
+    catalog.register("a", schema(10)).unwrap();
+    assert_eq!(catalog.versions("a"), "-1:1:1.0 2:2:1.0 3:1:", "id 1 keeps its label");
 }
 
 #[test]
