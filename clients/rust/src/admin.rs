@@ -117,9 +117,9 @@ calls! {
     SchemasClient Always describe_subject(DescribeSubjectRequest) -> DescribeSubjectResponse;
     /// Deletes one version of a subject, or all of them.
     SchemasClient IfNoEffect delete_schemas(DeleteSchemasRequest) -> DeleteSchemasResponse;
-    /// Returns the compatibility level and mode of a subject or of the registry.
+    /// Returns the settings of a subject or of the registry.
     SchemasClient Always get_schema_config(GetSchemaConfigRequest) -> SchemaConfig;
-    /// Changes the compatibility level or mode of a subject or of the registry.
+    /// Changes the settings of a subject or of the registry.
     SchemasClient Always alter_schema_config(AlterSchemaConfigRequest) -> SchemaConfig;
     /// Adds a converter to a subject, or replaces the one between the same versions.
     SchemasClient Always set_converter(SetConverterRequest) -> SetConverterResponse;

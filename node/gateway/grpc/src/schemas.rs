@@ -188,13 +188,27 @@ impl Schemas for Service {
         request: Request<v1::AlterSchemaConfigRequest>,
     ) -> RpcResult<v1::SchemaConfig> {
         self.unary("AlterSchemaConfig", request, |request| async move {
-            let v1::AlterSchemaConfigRequest { subject, compatibility, mode, force, .. } = request;
+            let v1::AlterSchemaConfigRequest {
+                subject,
+                compatibility,
+                mode,
+                force,
+                normalize,
+                last_id,
+                ..
+            } = request;
             let levels = "NONE, BACKWARD, FORWARD or FULL, the last three also with _TRANSITIVE";
             let compatibility =
                 parse_setting("compatibility", compatibility, Compatibility::from_name, levels)?;
             let modes = "READWRITE, READONLY, READONLY_OVERRIDE or IMPORT";
             let mode = parse_setting("mode", mode, Mode::from_name, modes)?;
-            let change = ConfigChange { compatibility, mode, force, normalize: None };
+            let normalize = parse_setting(
+                "normalize",
+                normalize,
+                |text| text.parse::<bool>().ok(),
+                "true or false",
+            )?;
+            let change = ConfigChange { compatibility, normalize, mode, force, last_id };
             Ok(config_to_wire(&self.session.alter_schema_config(&subject, change).await?))
         })
         .await
@@ -267,8 +281,8 @@ fn definition_from_wire(schema: Option<v1::Schema>) -> Result<Definition, Error>
         format,
         text: schema.text,
         references: schema.references.into_iter().map(reference).collect(),
-        metadata: String::new(),
-        rule_set: String::new(),
+        metadata: schema.metadata,
+        rule_set: schema.rule_set,
     })
 }
 
@@ -286,6 +300,8 @@ fn definition_to_wire(definition: &Definition) -> v1::Schema {
         Format::Protobuf => v1::SchemaFormat::Protobuf,
     });
     wire.text.clone_from(&definition.text);
+    wire.metadata.clone_from(&definition.metadata);
+    wire.rule_set.clone_from(&definition.rule_set);
     wire.references = definition.references.iter().map(reference).collect();
     wire
 }
@@ -307,5 +323,8 @@ fn config_to_wire(configs: &Configs) -> v1::SchemaConfig {
     let mut wire = v1::SchemaConfig::default();
     wire.compatibility = configs.compatibility.name().to_owned();
     wire.mode = configs.mode.name().to_owned();
+    (wire.normalize, wire.last_id) = (configs.normalize, configs.last_id);
+    wire.own_compatibility = configs.own.compatibility.map(|level| level.name().to_owned());
+    wire.own_normalize = configs.own.normalize;
     wire
 }

@@ -110,6 +110,63 @@ async fn schemas_are_registered_checked_and_moved_to_another_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_import_can_be_repeated_and_loses_nothing() {
+    let source = Cluster::launch("schema-repeat-source", 1, LaunchConfig::default()).await;
+    let mut request = v1::RegisterSchemaRequest::default();
+    "tagged".clone_into(&mut request.subject);
+    let schema = request.schema.insert(v1::Schema::default());
+    schema.set_format(v1::SchemaFormat::Json);
+    r#"{"type":"string","minLength":1}"#.clone_into(&mut schema.text);
+    (schema.metadata, schema.rule_set) = (r#"{"a":1}"#.to_owned(), r#"{"b":2}"#.to_owned());
+    client(&source).admin().register_schema(request).await.unwrap();
+    run(&source, "schema config --compatibility none --normalize true", "");
+    run(&source, "schema config s --normalize false", "");
+    // Three versions have the same label, and the live one is the oldest.
+    let labelled = "schema register s - --format avro --label 2.0";
+    run(&source, "schema register s - --format avro", r#""int""#);
+    for text in [r#""long""#, r#""float""#] {
+        run(&source, labelled, text);
+        run(&source, "schema delete s latest", "");
+    }
+    run(&source, labelled, r#""int""#);
+    run(&source, "schema register gone - --format avro", r#""bytes""#);
+    run(&source, "schema delete gone", "");
+    run(&source, "schema delete gone --permanent", "");
+    let export = run(&source, "schema export", "");
+    assert_eq!(export.matches(r#""label":"2.0""#).count(), 3, "{export}");
+
+    let target = Cluster::launch("schema-repeat-target", 1, LaunchConfig::default()).await;
+    run(&target, "schema mode --set READONLY", "");
+    expect(&target, "schema import -", &export, 4, "READONLY");
+    run(&target, "schema mode --reset", "");
+    let broken = export.replace("float", "unknown");
+    expect(&target, "schema import -", &broken, 2, "stays in the mode IMPORT");
+    let register = "schema register new - --format avro --output json";
+    expect(&target, register, r#""string""#, 4, "IMPORT");
+    for line in ["schema import -", "schema import - --force"] {
+        run(&target, line, &export);
+        assert_eq!(run(&target, "schema mode", ""), "READWRITE\n");
+        assert_eq!(run(&target, "schema export", ""), export);
+    }
+    let tagged = &run_json(&target, "schema get tagged")["schema"];
+    assert_eq!([&tagged["metadata"], &tagged["rule_set"]], [r#"{"a":1}"#, r#"{"b":2}"#]);
+    assert_eq!(run(&target, "schema config", ""), "NONE normalize=true\n");
+    assert_eq!(run(&target, "schema config s", ""), "NONE\n");
+    let new: Value = serde_json::from_str(&run(&target, register, r#""string""#)).unwrap();
+    assert_eq!(new["id"], 6, "5 was the id of a permanently deleted schema");
+
+    // A registry that has subjects keeps its settings, and so does a subject with its own.
+    run(&target, "schema config --reset", "");
+    run(&target, "schema config s --compatibility backward", "");
+    run(&target, "schema import - --force", &export);
+    for (subject, expected) in
+        [("new", "BACKWARD"), ("s", "BACKWARD"), ("tagged", "NONE normalize=true")]
+    {
+        assert_eq!(run(&target, &format!("schema config {subject}"), "").trim_end(), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_reader_gets_its_version_or_the_reason() {
     let cluster = Cluster::launch("schema-readers", 1, LaunchConfig::default()).await;
     register_notes(&cluster);

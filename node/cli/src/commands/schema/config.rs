@@ -5,6 +5,7 @@ use clap::builder::NonEmptyStringValueParser;
 use kontiki_client::{Admin, v1};
 use serde_json::json;
 
+use super::entry::Settings;
 use crate::commands::CommandError;
 use crate::commands::topic::print_result;
 
@@ -14,7 +15,7 @@ pub(super) const REGISTRY: &str = "";
 /// Arguments of `schema config`.
 #[derive(Debug, Args)]
 pub struct ConfigArgs {
-    /// Subject name, which need not exist yet [default: the registry, whose level applies to
+    /// Subject name, which need not exist yet [default: the registry, whose settings apply to
     /// subjects without their own]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
@@ -22,8 +23,11 @@ pub struct ConfigArgs {
     /// data) or FULL (both); the last three with _TRANSITIVE to compare with all versions
     #[arg(long, value_name = "LEVEL", value_parser = NonEmptyStringValueParser::new())]
     compatibility: Option<String>,
-    /// Reset the level to its default
-    #[arg(long, conflicts_with = "compatibility")]
+    /// Set whether schemas are always registered and looked up in their normal form
+    #[arg(long, value_name = "BOOL")]
+    normalize: Option<bool>,
+    /// Reset both settings to their defaults
+    #[arg(long, conflicts_with_all = ["compatibility", "normalize"])]
     reset: bool,
 }
 
@@ -51,12 +55,22 @@ pub(super) async fn config(
     json: bool,
 ) -> Result<(), CommandError> {
     let subject = args.subject.as_deref().unwrap_or(REGISTRY);
-    let config = match args.compatibility.or(args.reset.then(String::new)) {
-        Some(level) => set_compatibility(admin, subject, level).await?,
-        None => get(admin, subject).await?,
+    let (compatibility, normalize) = (args.compatibility, args.normalize);
+    let settings = Settings { subject: subject.to_owned(), compatibility, normalize };
+    let config = if args.reset {
+        let mut request = settings.into_request();
+        (request.compatibility, request.normalize) = (Some(String::new()), Some(String::new()));
+        admin.alter_schema_config(request).await?
+    } else if settings.is_empty() {
+        get(admin, subject).await?
+    } else {
+        admin.alter_schema_config(settings.into_request()).await?
     };
-    let level = config.compatibility;
-    print_result(json, &level, || json!({ "subject": args.subject, "compatibility": level }))
+    let (level, normalize) = (config.compatibility, config.normalize);
+    let text = format!("{level}{}", if normalize { " normalize=true" } else { "" });
+    let document =
+        || json!({ "subject": args.subject, "compatibility": level, "normalize": normalize });
+    print_result(json, &text, document)
 }
 
 pub(super) async fn mode(admin: &Admin, args: ModeArgs, json: bool) -> Result<(), CommandError> {
@@ -72,17 +86,6 @@ pub(super) async fn get(admin: &Admin, subject: &str) -> Result<v1::SchemaConfig
     let mut request = v1::GetSchemaConfigRequest::default();
     request.subject = subject.to_owned();
     Ok(admin.get_schema_config(request).await?)
-}
-
-/// Sets a compatibility level; an empty one resets it.
-pub(super) async fn set_compatibility(
-    admin: &Admin,
-    subject: &str,
-    level: String,
-) -> Result<v1::SchemaConfig, CommandError> {
-    let mut request = v1::AlterSchemaConfigRequest::default();
-    (request.subject, request.compatibility) = (subject.to_owned(), Some(level));
-    Ok(admin.alter_schema_config(request).await?)
 }
 
 /// Sets a mode; an empty one resets it.

@@ -8,16 +8,14 @@ use serde_json::json;
 
 use super::config::{self, REGISTRY};
 use super::converter::Converter;
-use super::entry::{Entry, Version};
+use super::entry::{Entry, Settings, Version};
 use super::input::Schema;
 use super::subjects::{by_id, describe, names};
 use crate::commands::{CommandError, output};
 
 /// Reads everything before it prints, so that a failure leaves no export that looks complete.
 pub(super) async fn run(admin: &Admin) -> Result<(), CommandError> {
-    let default = config::get(admin, REGISTRY).await?.compatibility;
-    let mut settings =
-        vec![Entry::Config { subject: REGISTRY.to_owned(), compatibility: default.clone() }];
+    let mut settings = Vec::new();
     let (mut versions, mut schemas) = (Vec::new(), BTreeMap::new());
     for subject in names(admin, String::new(), true).await? {
         let described = describe(admin, &subject, true).await?;
@@ -29,18 +27,23 @@ pub(super) async fn run(admin: &Admin) -> Result<(), CommandError> {
         versions.extend(described.versions);
         let converter = |wire| Entry::Converter(Converter::from_wire(&subject, wire));
         settings.extend(described.converters.into_iter().map(converter));
-        let compatibility = config::get(admin, &subject).await?.compatibility;
-        if compatibility != default {
-            settings.push(Entry::Config { subject, compatibility });
-        }
+        let config = config::get(admin, &subject).await?;
+        let (compatibility, normalize) = (config.own_compatibility, config.own_normalize);
+        let own = Settings { subject, compatibility, normalize };
+        settings.extend((!own.is_empty()).then_some(Entry::Config(own)));
     }
+    // The counter is read last, so that it covers every exported id.
+    let registry = config::get(admin, REGISTRY).await?;
+    let (compatibility, normalize) = (Some(registry.compatibility), Some(registry.normalize));
+    let defaults = Settings { subject: REGISTRY.to_owned(), compatibility, normalize };
+    let head = [Entry::Ids { last: registry.last_id }, Entry::Config(defaults)];
     let versions = references_first(versions, &schemas).into_iter().map(|version| {
         let v1::SchemaVersion { subject, version, id, label, deleted, .. } = version;
         let schema = schemas[&id].clone();
         Entry::Version(Version { subject, version, id, label, deleted, schema })
     });
     let mut out = BufWriter::new(io::stdout().lock());
-    for entry in versions.chain(settings) {
+    for entry in head.into_iter().chain(versions).chain(settings) {
         output::json_line(&mut out, &json!(entry))?;
     }
     Ok(out.flush()?)
@@ -84,7 +87,7 @@ mod tests {
             versions.push(version);
             let references =
                 vec![Reference { name: to.to_owned(), subject: to.to_owned(), version: 1 }];
-            schemas.insert(id, Schema { format: Format::Avro, text: String::new(), references });
+            schemas.insert(id, Schema::new(Format::Avro, String::new(), references));
         }
         let ids: Vec<u32> = references_first(versions, &schemas).iter().map(|one| one.id).collect();
         assert_eq!(ids, [3, 2, 1, 4]);

@@ -1,5 +1,6 @@
 //! `kontiki schema import`: adds the subjects of an export, with the same ids and versions.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -7,8 +8,9 @@ use kontiki_client::{Admin, v1};
 use serde_json::json;
 
 use super::config::{self, REGISTRY};
-use super::entry::{Entry, Version};
-use super::input::{display, read_text};
+use super::entry::{Entry, Settings, Version};
+use super::input::{Schema, display, read_text};
+use super::subjects::names;
 use crate::commands::CommandError;
 use crate::commands::output::{self, counted};
 use crate::commands::topic::print_result;
@@ -34,26 +36,25 @@ type Line = (usize, Entry);
 pub(super) async fn run(admin: &Admin, args: ImportArgs, json: bool) -> Result<(), CommandError> {
     let lines = parse(&read_text(&args.file, EXPORT_BYTES_MAX)?);
     let lines = lines.map_err(|error| error.context(display(&args.file)))?;
-    let versions = lines.iter().filter(|(_, entry)| matches!(entry, Entry::Version(_))).count();
-    // A read-only registry stays so, and refuses the import.
-    let switches_mode = config::get(admin, REGISTRY).await?.mode == "READWRITE";
-    if switches_mode {
-        config::set_mode(admin, REGISTRY, "IMPORT".to_owned(), args.force).await?;
-    }
+    let versions = versions_of(&lines).count();
+    let defaults = Box::pin(begin(admin, &lines, args.force)).await?;
+    let steps = async {
+        Box::pin(import_versions(admin, &lines)).await?;
+        // Settings come last, because deleting a subject's last live version resets them.
+        Box::pin(import_settings(admin, &lines, &defaults)).await?;
+        Box::pin(config::set_mode(admin, REGISTRY, String::new(), false)).await
+    };
     let imported = tokio::select! {
         biased;
         _ = tokio::signal::ctrl_c() => Err(CommandError::failed("interrupted")),
-        imported = Box::pin(import(admin, lines)) => imported,
+        imported = steps => imported,
     };
-    let mut result =
-        imported.map_err(|error| error.with_note("to continue, repeat the import with --force"));
-    if switches_mode
-        && let Err(error) = config::set_mode(admin, REGISTRY, String::new(), false).await
-    {
-        output::notice("the mode may still be IMPORT: run `kontiki schema mode --reset`");
-        result = result.and(Err(error));
-    }
-    result?;
+    imported.map_err(|error| {
+        error.with_note(
+            "the registry stays in the mode IMPORT and refuses new schemas: repeat the import to \
+             continue, or abandon it with `kontiki schema mode --reset`",
+        )
+    })?;
     let text = format!("Imported {}", counted(versions as u64, "version"));
     print_result(json, &text, || json!({ "versions": versions }))
 }
@@ -75,41 +76,142 @@ fn parse(text: &str) -> Result<Vec<Line>, CommandError> {
     lines.map(parse).collect()
 }
 
-async fn import(admin: &Admin, lines: Vec<Line>) -> Result<(), CommandError> {
-    let at = |number: usize| move |error: CommandError| error.context(format!("line {number}"));
-    let (mut deletions, mut levels) = (Vec::new(), Vec::new());
+/// Sets the mode IMPORT, raises the id counter, and gives an empty registry the export's defaults.
+/// Returns the defaults that the registry lacks, which the imported subjects need instead.
+async fn begin(admin: &Admin, lines: &[Line], force: bool) -> Result<Settings, CommandError> {
+    let current = config::get(admin, REGISTRY).await?;
+    if !matches!(current.mode.as_str(), "READWRITE" | "IMPORT") {
+        return Err(CommandError::conflict(format!(
+            "the schema registry is in the mode {}: run `kontiki schema mode --reset` first",
+            current.mode
+        )));
+    }
+    let (mut defaults, mut last_id) = (Settings::default(), None);
+    for (_, entry) in lines {
+        match entry {
+            Entry::Ids { last } => last_id = last_id.max(Some(*last)),
+            Entry::Config(settings) if settings.subject == REGISTRY => {
+                defaults.clone_from(settings)
+            }
+            Entry::Config(_) | Entry::Version(_) | Entry::Converter(_) => {}
+        }
+    }
+    defaults.compatibility.take_if(|level| *level == current.compatibility);
+    defaults.normalize.take_if(|normalize| *normalize == current.normalize);
+    // This cannot wait until the end: a repeated import no longer finds the registry empty.
+    let is_empty = names(admin, String::new(), false).await?.is_empty();
+    let adopted = if is_empty { std::mem::take(&mut defaults) } else { Settings::default() };
+    let mut request = adopted.into_request();
+    (request.mode, request.force, request.last_id) = (Some("IMPORT".to_owned()), force, last_id);
+    admin.alter_schema_config(request).await?;
+    Ok(defaults)
+}
+
+/// Imports the versions and converters.
+async fn import_versions(admin: &Admin, lines: &[Line]) -> Result<(), CommandError> {
+    let mut holders = BTreeMap::<_, usize>::new();
+    for version in versions_of(lines).filter(|version| !version.label.is_empty()) {
+        *holders.entry((&version.subject, &version.label)).or_default() += 1;
+    }
+    let (mut deleted, mut unlabelled) = (Vec::new(), Vec::new());
     for (number, entry) in lines {
         match entry {
             Entry::Version(version) => {
-                if version.deleted {
-                    deletions.push((number, version.subject.clone(), version.version));
+                if version.deleted && has_version(admin, version).await.map_err(at(*number))? {
+                    continue;
                 }
-                register(admin, version).await.map_err(at(number))?;
+                // Live versions cannot share a label, and at first all versions are live.
+                let count = holders.get(&(&version.subject, &version.label));
+                let is_shared = count.is_some_and(|count| *count > 1);
+                let label = if is_shared { "" } else { version.label.as_str() };
+                register(admin, version, label).await.map_err(at(*number))?;
+                if version.deleted {
+                    deleted.push((*number, version, is_shared));
+                } else if is_shared {
+                    unlabelled.push((*number, version));
+                }
             }
-            Entry::Converter(converter) => converter.set(admin).await.map_err(at(number))?,
-            Entry::Config { subject, compatibility } => {
-                levels.push((number, subject, compatibility));
+            Entry::Converter(converter) => {
+                converter.clone().set(admin).await.map_err(at(*number))?
             }
+            Entry::Config(_) | Entry::Ids { .. } => {}
         }
     }
     // A version must be live while others that refer to it are registered or live.
-    for (number, subject, version) in deletions.into_iter().rev() {
+    for (number, version, lacks_label) in deleted.into_iter().rev() {
+        if lacks_label {
+            register(admin, version, &version.label).await.map_err(at(number))?;
+        }
         let mut request = v1::DeleteSchemasRequest::default();
-        (request.subject, request.version) = (subject, Some(version));
+        (request.subject, request.version) = (version.subject.clone(), Some(version.version));
         admin.delete_schemas(request).await.map_err(CommandError::from).map_err(at(number))?;
     }
-    // Levels come last, because deleting a subject's last live version resets its level.
-    for (number, subject, level) in levels {
-        config::set_compatibility(admin, &subject, level).await.map_err(at(number))?;
+    for (number, version) in unlabelled {
+        register(admin, version, &version.label).await.map_err(at(number))?;
     }
     Ok(())
 }
 
-async fn register(admin: &Admin, version: Version) -> Result<(), CommandError> {
-    let Version { subject, version, id, label, schema, .. } = version;
+/// Imports the settings of subjects, and applies `defaults` to those without their own.
+async fn import_settings(
+    admin: &Admin,
+    lines: &[Line],
+    defaults: &Settings,
+) -> Result<(), CommandError> {
+    for (number, entry) in lines {
+        if let Entry::Config(settings) = entry
+            && settings.subject != REGISTRY
+        {
+            let altered = admin.alter_schema_config(settings.clone().into_request()).await;
+            altered.map_err(CommandError::from).map_err(at(*number))?;
+        }
+    }
+    if defaults.is_empty() {
+        return Ok(());
+    }
+    let subjects: BTreeSet<&String> = versions_of(lines).map(|version| &version.subject).collect();
+    for subject in subjects {
+        let current = config::get(admin, subject).await?;
+        let compatibility = current.own_compatibility.or_else(|| defaults.compatibility.clone());
+        let normalize = current.own_normalize.or(defaults.normalize);
+        let settings = Settings { subject: subject.clone(), compatibility, normalize };
+        admin.alter_schema_config(settings.into_request()).await?;
+    }
+    Ok(())
+}
+
+fn versions_of(lines: &[Line]) -> impl Iterator<Item = &Version> {
+    lines.iter().filter_map(|(_, entry)| match entry {
+        Entry::Version(version) => Some(version),
+        Entry::Converter(_) | Entry::Config(_) | Entry::Ids { .. } => None,
+    })
+}
+
+fn at(number: usize) -> impl FnOnce(CommandError) -> CommandError {
+    move |error| error.context(format!("line {number}"))
+}
+
+/// Whether the registry has exactly this version. Registering a soft-deleted version again would
+/// make it live, which its label may no longer allow.
+async fn has_version(admin: &Admin, wanted: &Version) -> Result<bool, CommandError> {
+    let mut request = v1::GetSchemaVersionRequest::default();
+    request.subject.clone_from(&wanted.subject);
+    (request.version, request.deleted) = (wanted.version, true);
+    let found = match admin.get_schema_version(request).await {
+        Err(error) if error.kind == v1::ErrorKind::NotFound => return Ok(false),
+        found => found?,
+    };
+    let v1::SchemaVersion { subject, version, id, label, deleted, .. } =
+        found.version.unwrap_or_default();
+    let schema = Schema::from_wire(found.schema)?;
+    Ok(*wanted == Version { subject, version, id, label, deleted, schema })
+}
+
+async fn register(admin: &Admin, version: &Version, label: &str) -> Result<(), CommandError> {
     let mut request = v1::RegisterSchemaRequest::default();
-    (request.subject, request.schema, request.label) = (subject, Some(schema.into_wire()), label);
-    (request.id, request.version) = (id, version);
+    (request.subject, request.label) = (version.subject.clone(), label.to_owned());
+    request.schema = Some(version.schema.clone().into_wire());
+    (request.id, request.version) = (version.id, version.version);
     admin.register_schema(request).await?;
     Ok(())
 }

@@ -43,6 +43,12 @@ pub(super) struct Schema {
     pub(super) text: String,
     #[serde(default)]
     pub(super) references: Vec<Reference>,
+    /// Confluent's `metadata`. It stays text, because each byte is part of the schema's identity.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) metadata: String,
+    /// Confluent's `ruleSet`, as text for the same reason.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) rule_set: String,
 }
 
 /// A subject, and a schema in a file.
@@ -71,11 +77,16 @@ impl SchemaArgs {
             ))
         })?;
         let text = read_text(&self.file, SCHEMA_BYTES_MAX)?;
-        Ok(Schema { format, text, references: self.reference.clone() }.into_wire())
+        Ok(Schema::new(format, text, self.reference.clone()).into_wire())
     }
 }
 
 impl Schema {
+    /// Returns a schema without metadata and rules.
+    pub(super) fn new(format: Format, text: String, references: Vec<Reference>) -> Self {
+        Self { format, text, references, metadata: String::new(), rule_set: String::new() }
+    }
+
     pub(super) fn from_wire(schema: Option<v1::Schema>) -> Result<Self, CommandError> {
         let schema = schema.unwrap_or_default();
         let known = Format::value_variants().iter().find(|it| it.wire() == schema.format());
@@ -88,7 +99,8 @@ impl Schema {
             version,
         };
         let references = schema.references.into_iter().map(reference).collect();
-        Ok(Self { format, text: schema.text, references })
+        let (metadata, rule_set) = (schema.metadata, schema.rule_set);
+        Ok(Self { format, text: schema.text, references, metadata, rule_set })
     }
 
     pub(super) fn into_wire(self) -> v1::Schema {
@@ -99,7 +111,7 @@ impl Schema {
         };
         let mut wire = v1::Schema::default();
         wire.set_format(self.format.wire());
-        wire.text = self.text;
+        (wire.text, wire.metadata, wire.rule_set) = (self.text, self.metadata, self.rule_set);
         wire.references = self.references.into_iter().map(reference).collect();
         wire
     }

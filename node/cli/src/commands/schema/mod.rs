@@ -38,7 +38,7 @@ pub enum SchemaCommand {
     Versions(subjects::VersionsArgs),
     /// Delete one version of a subject, or all of them
     Delete(subjects::DeleteArgs),
-    /// Show or change the compatibility level of a subject or of the registry
+    /// Show or change the compatibility level and normalization of a subject or of the registry
     Config(config::ConfigArgs),
     /// Show or change the mode of a subject or of the registry
     Mode(config::ModeArgs),
@@ -47,14 +47,15 @@ pub enum SchemaCommand {
     Converter(converter::ConverterCommand),
     /// Print all subjects as JSON lines for `schema import`
     ///
-    /// The export has the versions, including soft-deleted ones, with their ids and labels, and the
-    /// converters and compatibility levels. It omits subjects that you may not describe, modes, and
-    /// the REST API's metadata, rule sets and normalize setting; `kontiki backup` keeps those too.
+    /// The export has the versions, including soft-deleted ones, with their ids, labels, metadata
+    /// and rule sets, and the converters, the settings of `schema config` and the id counter. It
+    /// omits modes, subjects without versions, and subjects that you may not describe.
     Export,
     /// Add the subjects of an export, with the same ids and versions
     ///
-    /// The registry is in the mode IMPORT while the command runs, so other clients cannot register
-    /// new schemas. If an import stops early, repeat it with --force.
+    /// The registry is in the mode IMPORT until an import succeeds, so other clients cannot
+    /// register new schemas. If an import stops early, repeat it. A registry that already has
+    /// subjects keeps its settings, and the export's apply only to the imported subjects.
     Import(import::ImportArgs),
 }
 
