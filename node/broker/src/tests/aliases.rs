@@ -1,7 +1,9 @@
 //! Tests of the aliases and recipients that the queue service records in tracked queues.
 
 use kontiki_records::Header;
-use kontiki_state::queue::tracking::{self, Alias, Step, StepKind, alias_of, sqs_alias};
+use kontiki_state::queue::tracking::{
+    self, Alias, Step, StepKind, alias_of, native_alias, sqs_alias,
+};
 use kontiki_storage::id::Offset;
 
 use super::node::{TestNode, node};
@@ -41,7 +43,7 @@ async fn a_message_keeps_its_aliases_through_dead_lettering_and_a_redrive() {
     let given = [alias_of(b"mine"), alias_of(b"once"), sqs, sns];
     node.reject("jobs", first.receipt, "broken").await;
     node.until("dead", |dead| dead.available == 1).await;
-    for alias in given.into_iter().chain([alias_of(first.message_id.as_bytes())]) {
+    for alias in given.into_iter().chain([native_alias(first.message_id.as_bytes())]) {
         let found = find(&node, "dead", alias);
         assert_eq!((found.len(), found[0].1[0].other_queue.as_str()), (1, "jobs"));
     }
@@ -70,6 +72,19 @@ async fn a_dead_letter_from_an_untracked_queue_has_the_ids_of_its_sender() {
         assert_eq!([find(&node, "jobs", alias).len(), find(&node, "dead", alias).len()], [0, 1]);
     }
     assert_eq!(node.session.describe_queue("jobs").await.unwrap().totals.failed, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_redriven_message_has_the_sqs_id_of_its_new_queue() {
+    let node = node().await;
+    node.create_queue("from", &[]).await;
+    node.create_queue("to", &[TRACKED]).await;
+    node.send("from", vec![NewMessage::default()]).await;
+    let [queue, target] = ["from", "to"].map(str::to_owned);
+    node.session.start_redrive(Redrive { queue, target, ..Redrive::default() }).await.unwrap();
+    let moved = node.receive_one("to").await;
+    let sqs = sqs_alias(&node.session.origin_id().unwrap(), moved.message_id.as_bytes());
+    assert_eq!(find(&node, "to", sqs).len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,9 +13,10 @@ use super::{CommandError, Globals};
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 ID is one of:
-  - the id that `kontiki queue send` printed, or that a consumer received
-  - in queues with the setting track_ms: an SQS or SNS MessageId, an AMQP message-id, the header
-    message-id, a deduplication id, or the id of a record or event that a feed copied
+  - the id that `kontiki queue send` printed, or that a gRPC consumer received
+  - in queues with the setting track_ms: the MessageId that SQS or SNS gave the sender, an AMQP
+    message-id, the header message-id, a deduplication id, or the id of a record or event that a
+    feed copied
   - a record, as TOPIC/PARTITION/OFFSET or TOPIC-PARTITION@OFFSET
   - an event, as STORE@POSITION
   - with --topic or --stream: a record's header message-id, or an event's id

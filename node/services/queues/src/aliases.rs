@@ -4,10 +4,11 @@ use kontiki_records::Header;
 use kontiki_shards::Error;
 use kontiki_shards::batch::Record;
 use kontiki_state::queue::QueueSettings;
-use kontiki_state::queue::tracking::{Alias, Aliases, alias_of, sqs_alias};
+use kontiki_state::queue::tracking::{Alias, Aliases, alias_of, native_alias, sqs_alias};
 use kontiki_storage::id::{Offset, PartitionId};
 
 use crate::message::{DEDUPLICATION, GatewayId};
+use crate::path::PATH;
 use crate::state::Queues;
 
 /// The headers whose value is an id of the message.
@@ -92,13 +93,13 @@ impl Queues {
         id.ok_or_else(|| Error::internal("a queue exists before its cluster"))
     }
 
-    /// Adds the texts from which the state machine derives SQS ids, if a message needs one.
+    /// Adds the texts from which the state machine derives ids.
     pub(crate) fn complete_aliases(
         &self,
         queue: PartitionId,
         mut aliases: Option<Box<Aliases>>,
     ) -> Result<Option<Box<Aliases>>, Error> {
-        if let Some(aliases) = aliases.as_mut().filter(|aliases| !aliases.sqs.is_empty()) {
+        if let Some(aliases) = &mut aliases {
             // The highest offset belongs to the latest restore from a backup, as new messages do.
             let last = self.ids(queue).message_id(Offset(u64::MAX));
             last.trim_end_matches('f').clone_into(&mut aliases.id_prefix);
@@ -119,11 +120,13 @@ impl Queues {
         let mut aliases = Aliases { source: source.to_owned(), ..Aliases::default() };
         for (number, (Record { headers, .. }, id, mut own)) in (0..).zip(messages) {
             let first_id = value(headers, ORIGINAL_ID).unwrap_or(id.as_bytes());
+            // Only a dead letter keeps its SQS `MessageId`; a redrive gives it a new one.
+            aliases.sqs.extend(value(headers, PATH).is_none().then_some(number));
             own.truncate(INHERITED_MAX);
-            own.extend([alias_of(first_id), sqs_alias(&cluster, first_id)]);
+            own.extend([native_alias(first_id), sqs_alias(&cluster, first_id)]);
             own.extend(notification_id(headers).map(alias_of));
             own.extend(of_headers(headers, settings));
-            own.push(alias_of(id.as_bytes()));
+            own.push(native_alias(id.as_bytes()));
             list(&mut aliases, number, own);
         }
         Ok(Box::new(aliases))

@@ -31,20 +31,22 @@ pub(crate) fn native(id: &str) -> Option<(PartitionId, Offset)> {
     Some((PartitionId(partition), offset_of(id)?))
 }
 
+/// Parses a topic, a partition and an offset with these separators.
+pub(crate) fn record(id: &str, before_offset: char, before_partition: char) -> Option<Address<'_>> {
+    let (rest, offset) = id.rsplit_once(before_offset)?;
+    let (topic, partition) = rest.rsplit_once(before_partition)?;
+    let (partition, offset) = (partition.parse().ok()?, offset.parse().ok()?);
+    Some(Address { topic, partition, offset, is_event: false })
+}
+
 /// Returns the records that an id may name, as `TOPIC/PARTITION/OFFSET`, as
 /// `TOPIC-PARTITION@OFFSET` (which Kafka's Java client prints) or as `STORE@POSITION`.
 pub(crate) fn addresses(id: &str) -> Vec<Address<'_>> {
-    let record = |before_offset: char, before_partition: char| {
-        let (rest, offset) = id.rsplit_once(before_offset)?;
-        let (topic, partition) = rest.rsplit_once(before_partition)?;
-        let (partition, offset) = (partition.parse().ok()?, offset.parse().ok()?);
-        Some(Address { topic, partition, offset, is_event: false })
-    };
     let event = id.rsplit_once('@').and_then(|(topic, position)| {
         let offset = position.parse::<u64>().ok()?.checked_sub(1)?;
         Some(Address { topic, partition: 0, offset, is_event: true })
     });
-    [record('/', '/'), record('@', '-'), event].into_iter().flatten().collect()
+    [record(id, '/', '/'), record(id, '@', '-'), event].into_iter().flatten().collect()
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ pub(crate) const MESSAGES_MAX: usize = 64;
 pub(crate) const STEP_BYTES_MAX: usize = 2 << 20;
 /// Maximum number of times that a search follows the messages that it has found to other queues.
 pub(crate) const ROUNDS_MAX: usize = 8;
-/// Maximum number of lookups of aliases in one request.
+/// Maximum number of lookups of aliases, and of their messages' states, in one request.
 pub(crate) const PROBES_MAX: usize = 50_000;
 
 /// Maximum number of records in a report.

@@ -3,15 +3,17 @@
 //! A moved message has its earlier native ids as aliases. Each round therefore reads the earlier
 //! ids of the last round's messages, and looks up their own ids as aliases.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_messages::receipt::Ids;
 use kontiki_state::catalog::{Catalog, Topic};
-use kontiki_state::queue::tracking::{Step, StepKind};
+use kontiki_state::queue::tracking::{Alias, Step, StepKind, alias_of, native_alias};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 
 use crate::id;
 use crate::limits::{MESSAGES_MAX, ROUNDS_MAX, STEP_BYTES_MAX};
+use crate::records::topic_created_ms;
 use crate::report::{MessageState, TrackedMessage, Visibility};
 use crate::search::Search;
 use crate::wire::{FoundMessage, MessageQuery, ShardQuery};
@@ -22,6 +24,9 @@ struct Trail {
     messages: BTreeMap<String, TrackedMessage>,
     /// Pairs of an earlier and a later native id of one message.
     moves: BTreeSet<(String, String)>,
+    /// The ids and step sizes of the removed messages, in the order in which they were added. At a
+    /// limit, the last ones make room for a message that is still in its queue.
+    evictable: Vec<(String, usize)>,
     step_bytes: usize,
     is_truncated: bool,
 }
@@ -30,7 +35,7 @@ struct Trail {
 #[derive(Default)]
 struct Round {
     natives: BTreeSet<String>,
-    aliases: BTreeSet<String>,
+    aliases: BTreeSet<Alias>,
 }
 
 /// Returns the messages that have the native id `id` or one of `aliases`, oldest first.
@@ -40,23 +45,20 @@ pub(crate) async fn find(
     aliases: BTreeSet<String>,
 ) -> Vec<TrackedMessage> {
     let (node, visible) = (search.node, search.visible);
-    let tracked = node.catalog.read(|catalog| tracked_queues(catalog, visible));
-    let (mut trail, mut searched) = (Trail::default(), Round::default());
-    let mut round = Round { natives: BTreeSet::from([id.to_owned()]), aliases };
-    for number in 0.. {
-        round.natives.retain(|id| searched.natives.insert(id.clone()));
-        round.aliases.retain(|id| searched.aliases.insert(id.clone()));
-        if round.natives.is_empty() && round.aliases.is_empty() {
-            break;
-        }
-        if number == ROUNDS_MAX {
-            trail.is_truncated = true;
-            break;
-        }
-        let queries = node.catalog.read(|catalog| round.queries(catalog, visible, &tracked));
-        let found = search.request::<FoundMessage>(queries).await;
-        trail.is_truncated |= found.is_truncated;
-        round = node.catalog.read(|catalog| trail.add(catalog, found.items, &round, number == 0));
+    let natives = BTreeSet::from([id.to_owned()]);
+    let own = Round { natives, aliases: BTreeSet::from([native_alias(id.as_bytes())]) };
+    // A record's address also matches the copies from a deleted topic of the same name, so each
+    // alias has a time before which its messages cannot have been stored.
+    let mut starts = BTreeMap::from([(0, own)]);
+    for text in aliases {
+        let since_ms = node.catalog.read(|catalog| topic_created_ms(catalog, visible, &text));
+        starts.entry(since_ms.unwrap_or(0)).or_default().aliases.insert(alias_of(text.as_bytes()));
+    }
+    let mut trail = Trail::default();
+    // The latest time goes first, so that it does not remove the matches of other aliases.
+    for (since_ms, round) in starts.into_iter().rev() {
+        trail.follow(search, round).await;
+        trail.remove_older(since_ms);
     }
     if trail.is_truncated {
         search.warn(format!(
@@ -139,7 +141,7 @@ impl Round {
             for (shard, queues) in tracked {
                 let query = queries.entry(*shard).or_default();
                 query.queues.clone_from(queues);
-                query.aliases = self.aliases.iter().cloned().collect();
+                query.aliases = self.aliases.iter().copied().collect();
             }
         }
         queries.into_iter().map(|(shard, query)| (shard, ShardQuery::Messages(query))).collect()
@@ -147,37 +149,44 @@ impl Round {
 }
 
 impl Trail {
-    /// Adds the results of a round, and returns the next one.
-    fn add(
-        &mut self,
-        catalog: &Catalog,
-        found: Vec<FoundMessage>,
-        round: &Round,
-        is_first: bool,
-    ) -> Round {
-        let mut next = Round::default();
-        for message in found {
-            let queue = PartitionId(message.queue);
-            let Some(topic) = active_queue(catalog, queue) else { continue };
-            let id = Ids::new(catalog, queue).message_id(Offset(message.offset));
-            // A sender's own id can equal the native id of an unrelated message.
-            let is_earlier = round.natives.contains(&id) && may_have_moved(&message);
-            let is_related = is_first || is_earlier || !message.earlier_ids.is_empty();
-            if !is_related || self.messages.contains_key(&id) {
-                continue;
+    /// Adds the messages that a round finds, and those before and after them.
+    async fn follow(&mut self, search: &mut Search<'_>, mut round: Round) {
+        let (node, visible) = (search.node, search.visible);
+        let tracked = node.catalog.read(|catalog| tracked_queues(catalog, visible));
+        let mut searched = Round::default();
+        for number in 0.. {
+            round.natives.retain(|id| searched.natives.insert(id.clone()));
+            round.aliases.retain(|alias| searched.aliases.insert(*alias));
+            if round.natives.is_empty() && round.aliases.is_empty() {
+                break;
             }
-            let step_bytes = self.step_bytes + message.step_bytes();
-            if self.messages.len() == MESSAGES_MAX || step_bytes > STEP_BYTES_MAX {
+            if number == ROUNDS_MAX {
                 self.is_truncated = true;
+                break;
+            }
+            let queries = node.catalog.read(|catalog| round.queries(catalog, visible, &tracked));
+            let found = search.request::<FoundMessage>(queries).await;
+            self.is_truncated |= found.is_truncated;
+            round = node.catalog.read(|catalog| self.add(catalog, found.items, &round));
+        }
+    }
+
+    /// Adds the results of a round, and returns the next one.
+    fn add(&mut self, catalog: &Catalog, found: Vec<FoundMessage>, round: &Round) -> Round {
+        let mut next = Round::default();
+        for (id, message) in by_preference(catalog, found, round) {
+            let Some(topic) = active_queue(catalog, PartitionId(message.queue)) else { continue };
+            if self.messages.contains_key(&id) || !self.reserve(&id, &message) {
                 continue;
             }
-            self.step_bytes = step_bytes;
             if may_have_moved(&message) {
-                next.aliases.insert(id.clone());
+                next.aliases.insert(native_alias(id.as_bytes()));
             }
-            self.moves.extend(message.earlier_ids.iter().map(|it| (it.clone(), id.clone())));
+            if !message.steps.iter().any(Step::is_duplicate) {
+                self.moves.extend(message.earlier_ids.iter().map(|it| (it.clone(), id.clone())));
+            }
             // An earlier id is also an alias, in case its own queue is deleted or unreadable.
-            next.aliases.extend(message.earlier_ids.iter().cloned());
+            next.aliases.extend(message.earlier_ids.iter().map(|it| native_alias(it.as_bytes())));
             next.natives.extend(message.earlier_ids);
             let FoundMessage { state, is_tracked, steps, steps_omitted, .. } = message;
             let (queue, message_id) = (topic.name.clone(), id.clone());
@@ -187,6 +196,48 @@ impl Trail {
         }
         next.natives.retain(|id| !self.messages.contains_key(id));
         next
+    }
+
+    /// Counts a message toward the limits. Returns false if there is no room for it.
+    fn reserve(&mut self, id: &str, message: &FoundMessage) -> bool {
+        let (bytes, is_removed) = (message.step_bytes(), message.state == MessageState::Removed);
+        while self.messages.len() == MESSAGES_MAX || self.step_bytes + bytes > STEP_BYTES_MAX {
+            self.is_truncated = true;
+            let Some((evicted, freed)) = self.evictable.pop_if(|_| !is_removed) else {
+                return false;
+            };
+            self.messages.remove(&evicted);
+            self.step_bytes -= freed;
+        }
+        self.step_bytes += bytes;
+        self.evictable.extend(is_removed.then(|| (id.to_owned(), bytes)));
+        true
+    }
+
+    /// Removes the messages that were first stored before `since_ms`, even if they moved later.
+    fn remove_older(&mut self, since_ms: i64) {
+        let (mut old, mut new) = (BTreeSet::new(), BTreeSet::new());
+        for (id, message) in &self.messages {
+            let Some(first) = message.steps.first() else { continue };
+            if (1..since_ms).contains(&first.at_ms) {
+                old.insert(id.clone());
+            } else if self.moves.iter().all(|(_, later)| later != id) {
+                // A new copy can be linked to an old message that was dead-lettered to the topic.
+                new.insert(id.clone());
+            }
+        }
+        let (old, new) = (self.linked(old), self.linked(new));
+        self.messages.retain(|id, _| !old.contains(id) || new.contains(id));
+    }
+
+    /// Adds the earlier and later ids of the same messages to `ids`.
+    fn linked(&self, mut ids: BTreeSet<String>) -> BTreeSet<String> {
+        while let Some((earlier, later)) =
+            self.moves.iter().find(|(earlier, later)| ids.contains(earlier) != ids.contains(later))
+        {
+            ids.extend([earlier.clone(), later.clone()]);
+        }
+        ids
     }
 
     /// Returns the messages by the time of their first steps. A message never precedes its earlier
@@ -208,6 +259,28 @@ impl Trail {
         messages.sort_by_key(|it| (ranks.get(&it.message_id).copied(), id::native(&it.message_id)));
         messages
     }
+}
+
+/// Returns the messages with their native ids: first those that are still in their queues, then
+/// those that the round names, then the newest of each queue in turn.
+fn by_preference(
+    catalog: &Catalog,
+    mut found: Vec<FoundMessage>,
+    round: &Round,
+) -> Vec<(String, FoundMessage)> {
+    found.sort_by_key(|message| Reverse(message.offset));
+    let (mut ranks, mut sorted) = (BTreeMap::<u64, usize>::new(), BTreeMap::new());
+    for message in found {
+        let id = Ids::new(catalog, PartitionId(message.queue)).message_id(Offset(message.offset));
+        let rank = ranks.entry(message.queue).or_default();
+        *rank += 1;
+        let is_removed = message.state == MessageState::Removed;
+        sorted.insert(
+            (is_removed, !round.natives.contains(&id), *rank, message.queue),
+            (id, message),
+        );
+    }
+    sorted.into_values().collect()
 }
 
 fn is_departure(step: &Step) -> bool {

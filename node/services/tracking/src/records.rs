@@ -65,6 +65,13 @@ pub(crate) async fn find_in_default_store(
     locate(search, found)
 }
 
+/// Returns the creation time of the topic in an id of the form `TOPIC/PARTITION/OFFSET`, if it
+/// exists and the client may read it.
+pub(crate) fn topic_created_ms(catalog: &Catalog, visible: &Visibility, text: &str) -> Option<i64> {
+    let topic = catalog.topic_named(id::record(text, '/', '/')?.topic)?;
+    is_readable(topic, visible).then_some(topic.created_ms)
+}
+
 fn is_readable(topic: &Topic, visible: &Visibility) -> bool {
     topic.is_active() && topic.queue.is_none() && visible.readable_topics.allows(&topic.name)
 }

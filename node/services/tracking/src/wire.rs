@@ -3,7 +3,7 @@
 
 use kontiki_shards::Error;
 use kontiki_state::codec;
-use kontiki_state::queue::tracking::Step;
+use kontiki_state::queue::tracking::{Alias, Step};
 use minicbor::{Decode, Encode};
 
 use crate::report::MessageState;
@@ -56,7 +56,7 @@ pub(crate) struct MessageQuery {
     #[n(1)]
     pub(crate) queues: Vec<u64>,
     #[n(2)]
-    pub(crate) aliases: Vec<String>,
+    pub(crate) aliases: Vec<Alias>,
 }
 
 #[derive(Debug, Encode, Decode)]
@@ -73,7 +73,8 @@ pub(crate) struct FoundMessage {
     pub(crate) steps: Vec<Step>,
     #[n(5)]
     pub(crate) steps_omitted: u32,
-    /// Native ids that the message is known to have had in earlier queues.
+    /// Native ids that the message is known to have had in earlier queues. For a duplicate, the id
+    /// of its original.
     #[n(6)]
     pub(crate) earlier_ids: Vec<String>,
 }

@@ -6,13 +6,13 @@ use kontiki_storage::memory::Disk;
 
 use super::{TRACKED, assert_warning, find, queues, send};
 use crate::Options;
-use crate::queues::{Action, FailureReason, Redrive, Settle};
+use crate::queues::{Action, FailureReason, GatewayId, NewMessage, Redrive, Settle};
 use crate::tests::backups::back_up;
 use crate::tests::cluster::three_nodes;
 use crate::tests::node::{BEGIN_MS, TestNode, node, node_at};
 use crate::tests::routes::ann;
 use crate::tracking::StepKind::{
-    Acknowledged, DeadLettered, Delivered, Failed, Redriven, Rejected, Stored,
+    Acknowledged, DeadLettered, Delivered, Dropped, Failed, Redriven, Rejected, Stored,
 };
 use crate::tracking::{MessageState, StepKind, TrackedMessage};
 
@@ -121,6 +121,56 @@ async fn a_chosen_id_that_equals_a_native_id_is_not_followed() {
     let second = dead_letter(&node).await;
     send(&node, "jobs", &first).await;
     assert_eq!(queues(&find(&node.session, &second).await), ["jobs", "dead"]);
+
+    // A move does not turn the chosen id into an earlier native id.
+    process(&node, "dead", Action::Acknowledge).await;
+    process(&node, "jobs", Action::Reject).await;
+    let other = node.receive_one("dead").await.message_id;
+    for id in [&second, &other] {
+        assert_eq!(queues(&find(&node.session, id).await), ["jobs", "dead"], "{id}");
+    }
+    assert_eq!(find(&node.session, &first).await.messages.len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_id_of_a_deduplicated_send_leads_to_the_original() {
+    let node = start(true, true).await;
+    let attempt = |number| NewMessage {
+        deduplication_id: "once".to_owned(),
+        gateway_id: Some(GatewayId::Sns([number; 16])),
+        ..NewMessage::default()
+    };
+    node.send("jobs", vec![attempt(0)]).await;
+    node.send("jobs", vec![attempt(1)]).await;
+    for id in ["01010101-0101-0101-0101-010101010101", "once"] {
+        let report = find(&node.session, id).await;
+        assert_eq!(Vec::from_iter(report.messages.iter().map(kinds)), [[Stored], [Dropped]]);
+        assert_eq!((&*report.messages[1].steps[0].reason, report.warnings.len()), ("duplicate", 0));
+    }
+    node.send("jobs", (2..80).map(attempt).collect()).await;
+    let report = find(&node.session, "once").await;
+    assert_eq!((report.messages.len(), report.messages[0].state), (64, MessageState::Available));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_retry_loop_lists_the_live_copy_and_the_newest_of_each_queue() {
+    let node = start(true, true).await;
+    let first = send(&node, "jobs", "order-7").await;
+    for _ in 0..70 {
+        process(&node, "jobs", Action::Reject).await;
+        node.until("dead", |queue| queue.available == 1).await;
+        node.run_redrive(Redrive { queue: "dead".to_owned(), ..Redrive::default() }).await;
+        node.until("dead", |queue| queue.moving == 0).await;
+    }
+    let live = node.receive_one("jobs").await.message_id;
+    for id in ["order-7", first.as_str()] {
+        let report = find(&node.session, id).await;
+        let dead = queues(&report).into_iter().filter(|queue| *queue == "dead").count();
+        assert!((31..=33).contains(&dead), "{dead} of {id}");
+        assert!(report.messages.iter().any(|message| message.message_id == live), "{id}");
+        assert_eq!(report.messages[0].message_id == first, id == first);
+        assert_warning(&report, "64 messages");
+    }
 }
 
 #[tokio::test(start_paused = true)]

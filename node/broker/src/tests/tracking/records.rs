@@ -11,8 +11,9 @@ use crate::records::DeleteTarget;
 use crate::tests::events_append::events;
 use crate::tests::node::{TestNode, node, record};
 use crate::tests::routes::ann;
-use crate::tracking::{ReaderKind, Report};
+use crate::tracking::{MessageState, ReaderKind, Report};
 use crate::{Code, Routing, testing};
+use kontiki_storage::id::Offset;
 
 const UUID: &str = "6f1c2a9e-0000-4000-8000-00000000000a";
 
@@ -86,6 +87,38 @@ async fn a_record_is_followed_through_a_feed() {
     let report = find(&node.session, "t-1@1").await;
     assert_eq!(report.records[0].readers[0].kind, ReaderKind::Subscription);
     assert_eq!(queues(&report), ["q"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_copies_from_a_deleted_topic_of_the_same_name_are_left_out() {
+    let node = start().await;
+    node.create_queue("dead", &[TRACKED]).await;
+    node.create_queue("q", &[TRACKED, ("dead_letter", "dead")]).await;
+    let feed = |name| {
+        let [name, topic, queue] = [name, "t", "q"].map(str::to_owned);
+        NewFeed { name, topic, queue, ..NewFeed::default() }
+    };
+    node.session.create_topic_feed(feed("old")).await.unwrap();
+    node.until("q", |queue| queue.available == 3).await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    node.session.delete_topic("t").await.unwrap();
+    assert_eq!(queues(&find(&node.session, "t/1/0").await), ["q"]);
+
+    node.create("t", 2, Overrides::default()).await;
+    node.reject("q", node.receive_one("q").await.receipt, "").await;
+    node.until("dead", |queue| queue.available == 1).await;
+    assert_eq!(find(&node.session, "t/1/0").await.messages, []);
+    node.produce("t", 1, vec![Record { headers: id_header("b"), ..record(b"") }]).await.unwrap();
+    node.session.create_topic_feed(feed("new")).await.unwrap();
+    node.until("q", |queue| queue.available >= 3).await;
+    let report = find(&node.session, "t/1/0").await;
+    assert!(!report.messages.is_empty());
+    assert!(
+        report.messages.iter().all(|it| it.state == MessageState::Available && it.queue == "q")
+    );
+    // The old message with the same header is found by that id.
+    let by_header = node.session.find_message(query("b", "t", "")).await.unwrap();
+    assert!(by_header.messages.len() > report.messages.len(), "{by_header:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
 //! Moves messages from a source queue to all their target queues, for example to dead-letter them.
 //! Messages that a target rejects are parked: set aside for a later retry.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -9,7 +10,7 @@ use kontiki_shards::batch;
 use kontiki_shards::trace::{MessageSpan, Operation};
 use kontiki_shards::{Error, Kind, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::queue::tracking::{self, Aliases};
+use kontiki_state::queue::tracking::{self, Aliases, Bucket};
 use kontiki_state::queue::{
     Attributes, Command, DropReason, Enqueue, Origin, ParkedRange, Reply, Shared, SparseRange,
 };
@@ -204,7 +205,7 @@ async fn remove_from_source(
 }
 
 /// Returns the aliases of messages that move to the queue `target`; `None` if it is not tracked.
-fn aliases(
+async fn aliases(
     queues: &Queues,
     source: &Source<'_>,
     run: &TransferBatch,
@@ -212,13 +213,20 @@ fn aliases(
 ) -> Result<Option<Box<Aliases>>, Error> {
     let settings = queues.queue_settings(target).filter(|settings| settings.track_ms > 0);
     let Some(settings) = settings else { return Ok(None) };
-    let (ids, (view, space)) = (queues.ids(source.queue), source.shard.view());
-    let offsets = run.messages.iter().map(|(message, _)| message.outgoing.offset);
-    let earlier = tracking::aliases(view.as_ref(), space, source.queue, offsets)?;
-    let messages = run.messages.iter().zip(earlier).map(|((message, record), earlier)| {
-        (record, ids.message_id(message.outgoing.offset), earlier)
+    let tracked = if source.settings.track_ms > 0 { &run.messages[..] } else { &[] };
+    let buckets = Bucket::group(tracked.iter().map(|(message, _)| message.outgoing.offset));
+    let (ids, mut earlier) = (queues.ids(source.queue), BTreeMap::new());
+    for bucket in buckets {
+        tokio::task::yield_now().await;
+        let (view, space) = source.shard.view();
+        earlier.extend(tracking::aliases(view.as_ref(), space, source.queue, bucket)?);
+    }
+    let messages = run.messages.iter().map(|(message, record)| {
+        let offset = message.outgoing.offset;
+        (record, ids.message_id(offset), earlier.remove(&offset).unwrap_or_default())
     });
-    queues.aliases_of_moved(&source.name, &settings, messages).map(Some)
+    let aliases = queues.aliases_of_moved(&source.name, &settings, messages)?;
+    queues.complete_aliases(target, Some(aliases))
 }
 
 async fn send_to_target(
@@ -234,8 +242,9 @@ async fn send_to_target(
         let appended = queues.append_records(target.location, records.collect(), deadline).await;
         return appended.map(drop).map_err(|it| it.about(format_args!("topic {}", target.name)));
     }
-    let mut attributes = Vec::new();
     let PartitionLocation { partition, shard, .. } = target.location;
+    let aliases = aliases(queues, source, run, partition).await?;
+    let mut attributes = Vec::new();
     for (number, (message, record)) in (0..).zip(&run.messages) {
         let own = &message.outgoing.message;
         // Read priority and message group from the headers, because the source queue tracks them
@@ -268,7 +277,6 @@ async fn send_to_target(
         shared: stays_in_source(route, run),
         gapped: route.parked.map(|_| gapped),
     });
-    let aliases = aliases(queues, source, run, partition)?;
     let enqueue =
         Enqueue { queue: partition, payload: 0, header, attributes, origin, sizes, aliases };
     let bytes = payload.len();

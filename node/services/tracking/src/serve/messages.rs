@@ -7,7 +7,7 @@ use kontiki_records::RecordRef;
 use kontiki_shards::Error;
 use kontiki_shards::leader_read::StorageResult;
 use kontiki_state::partition::read::Batch;
-use kontiki_state::queue::tracking::{self, Alias, Step, StepKind, Track};
+use kontiki_state::queue::tracking::{self, Alias, Bucket, Step, StepKind, Track};
 use kontiki_state::queue::{FailureHistory, FailureKind, Message, read as rows};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
@@ -27,8 +27,13 @@ pub(super) async fn find(
     snapshot: &Snapshot<'_>,
     query: &MessageQuery,
 ) -> Result<Matches<FoundMessage>, Error> {
-    let mut wanted: BTreeSet<(u64, u64)> = query.messages.iter().copied().collect();
-    let is_truncated = !add_aliased(snapshot, query, &mut wanted).await?;
+    let Matches { items: aliased, is_truncated } = find_aliased(snapshot, query).await?;
+    let (removed, live) = aliased.into_iter().partition::<Vec<_>, _>(|it| it.is_removed);
+    let mut wanted: Vec<(u64, u64)> = live.iter().map(|it| it.message).collect();
+    wanted.extend(&query.messages);
+    wanted.extend(removed.iter().map(|it| it.message));
+    let mut seen = BTreeSet::new();
+    wanted.retain(|message| seen.insert(*message));
     let (mut found, mut bytes) = (Matches { items: Vec::new(), is_truncated }, 0);
     for (queue, offset) in wanted {
         if bytes > STEP_BYTES_MAX {
@@ -47,33 +52,47 @@ pub(super) async fn find(
     Ok(found)
 }
 
-/// Adds the messages that have one of the query's aliases. Returns false if it stopped at a limit.
-async fn add_aliased(
+/// A message with a wanted alias. The order is that of preference: messages that are still in their
+/// queues, then the newest of each queue in turn.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    is_removed: bool,
+    /// The number of newer candidates in its queue.
+    rank: usize,
+    /// Its queue and offset.
+    message: (u64, u64),
+}
+
+/// Returns the preferred messages among those that have one of the query's aliases.
+async fn find_aliased(
     snapshot: &Snapshot<'_>,
     query: &MessageQuery,
-    wanted: &mut BTreeSet<(u64, u64)>,
-) -> Result<bool, Error> {
-    let aliases: Vec<_> =
-        query.aliases.iter().map(|id| tracking::alias_of(id.as_bytes())).collect();
-    let mut probes = 0;
-    for alias in &aliases {
-        for &queue in &query.queues {
-            if probes == PROBES_MAX {
-                return Ok(false);
-            }
-            probes += 1;
-            let offsets = snapshot.read(|view, space| {
-                tracking::find_alias(view, space, PartitionId(queue), alias, MESSAGES_MAX + 1)
+) -> Result<Matches<Candidate>, Error> {
+    let (mut found, mut probes) = (Matches::default(), 0);
+    for &id in &query.queues {
+        if probes >= PROBES_MAX {
+            found.is_truncated = true;
+            break;
+        }
+        let (queue, mut offsets) = (PartitionId(id), BTreeSet::<Offset>::new());
+        for alias in &query.aliases {
+            let newest = snapshot.read(|view, space| {
+                tracking::find_alias(view, space, queue, alias, MESSAGES_MAX + 1)
             });
-            for offset in offsets.await? {
-                if wanted.len() >= MESSAGES_MAX && !wanted.contains(&(queue, offset.0)) {
-                    return Ok(false);
-                }
-                wanted.insert((queue, offset.0));
-            }
+            offsets.extend(newest.await?);
+        }
+        probes += query.aliases.len();
+        for (rank, offset) in offsets.into_iter().rev().take(MESSAGES_MAX + 1).enumerate() {
+            probes += 1;
+            let rows = snapshot.read(|view, space| Rows::read(view, space, queue, offset)).await?;
+            let is_removed = rows.state == MessageState::Removed;
+            found.items.push(Candidate { is_removed, rank, message: (id, offset.0) });
         }
     }
-    Ok(true)
+    found.items.sort_unstable();
+    found.is_truncated |= found.items.len() > MESSAGES_MAX;
+    found.items.truncate(MESSAGES_MAX);
+    Ok(found)
 }
 
 /// Returns the message at an offset; `None` if the queue never had one there.
@@ -93,11 +112,11 @@ async fn describe(
     let is_tracked = track.is_some();
     let (steps, steps_omitted, earlier_ids) = match (track, batch) {
         (Some(Track { steps, omitted }), _) => {
-            let was_moved = steps
-                .first()
-                .is_some_and(|it| it.kind == StepKind::Stored && !it.other_queue.is_empty());
+            let has_earlier = steps.first().is_some_and(|it| {
+                it.is_duplicate() || (it.kind == StepKind::Stored && !it.other_queue.is_empty())
+            });
             let ids =
-                if was_moved { earlier_ids(snapshot, queue, offset).await? } else { Vec::new() };
+                if has_earlier { earlier_ids(snapshot, queue, offset).await? } else { Vec::new() };
             (steps, omitted, ids)
         }
         (None, Some(batch)) => {
@@ -180,13 +199,14 @@ async fn earlier_ids(
     queue: PartitionId,
     offset: Offset,
 ) -> Result<Vec<String>, Error> {
-    let aliases = snapshot.read(|view, space| tracking::aliases(view, space, queue, [offset]));
-    let aliases: Vec<Alias> = aliases.await?.concat();
+    let bucket = Bucket::of(offset);
+    let aliases = snapshot.read(|view, space| tracking::aliases(view, space, queue, bucket));
+    let aliases = aliases.await?.remove(&offset).unwrap_or_default();
     Ok(snapshot.reading.node.catalog.read(|catalog| {
         let id_of = |alias: &Alias| {
             let (queue, offset) = alias.native();
             let id = Ids::new(catalog, queue).message_id(offset);
-            (tracking::alias_of(id.as_bytes()) == *alias).then_some(id)
+            (tracking::native_alias(id.as_bytes()) == *alias).then_some(id)
         };
         aliases.iter().filter_map(id_of).collect()
     }))

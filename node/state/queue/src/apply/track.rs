@@ -14,7 +14,7 @@ use crate::mutant::{self, Mutant};
 use crate::search::Detached;
 use crate::state::TrackingState;
 use crate::tracking::page::{self, NewStep, PAGES_MAX, Page};
-use crate::tracking::{StepKind, sqs_alias};
+use crate::tracking::{Step, StepKind, native_alias, sqs_alias};
 use crate::{Enqueue, FailureKind, Transfer};
 
 /// Removals are listed under multiples of this interval, so that one command deletes the history of
@@ -37,7 +37,8 @@ impl QueueUpdate<'_> {
         self.page(offset).add(offset, position, step, now_ms);
     }
 
-    /// Records the first step and the aliases of a batch's messages, except for duplicates.
+    /// Records the first step and the aliases of a batch's messages. A duplicate is dropped at
+    /// once, and has the id of its original as an alias.
     pub(super) fn track_stored(
         &mut self,
         enqueue: &Enqueue,
@@ -48,24 +49,29 @@ impl QueueUpdate<'_> {
             return;
         }
         let count = enqueue.header.record_count;
-        let offset_of = |number: u32| {
-            let is_stored = number < count && !duplicates.contains_key(&number);
-            is_stored.then(|| Offset(base.0 + u64::from(number)))
-        };
+        let offset_of = |number: u32| (number < count).then(|| Offset(base.0 + u64::from(number)));
+        let stored = |number: u32| offset_of(number).filter(|_| !duplicates.contains_key(&number));
         let aliases = enqueue.aliases.as_deref();
         let other_queue = aliases.map_or("", |aliases| aliases.source.as_str());
         let step = NewStep { other_queue, ..NewStep::of(StepKind::Stored) };
-        for offset in (0..count).filter_map(offset_of) {
+        for offset in (0..count).filter_map(stored) {
             self.add_step(offset, page::STORED, &step);
         }
+        for offset in duplicates.keys().copied().filter_map(offset_of) {
+            self.track_removal(offset, Some(&NewStep::dropped(Step::DUPLICATE)));
+        }
         let Some(aliases) = aliases else { return };
-        let sqs = aliases.sqs.iter().filter_map(|number| offset_of(*number)).map(|offset| {
-            let id = format!("{}{:x}", aliases.id_prefix, offset.0);
-            (offset, sqs_alias(&aliases.cluster, id.as_bytes()))
-        });
+        let id = |offset: Offset| format!("{}{:x}", aliases.id_prefix, offset.0);
         let listed = aliases.listed.iter();
         let listed = listed.filter_map(|(number, alias)| Some((offset_of(*number)?, *alias)));
-        for (offset, alias) in sqs.chain(listed) {
+        // The sender of a duplicate is given the SQS id of the original.
+        let sqs = aliases.sqs.iter().copied().filter_map(stored);
+        let sqs = sqs.map(|offset| (offset, sqs_alias(&aliases.cluster, id(offset).as_bytes())));
+        let originals = duplicates.iter().filter_map(|(number, original)| {
+            Some((offset_of(*number)?, native_alias(id(*original).as_bytes())))
+        });
+        // The listed aliases are older, and a moved message keeps only its first few.
+        for (offset, alias) in listed.chain(sqs).chain(originals) {
             self.page(offset).aliases.push((offset.0, alias));
             self.ctx.put(keys::alias(self.ctx.space, self.ctx.id, alias.0, offset), Bytes::new());
         }

@@ -11,12 +11,17 @@ pub struct Alias(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
 
 /// Returns the alias for the text of an id. A collision only adds a message to a search result,
 /// which its sender could also achieve by reusing the id.
-///
-/// The alias for a text in the form of a queue's own ids holds that queue and offset, so that a
-/// search can follow a moved message backward. Two bytes of the digest distinguish its era.
 #[must_use]
 pub fn alias_of(id: &[u8]) -> Alias {
-    let mut alias: [u8; 16] = Md5::digest(id).into();
+    Alias(Md5::digest(id).into())
+}
+
+/// Returns the alias for an id that a queue gave to a message. It holds that queue and offset, so
+/// that a search can follow a moved message backward, and two bytes of the digest distinguish its
+/// era. It differs from [`alias_of`] the same text, which a sender may have chosen.
+#[must_use]
+pub fn native_alias(id: &[u8]) -> Alias {
+    let Alias(mut alias) = alias_of(id);
     if let Some((queue, offset)) = parse_native(id) {
         alias[..8].copy_from_slice(&queue.to_be_bytes());
         alias[8..14].copy_from_slice(&offset.to_be_bytes()[2..]);
@@ -45,7 +50,7 @@ pub fn sqs_alias(cluster: &str, message_id: &[u8]) -> Alias {
 }
 
 impl Alias {
-    /// Returns the queue and offset in the alias for a queue's own id. For any other alias they are
+    /// Returns the queue and offset in a [`native_alias`]. For any other alias they are
     /// meaningless, so the caller compares it with the alias for the id that they give.
     #[must_use]
     pub fn native(&self) -> (PartitionId, Offset) {
@@ -74,10 +79,10 @@ pub struct Aliases {
     /// which only the state machine knows.
     #[n(1)]
     pub sqs: Vec<u32>,
-    /// The cluster's origin id, if `sqs` is not empty.
+    /// The cluster's origin id.
     #[n(2)]
     pub cluster: String,
-    /// The part of a new message's id before its hexadecimal offset, if `sqs` is not empty.
+    /// The part of a new message's id before its hexadecimal offset.
     #[n(3)]
     pub id_prefix: String,
     /// The name of the queue from which the messages are moved, if any.
@@ -91,9 +96,10 @@ mod tests {
 
     #[test]
     fn the_alias_of_a_native_id_holds_its_queue_and_offset() {
-        let [plain, restored] = [&b"7-1f"[..], b"7.abc-1f"].map(alias_of);
+        let [plain, restored] = [&b"7-1f"[..], b"7.abc-1f"].map(native_alias);
         assert_eq!([plain.native(), restored.native()], [(PartitionId(7), Offset(31)); 2]);
         assert_ne!(plain, restored);
+        assert_ne!(plain, alias_of(b"7-1f"));
     }
 
     #[test]

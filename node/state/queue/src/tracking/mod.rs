@@ -14,6 +14,6 @@ pub(crate) mod page;
 mod read;
 mod step;
 
-pub use self::alias::{Alias, Aliases, alias_of, sqs_alias};
-pub use self::read::{aliases, find_alias, track};
+pub use self::alias::{Alias, Aliases, alias_of, native_alias, sqs_alias};
+pub use self::read::{Bucket, aliases, find_alias, track};
 pub use self::step::{Step, StepKind, Track};

@@ -1,5 +1,7 @@
 //! Reads histories and aliases from storage. Safe to use while the state machine applies commands.
 
+use std::collections::BTreeMap;
+
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{Space, queue as keys};
@@ -9,6 +11,9 @@ use super::alias::Alias;
 use super::page::{self, Entry, PAGES_MAX, Page};
 use super::step::Track;
 use crate::partition::read as partitions;
+
+/// Number of pages per scan when reading aliases.
+const PAGES_PER_SCAN: usize = 16;
 
 fn pages(
     view: &dyn View,
@@ -71,7 +76,32 @@ pub fn find_alias(
     Ok(rows.iter().filter_map(|(row_key, _)| keys::offset_of(row_key)).collect())
 }
 
-/// Returns the aliases of each of the messages, in the order in which they were given.
+/// Messages whose aliases are read together.
+#[derive(Debug, Clone, Copy)]
+pub struct Bucket {
+    first: Offset,
+    messages: u64,
+}
+
+impl Bucket {
+    /// Returns the bucket with only this message.
+    #[must_use]
+    pub fn of(offset: Offset) -> Self {
+        Self { first: page::bucket_of(offset), messages: page::bit_of(offset) }
+    }
+
+    /// Groups messages by bucket.
+    #[must_use]
+    pub fn group(offsets: impl IntoIterator<Item = Offset>) -> Vec<Self> {
+        let mut masks: BTreeMap<Offset, u64> = BTreeMap::new();
+        for offset in offsets {
+            *masks.entry(page::bucket_of(offset)).or_default() |= page::bit_of(offset);
+        }
+        masks.into_iter().map(|(first, messages)| Self { first, messages }).collect()
+    }
+}
+
+/// Returns the aliases of each of a bucket's messages, in the order in which they were given.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -79,19 +109,28 @@ pub fn aliases(
     view: &dyn View,
     space: Space,
     queue: PartitionId,
-    offsets: impl IntoIterator<Item = Offset>,
-) -> Result<Vec<Vec<Alias>>, Error> {
-    let (mut bucket, mut listed, mut found) = (None, Vec::new(), Vec::new());
-    for offset in offsets {
-        if bucket != Some(page::bucket_of(offset)) {
-            bucket = Some(page::bucket_of(offset));
-            listed.clear();
-            for page in pages(view, space, queue, offset)? {
-                listed.extend(page.aliases);
+    bucket: Bucket,
+) -> Result<BTreeMap<Offset, Vec<Alias>>, Error> {
+    let (mut found, mut missing) = (BTreeMap::<Offset, Vec<Alias>>::new(), bucket.messages);
+    // A message's aliases are on the first shared page that mentions it.
+    let mut range = keys::track_pages(space, queue, bucket.first);
+    range.start = keys::track_page(space, queue, bucket.first, page::FIRST_SHARED_PAGE);
+    loop {
+        let limit = ScanLimit::rows(PAGES_PER_SCAN);
+        let rows = view.scan(Family::State, range.clone(), Order::Forward, limit)?;
+        for (_, row) in &rows {
+            let page = Page::decode(space.shard, row)?;
+            for &(offset, alias) in &page.aliases {
+                if page::bit_of(Offset(offset)) & missing != 0 {
+                    found.entry(Offset(offset)).or_default().push(alias);
+                }
+            }
+            missing &= !page.messages();
+            if missing == 0 {
+                return Ok(found);
             }
         }
-        let own = listed.iter().filter(|(of, _)| *of == offset.0);
-        found.push(own.map(|(_, alias)| *alias).collect());
+        let Some((last, _)) = rows.get(PAGES_PER_SCAN - 1) else { return Ok(found) };
+        range = range.after(last);
     }
-    Ok(found)
 }

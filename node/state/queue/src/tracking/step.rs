@@ -66,6 +66,17 @@ pub struct Step {
     pub other_queue: String,
 }
 
+impl Step {
+    /// The reason for dropping a message whose deduplication id the queue has seen before.
+    pub(crate) const DUPLICATE: &str = "duplicate";
+
+    /// Whether the queue dropped the message as a duplicate. This is its only step.
+    #[must_use]
+    pub fn is_duplicate(&self) -> bool {
+        self.kind == StepKind::Dropped && self.reason == Self::DUPLICATE
+    }
+}
+
 /// The history of a message in one queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Track {

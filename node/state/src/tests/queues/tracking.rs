@@ -1,12 +1,18 @@
 //! Tests of the message histories of queues with `track_ms`, and of processing times.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
+use bytes::Bytes;
+use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::id::Offset;
+use kontiki_storage::{Error, Family, View};
 
 use super::{Fixture, QUEUE, batch_of, header};
 use crate::catalog::FeatureLevel;
-use crate::queue::tracking::{self, Aliases, Step, StepKind, Track, alias_of, sqs_alias};
+use crate::queue::tracking::{
+    self, Aliases, Bucket, Step, StepKind, Track, alias_of, native_alias, sqs_alias,
+};
 use crate::queue::{
     Acquire, Action, Attributes, Command, DropReason, Enqueue, Overflow, Park, ParkedRange,
     QueueSettings, Reply, Settlement, read,
@@ -238,7 +244,7 @@ fn a_command_writes_rows_per_bucket_and_none_for_an_untracked_queue() {
 }
 
 #[test]
-fn aliases_name_only_stored_messages_newest_first() {
+fn aliases_name_stored_messages_and_duplicates_newest_first() {
     let mut fixture = Fixture::new(tracked());
     fixture.send(15);
     let same =
@@ -252,10 +258,57 @@ fn aliases_name_only_stored_messages_newest_first() {
     };
     let batch = batch_of(header(3, fixture.now()), vec![same(0), same(1)]);
     fixture.enqueue(Enqueue { aliases: Some(Box::new(aliases)), ..batch }).unwrap();
-    assert_eq!(fixture.find(alias_of(b"id")), [17, 15]);
+    assert_eq!(fixture.find(alias_of(b"id")), [17, 16, 15]);
+    assert_eq!(fixture.find(native_alias(b"7-f")), [16]);
     assert_eq!(fixture.find(sqs_alias("c", b"7-11")), [17]);
     assert_eq!(fixture.find(sqs_alias("c", b"7-10")), [0; 0]);
-    assert_eq!([fixture.steps(15), fixture.steps(16)], ["Stored jobs", ""]);
+    assert_eq!([fixture.steps(15), fixture.steps(16)], ["Stored jobs", "Dropped duplicate"]);
+    fixture.wait(TRACK_MS + 1_000);
+    assert_eq!(fixture.find(alias_of(b"id")), [17, 15]);
+    assert_eq!((fixture.find(native_alias(b"7-f")), fixture.track(16)), (Vec::new(), None));
+}
+
+/// A view that counts the rows that scans return.
+struct CountingView<'a>(&'a dyn View, AtomicUsize);
+
+impl View for CountingView<'_> {
+    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.0.get(family, key)
+    }
+
+    fn scan(
+        &self,
+        family: Family,
+        range: KeyRange,
+        order: Order,
+        limit: ScanLimit,
+    ) -> Result<Vec<Row>, Error> {
+        let rows = self.0.scan(family, range, order, limit)?;
+        self.1.fetch_add(rows.len(), Ordering::Relaxed);
+        Ok(rows)
+    }
+}
+
+#[test]
+fn reading_aliases_skips_the_pages_of_later_steps() {
+    let mut fixture = Fixture::new(tracked());
+    for number in 0..70 {
+        fixture.send_named(1, &[number]);
+    }
+    for _ in 0..20 {
+        for grant in fixture.receive(8) {
+            fixture.settle(&grant, RELEASE);
+        }
+    }
+    fixture.shard.write();
+    let view = CountingView(&fixture.shard.rows, AtomicUsize::new(0));
+    let mut found = BTreeMap::new();
+    for bucket in Bucket::group([16, 65, 1, 15].map(Offset)) {
+        found.extend(tracking::aliases(&view, fixture.shard.space, QUEUE, bucket).unwrap());
+    }
+    let own = |number: u8| (Offset(number.into()), vec![alias_of(&[number])]);
+    assert_eq!(found, BTreeMap::from([1, 15, 16, 65].map(own)));
+    assert!(view.1.into_inner() <= 48);
 }
 
 #[test]
