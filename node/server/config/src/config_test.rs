@@ -239,6 +239,9 @@ fn the_printed_configuration_is_complete_documented_and_loadable() {
         found += 1;
     });
     assert!(found > 80, "{found} settings");
+    for line in ["otlp_sampling_ratio = 0.01", "otlp_timeout_ms = 5000", "otlp_queue_max = 4096"] {
+        assert!(text.lines().any(|printed| printed == line), "{line}");
+    }
     assert!(text.contains("\n# rack =\n"), "unset settings are printed too: {text}");
 }
 

@@ -17,14 +17,14 @@ pub struct TelemetryOptions {
     /// exported only if a variable such as `OTEL_EXPORTER_OTLP_ENDPOINT` requests it.
     pub otlp_endpoint: Option<String>,
     /// Fraction of requests to trace when the caller has made no sampling decision. 0.0 ..= 1.0;
-    /// default `OTEL_TRACES_SAMPLER`, or else 0.01.
-    pub otlp_sampling_ratio: Option<f64>,
-    /// Timeout for exporting spans to the collector. 100 ..= 60,000; default
-    /// `OTEL_EXPORTER_OTLP_TIMEOUT`, or else 5,000.
-    pub otlp_timeout_ms: Option<u64>,
+    /// default 0.01. With that value, `OTEL_TRACES_SAMPLER` applies if it is set.
+    pub otlp_sampling_ratio: f64,
+    /// Timeout for exporting spans to the collector. 100 ..= 60,000; default 5,000. With that
+    /// value, `OTEL_EXPORTER_OTLP_TIMEOUT` applies if it is set.
+    pub otlp_timeout_ms: u64,
     /// Maximum spans queued for export; additional spans are dropped. 64 ..= 1,048,576; default
-    /// `OTEL_BSP_MAX_QUEUE_SIZE`, or else 4,096.
-    pub otlp_queue_max: Option<usize>,
+    /// 4,096. With that value, `OTEL_BSP_MAX_QUEUE_SIZE` applies if it is set.
+    pub otlp_queue_max: usize,
 }
 
 impl Default for TelemetryOptions {
@@ -33,9 +33,9 @@ impl Default for TelemetryOptions {
             log_format: LogFormat::Auto,
             log_filter: "info,openraft=error,openraft::raft=off".to_owned(),
             otlp_endpoint: None,
-            otlp_sampling_ratio: None,
-            otlp_timeout_ms: None,
-            otlp_queue_max: None,
+            otlp_sampling_ratio: 0.01,
+            otlp_timeout_ms: 5_000,
+            otlp_queue_max: 4_096,
         }
     }
 }
@@ -68,13 +68,16 @@ impl TelemetryOptions {
             let reason = format!("= {endpoint:?}: must be http://host:port or https://host:port");
             return invalid("otlp_endpoint", reason);
         }
-        if let Some(ratio) = self.otlp_sampling_ratio.filter(|it| !(0.0..=1.0).contains(it)) {
+        let ratio = self.otlp_sampling_ratio;
+        if !(0.0..=1.0).contains(&ratio) {
             return invalid("otlp_sampling_ratio", format!("= {ratio}: must be 0.0 to 1.0"));
         }
-        let limits = [
-            self.otlp_timeout_ms.map(|ms| ("otlp_timeout_ms", ms, 100, 60_000)),
-            self.otlp_queue_max.map(|max| ("otlp_queue_max", max as u64, 64, 1 << 20)),
-        ];
-        crate::server::in_range("", &limits.into_iter().flatten().collect::<Vec<_>>())
+        crate::server::in_range(
+            "",
+            &[
+                ("otlp_timeout_ms", self.otlp_timeout_ms, 100, 60_000),
+                ("otlp_queue_max", self.otlp_queue_max as u64, 64, 1 << 20),
+            ],
+        )
     }
 }

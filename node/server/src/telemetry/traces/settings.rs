@@ -1,4 +1,5 @@
-//! Combines the `[telemetry]` settings with OpenTelemetry's variables. A setting takes precedence.
+//! Combines the `[telemetry]` settings with OpenTelemetry's variables. A setting takes precedence
+//! unless it has its default value, as in a file saved from `kontiki config print`.
 
 use std::time::Duration;
 
@@ -9,9 +10,6 @@ use crate::config::TelemetryOptions;
 
 const ENDPOINT_FOR_ALL_SIGNALS: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 const HTTP_PORT: u16 = 4318;
-const RATIO_DEFAULT: f64 = 0.01;
-const TIMEOUT_MS_DEFAULT: u64 = 5_000;
-const QUEUE_MAX_DEFAULT: usize = 4_096;
 const BATCH_MAX_DEFAULT: usize = 512;
 const DELAY_MS_DEFAULT: u64 = 5_000;
 const SAMPLERS: [&str; 6] = [
@@ -71,12 +69,12 @@ impl Settings {
             name.parse::<HeaderName>().is_ok() && value.parse::<HeaderValue>().is_ok()
         });
         variables.choice(&compression, &["gzip", "none"]);
-        let timeout_ms = options.otlp_timeout_ms.or_else(|| {
+        let defaults = TelemetryOptions::default();
+        let timeout_ms = changed(options.otlp_timeout_ms, defaults.otlp_timeout_ms).or_else(|| {
             let names = [variables.exporter_name("TIMEOUT"), "OTEL_BSP_EXPORT_TIMEOUT".to_owned()];
             names.iter().filter_map(|name| variables.number(name, 100..=60_000_u64)).min()
         });
-        let queue_max = options
-            .otlp_queue_max
+        let queue_max = changed(options.otlp_queue_max, defaults.otlp_queue_max)
             .or_else(|| variables.number("OTEL_BSP_MAX_QUEUE_SIZE", 1..=1 << 20));
         let batch_max = variables.number("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", 1..=1 << 20);
         let delay_ms = variables.number("OTEL_BSP_SCHEDULE_DELAY", 1..=3_600_000);
@@ -85,8 +83,8 @@ impl Settings {
         Ok(Some(Self {
             collector,
             sampling: sampling(options, variables),
-            timeout: Duration::from_millis(timeout_ms.unwrap_or(TIMEOUT_MS_DEFAULT)),
-            queue_max: queue_max.unwrap_or(QUEUE_MAX_DEFAULT),
+            timeout: Duration::from_millis(timeout_ms.unwrap_or(defaults.otlp_timeout_ms)),
+            queue_max: queue_max.unwrap_or(defaults.otlp_queue_max),
             batch_max: batch_max.unwrap_or(BATCH_MAX_DEFAULT),
             delay: Duration::from_millis(delay_ms.unwrap_or(DELAY_MS_DEFAULT)),
             resource,
@@ -98,6 +96,11 @@ impl Collector {
     pub(super) fn is_encrypted(&self) -> bool {
         self.url.scheme_str() == Some("https")
     }
+}
+
+/// Returns a setting unless it has its default value.
+fn changed<T: PartialEq + Copy>(setting: T, default: T) -> Option<T> {
+    (setting != default).then_some(setting)
 }
 
 fn collector(
@@ -194,11 +197,12 @@ fn read_file(variables: &mut Variables<'_>, suffix: &str) -> Result<Option<Strin
 }
 
 fn sampling(options: &TelemetryOptions, variables: &mut Variables<'_>) -> Sampling {
-    if let Some(ratio) = options.otlp_sampling_ratio {
+    let default = TelemetryOptions::default().otlp_sampling_ratio;
+    if let Some(ratio) = changed(options.otlp_sampling_ratio, default) {
         return Sampling { ratio, is_parent_based: true };
     }
     let Some(sampler) = variables.choice("OTEL_TRACES_SAMPLER", &SAMPLERS) else {
-        return Sampling { ratio: RATIO_DEFAULT, is_parent_based: true };
+        return Sampling { ratio: default, is_parent_based: true };
     };
     let ratio = match sampler.trim_start_matches("parentbased_") {
         "always_on" => 1.0,

@@ -60,7 +60,7 @@ fn the_variables_select_the_collector_and_the_protocol() {
 }
 
 #[test]
-fn settings_take_precedence_even_with_their_default_values() {
+fn settings_take_precedence_unless_they_have_their_default_values() {
     let variables = "*ENDPOINT=http://d *PROTOCOL=http/protobuf *TIMEOUT=700 \
                      OTEL_BSP_MAX_QUEUE_SIZE=99 OTEL_TRACES_SAMPLER=traceidratio \
                      OTEL_TRACES_SAMPLER_ARG=0.5";
@@ -70,14 +70,14 @@ fn settings_take_precedence_even_with_their_default_values() {
 
     let options = TelemetryOptions {
         otlp_endpoint: Some("http://c:4317".to_owned()),
-        otlp_sampling_ratio: Some(0.01),
-        otlp_timeout_ms: Some(5_000),
-        otlp_queue_max: Some(4_096),
+        otlp_sampling_ratio: 0.02,
+        otlp_timeout_ms: 6_000,
+        otlp_queue_max: 2_048,
         ..TelemetryOptions::default()
     };
     let settings = resolve(&options, &format!("{variables} OTEL_SDK_DISABLED=true")).0.unwrap();
     assert_eq!(destination(Some(&settings)), "grpc http://c:4317/");
-    assert_eq!(limits(&settings), (5_000, 4_096, Sampling { ratio: 0.01, is_parent_based: true }));
+    assert_eq!(limits(&settings), (6_000, 2_048, Sampling { ratio: 0.02, is_parent_based: true }));
 }
 
 #[test]

@@ -79,7 +79,7 @@ async fn a_request_is_part_of_its_callers_trace() {
     let (address, mut called) = collector(Server::builder()).await;
     let options = TelemetryOptions {
         otlp_endpoint: Some(format!("http://{address}")),
-        otlp_sampling_ratio: Some(0.0),
+        otlp_sampling_ratio: 0.0,
         ..TelemetryOptions::default()
     };
     let traces = Traces::start(&options, 7, &|_| None).0.expect("an endpoint is set");
