@@ -8,7 +8,7 @@ use kontiki_log::produce::{Data, PartitionRecords};
 use kontiki_queues::exchanges::Publication;
 use kontiki_queues::requests::{Reply, Request};
 use kontiki_queues::{Message, NewMessage, Settle};
-use kontiki_shards::trace::{MessageSpan, Operation};
+use kontiki_shards::trace::{MessageSpan, MessageSummary, Operation, SpanBudget};
 use kontiki_transactions::unit::{Unit, UnitWrite};
 
 use crate::session::Protocol;
@@ -20,10 +20,18 @@ pub(super) fn send(protocol: Protocol, queue: &str, messages: &[NewMessage]) -> 
 }
 
 pub(super) fn publish(protocol: Protocol, exchange: &str, messages: &[Publication]) -> MessageSpan {
-    let exchange = if exchange.is_empty() { "amq.default" } else { exchange };
-    MessageSpan::start(Operation::Publish, Some(protocol.name()), exchange, |summary| {
-        summary.add_headers(messages.iter().map(|it| &it.message.headers));
-    })
+    MessageSpan::start(
+        Operation::Publish,
+        Some(protocol.name()),
+        exchange_name(exchange),
+        |summary| {
+            summary.add_headers(messages.iter().map(|it| &it.message.headers));
+        },
+    )
+}
+
+fn exchange_name(exchange: &str) -> &str {
+    if exchange.is_empty() { "amq.default" } else { exchange }
 }
 
 pub(super) fn request(protocol: Protocol, request: &Request) -> MessageSpan {
@@ -58,16 +66,20 @@ pub(super) fn settle(protocol: Protocol, queue: &str, settlements: &[Settle]) ->
     })
 }
 
-/// Returns a span for each partition, or none without an exporter.
+/// Returns a span for each of the first partitions, or none without an exporter.
 pub(super) fn produce(protocol: Protocol, partitions: &[PartitionRecords]) -> Vec<MessageSpan> {
-    partitions.iter().map_while(|it| records(protocol, &it.topic, &it.data).enabled()).collect()
+    let (mut budget, protocol) = (SpanBudget::default(), Some(protocol.name()));
+    let spans = partitions.iter().map(|it| {
+        budget.start(Operation::Send, protocol, &it.topic, |summary| add_data(summary, &it.data))
+    });
+    spans.map_while(MessageSpan::enabled).collect()
 }
 
-fn records(protocol: Protocol, topic: &str, data: &Data) -> MessageSpan {
-    MessageSpan::start(Operation::Send, Some(protocol.name()), topic, |summary| match data {
+fn add_data(summary: &mut MessageSummary, data: &Data) {
+    match data {
         Data::Records(set) => summary.add_headers(set.records.iter().map(|it| &it.headers)),
         Data::Batch(batch) => summary.add_batch(batch),
-    })
+    }
 }
 
 pub(super) fn append(protocol: Protocol, store: &str, appends: &[Append]) -> MessageSpan {
@@ -86,21 +98,45 @@ fn events<'a>(
     events: impl IntoIterator<Item = &'a NewEvent>,
 ) -> MessageSpan {
     MessageSpan::start(operation, Some(protocol.name()), store_name(store), |summary| {
-        for event in events {
-            summary.add(|| trace::context(&event.metadata));
-        }
+        add_events(summary, events);
     })
 }
 
-/// Returns a span for each write with messages, or none without an exporter.
+fn add_events<'a>(summary: &mut MessageSummary, events: impl IntoIterator<Item = &'a NewEvent>) {
+    for event in events {
+        summary.add(|| trace::context(&event.metadata));
+    }
+}
+
+/// Returns a span for each of the first writes with messages, or none without an exporter.
 pub(super) fn unit(protocol: Protocol, unit: &Unit) -> Vec<MessageSpan> {
+    let mut budget = SpanBudget::default();
+    let mut start = |operation, destination: &str, summarize: &dyn Fn(&mut MessageSummary)| {
+        Some(budget.start(operation, Some(protocol.name()), destination, summarize))
+    };
     let spans = unit.writes.iter().filter_map(|write| match write {
-        UnitWrite::Produce { topic, data, .. } => Some(records(protocol, topic, data)),
-        UnitWrite::Send { queue, messages } => Some(send(protocol, queue, messages)),
-        UnitWrite::Publish { exchange, messages } => Some(publish(protocol, exchange, messages)),
-        UnitWrite::Settle { queue, settlements } => Some(settle(protocol, queue, settlements)),
+        UnitWrite::Produce { topic, data, .. } => {
+            start(Operation::Send, topic, &|summary: &mut MessageSummary| add_data(summary, data))
+        }
+        UnitWrite::Send { queue, messages } => {
+            start(Operation::Send, queue, &|summary: &mut MessageSummary| {
+                summary.add_headers(messages.iter().map(|it| &it.headers));
+            })
+        }
+        UnitWrite::Publish { exchange, messages } => {
+            start(Operation::Publish, exchange_name(exchange), &|summary: &mut MessageSummary| {
+                summary.add_headers(messages.iter().map(|it| &it.message.headers));
+            })
+        }
+        UnitWrite::Settle { queue, settlements } => {
+            start(Operation::Settle, queue, &|summary: &mut MessageSummary| {
+                summary.add_count(settlements.len())
+            })
+        }
         UnitWrite::Append { store, append } => {
-            Some(events(Operation::Send, protocol, store, &append.events))
+            start(Operation::Send, store_name(store), &|summary: &mut MessageSummary| {
+                add_events(summary, &append.events)
+            })
         }
         UnitWrite::Position { .. } | UnitWrite::Offsets { .. } => None,
     });

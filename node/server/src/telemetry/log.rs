@@ -86,7 +86,7 @@ fn subscriber(
     let no_messages = format!("{}=off", kontiki_broker::trace::TARGET);
     let filter = filter.add_directive(no_messages.parse().expect("the directive is valid"));
     let registry = tracing_subscriber::registry();
-    match traces {
+    match traces.filter(|traces| traces.can_sample()) {
         Some(traces) => registry.with(lines.with_filter(filter)).with(traces.layer()).into(),
         // The filter is global here, because a per-layer filter can leave a span enabled although
         // no layer records it.
@@ -133,7 +133,9 @@ fn log_panics() {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_broker::trace::{MessageSpan, Operation};
+    use std::ffi::OsString;
+
+    use kontiki_broker::trace::{MessageSpan, Operation, SpanBudget};
     use tracing::Level;
 
     use super::*;
@@ -157,6 +159,28 @@ mod tests {
                 let span = MessageSpan::start(Operation::Send, None, "jobs", |_| {});
                 assert!(span.enabled().is_none(), "{text}");
             });
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_request_has_at_most_64_spans_and_none_if_nothing_can_be_sampled() {
+        let collector = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let otlp_endpoint = Some(format!("http://{}", collector.local_addr().unwrap()));
+        let options = TelemetryOptions { otlp_endpoint, ..TelemetryOptions::default() };
+        for (sampler, expected) in [("always_off", 0), ("parentbased_always_off", 64)] {
+            let lookup =
+                |name: &str| (name == "OTEL_TRACES_SAMPLER").then(|| OsString::from(sampler));
+            let traces = Traces::start(&options, 1, &lookup).0.unwrap();
+            let lines = text::layer(std::io::sink, false).boxed();
+            let dispatch = subscriber(lines, filter("info").unwrap(), Some(&traces));
+            let (mut budget, mut searched) = (SpanBudget::default(), 0);
+            tracing::dispatcher::with_default(&dispatch, || {
+                for _ in 0..200 {
+                    budget.start(Operation::Send, None, "jobs", |_| searched += 1).finish(None);
+                }
+            });
+            assert_eq!(searched, expected, "{sampler}");
+            tokio::task::spawn_blocking(move || traces.shutdown()).await.unwrap().unwrap();
         }
     }
 

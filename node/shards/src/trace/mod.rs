@@ -10,5 +10,5 @@ mod span;
 mod summary;
 
 pub use self::context::{TRACEPARENT, TRACESTATE, TRACESTATE_BYTES_MAX, TraceContext};
-pub use self::span::{LINKS_FIELD, MessageSpan, Operation, TARGET};
+pub use self::span::{LINKS_FIELD, MessageSpan, Operation, SpanBudget, TARGET};
 pub use self::summary::MessageSummary;

@@ -11,6 +11,8 @@ pub const TARGET: &str = "kontiki::messages";
 /// The span field with the contexts to link to. Each line has a `traceparent`, a space and a
 /// `tracestate`.
 pub const LINKS_FIELD: &str = "kontiki.links";
+/// Maximum number of message spans of a request.
+const SPANS_MAX: usize = 64;
 
 /// An operation on messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,27 +56,48 @@ impl Operation {
 #[derive(Debug, Default)]
 pub struct MessageSpan(Option<Box<Span>>);
 
+/// Starts the spans of one request. They share the limits on the search for trace contexts.
+#[derive(Debug, Default)]
+pub struct SpanBudget {
+    spans: usize,
+    summary: MessageSummary,
+}
+
+impl SpanBudget {
+    /// Like [`MessageSpan::start`]. After 64 spans, further ones are disabled.
+    pub fn start(
+        &mut self,
+        operation: Operation,
+        protocol: Option<&'static str>,
+        destination: &str,
+        summarize: impl FnOnce(&mut MessageSummary),
+    ) -> MessageSpan {
+        let span = if self.spans < SPANS_MAX { new_span() } else { Span::none() };
+        if span.is_disabled() {
+            return MessageSpan(None);
+        }
+        self.spans += 1;
+        self.summary.next_span();
+        summarize(&mut self.summary);
+        describe(&span, operation, destination, &self.summary);
+        span.record("network.protocol.name", protocol);
+        MessageSpan(Some(Box::new(span)))
+    }
+}
+
 impl MessageSpan {
-    /// Starts a span. Without an exporter, this checks one disabled callsite and does not call
-    /// `summarize`. `protocol` is the client's protocol, if known.
+    /// Starts the only span of a request. Without an exporter, this checks one disabled callsite
+    /// and does not call `summarize`. `protocol` is the client's protocol, if known.
     pub fn start(
         operation: Operation,
         protocol: Option<&'static str>,
         destination: &str,
         summarize: impl FnOnce(&mut MessageSummary),
     ) -> Self {
-        let span = new_span();
-        if span.is_disabled() {
-            return Self(None);
-        }
-        let mut summary = MessageSummary::default();
-        summarize(&mut summary);
-        describe(&span, operation, destination, &summary);
-        span.record("network.protocol.name", protocol);
-        Self(Some(Box::new(span)))
+        SpanBudget::default().start(operation, protocol, destination, summarize)
     }
 
-    /// Returns `None` without an exporter, so that a loop over many destinations can stop early.
+    /// Returns `None` for a disabled span, so that a loop over many destinations can stop early.
     #[must_use]
     pub fn enabled(self) -> Option<Self> {
         self.0.is_some().then_some(self)

@@ -1,24 +1,28 @@
 //! Collects the number and the trace contexts of a span's messages, with bounded work and memory.
 
 use bytes::Bytes;
-use kontiki_records::{Batch, Decompressor, Header, Limits};
+use kontiki_records::{Batch, Compression, Decompressor, Header, Limits};
 
 use super::context::TraceContext;
 use crate::batch::STORED_LIMITS;
 
 /// Maximum number of links of a span.
 const LINKS_MAX: usize = 32;
-/// Maximum number of messages of a span that are searched for a context.
+/// Maximum number of messages of a request that are searched for a context.
 const SEARCHED_MAX: usize = 1_024;
-/// Maximum decompressed size of the record batches of a span that are searched, in bytes.
-const SEARCHED_BYTES_MAX: u32 = 4 << 20;
+/// Maximum number of bytes that are decompressed for the spans of a request.
+const DECOMPRESSED_BYTES_MAX: u32 = 256 << 10;
+/// A compressed batch counts as at least this many bytes, for the setup of its decoder.
+const BATCH_BYTES_MIN: u32 = 4 << 10;
 
 /// The messages of one span.
 #[derive(Debug, Default)]
 pub struct MessageSummary {
     count: usize,
-    searched_bytes: u32,
     contexts: Vec<TraceContext>,
+    /// This and `decompressed_bytes` include the earlier spans of the request.
+    searched: usize,
+    decompressed_bytes: u32,
 }
 
 impl MessageSummary {
@@ -30,7 +34,8 @@ impl MessageSummary {
     /// Adds one message. `context` is called unless enough messages have been searched.
     pub fn add(&mut self, context: impl FnOnce() -> Option<TraceContext>) {
         self.count += 1;
-        if self.count <= SEARCHED_MAX {
+        if self.searched < SEARCHED_MAX {
+            self.searched += 1;
             self.link(context());
         }
     }
@@ -49,22 +54,40 @@ impl MessageSummary {
         if batch.header().control {
             return;
         }
-        let records_left = SEARCHED_MAX.saturating_sub(self.count);
-        let bytes_left = SEARCHED_BYTES_MAX.saturating_sub(self.searched_bytes);
-        self.count += batch.header().record_count as usize;
-        if records_left == 0 || bytes_left == 0 {
+        let count = batch.header().record_count as usize;
+        self.count += count;
+        let searched = count.min(SEARCHED_MAX - self.searched);
+        if searched == 0 {
             return;
         }
-        let limits = Limits { decompressed_bytes_max: bytes_left, ..Limits::default() };
-        let Ok(records) = batch.decompressed(&limits, &mut Decompressor::default()) else {
-            self.searched_bytes = SEARCHED_BYTES_MAX;
-            return;
-        };
-        self.searched_bytes += u32::try_from(records.len()).unwrap_or(u32::MAX).min(bytes_left);
-        let records = batch.record_refs(&records, &limits);
-        for record in records.map_while(Result::ok).take(records_left) {
+        let Some(records) = self.decompress(&batch) else { return };
+        self.searched += searched;
+        let records = batch.record_refs(&records, &Limits::default());
+        for record in records.map_while(Result::ok).take(searched) {
             self.link(TraceContext::from_headers(record.headers.iter()));
         }
+    }
+
+    /// Returns the encoded records of a batch, unless that exceeds the request's limit.
+    fn decompress(&mut self, batch: &Batch) -> Option<Bytes> {
+        if batch.header().compression == Compression::None {
+            return batch.decompressed(&Limits::default(), &mut Decompressor::default()).ok();
+        }
+        let left = DECOMPRESSED_BYTES_MAX - self.decompressed_bytes;
+        if left == 0 {
+            return None;
+        }
+        let limits = Limits { decompressed_bytes_max: left, ..Limits::default() };
+        let records = batch.decompressed(&limits, &mut Decompressor::default()).ok();
+        let used = records.as_ref().and_then(|it| u32::try_from(it.len()).ok()).unwrap_or(left);
+        self.decompressed_bytes += used.max(BATCH_BYTES_MIN).min(left);
+        records
+    }
+
+    /// Starts the summary of the request's next span.
+    pub(super) fn next_span(&mut self) {
+        self.count = 0;
+        self.contexts.clear();
     }
 
     pub(super) fn count(&self) -> usize {
@@ -91,7 +114,7 @@ impl MessageSummary {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_records::{BatchBuilder, Compression};
+    use kontiki_records::BatchBuilder;
 
     use super::*;
 
@@ -127,5 +150,27 @@ mod tests {
         summary.add_batch(&batch);
         assert_eq!(summary.count(), SEARCHED_MAX + 1);
         assert_eq!(summary.links(), format!("{} a=1\n", parent(SEARCHED_MAX, 1)));
+    }
+
+    #[test]
+    fn the_spans_of_a_request_share_the_limits() {
+        let has_links = |compression, value_bytes: usize, records: usize| {
+            let mut builder = BatchBuilder::new(STORED_LIMITS);
+            let value = vec![0; value_bytes];
+            for _ in 0..records {
+                builder.push(1, None, Some(&value[..]), &headers(parent(1, 1))).unwrap();
+            }
+            let batch = builder.finish(compression, None).unwrap().into_bytes();
+            let mut summary = MessageSummary::default();
+            [(); 3].map(|()| {
+                summary.next_span();
+                summary.add_batch(&batch);
+                assert_eq!(summary.count(), records);
+                !summary.links().is_empty()
+            })
+        };
+        assert_eq!(has_links(Compression::Zstd, 100 << 10, 1), [true, true, false]);
+        assert_eq!(has_links(Compression::None, 300 << 10, 1), [true; 3]);
+        assert_eq!(has_links(Compression::None, 1, SEARCHED_MAX / 2), [true, true, false]);
     }
 }

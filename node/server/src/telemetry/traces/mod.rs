@@ -94,6 +94,12 @@ impl Traces {
         Ok(Self { provider, sampling, collector })
     }
 
+    /// Whether the sampler can select any span.
+    #[must_use]
+    pub fn can_sample(&self) -> bool {
+        self.sampling.is_parent_based || self.sampling.ratio > 0.0
+    }
+
     /// Returns a layer that exports only Kontiki's own spans. Library spans are excluded because
     /// the exporter uses the same libraries and would trace its own exports.
     pub fn layer<S>(&self) -> impl Layer<S> + use<S>

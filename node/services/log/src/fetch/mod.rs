@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::options::bounds;
-use kontiki_shards::trace::{MessageSpan, Operation};
+use kontiki_shards::trace::{Operation, SpanBudget};
 pub use kontiki_shards::wire::Isolation;
 use kontiki_shards::{Error, Routing};
 use tokio::time::Instant;
@@ -144,12 +144,13 @@ impl Log {
 
 /// Records a span for each partition with records. `protocol` is the client's, if known.
 pub fn trace_delivery(protocol: Option<&'static str>, partitions: &[FetchedPartition]) {
+    let mut budget = SpanBudget::default();
     for partition in partitions {
         let Ok(FetchedRecords { batches, .. }) = &partition.outcome else { continue };
         if batches.is_empty() {
             continue;
         }
-        let span = MessageSpan::start(Operation::Receive, protocol, &partition.topic, |summary| {
+        let span = budget.start(Operation::Receive, protocol, &partition.topic, |summary| {
             batches.iter().for_each(|batch| summary.add_batch(batch));
         });
         if span.enabled().is_none() {
