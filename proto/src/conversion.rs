@@ -11,8 +11,9 @@ pub const VERSION_KEY: &str = "kontiki-convert-version";
 pub const DECODE_KEY: &str = "kontiki-decode";
 /// The only value of [`DECODE_KEY`].
 pub const DECODE_JSON: &str = "json";
-/// The header that says why a value is returned unchanged.
-pub const ERROR_HEADER: &str = "kontiki.convert.error";
+/// The header that says why a value is returned unchanged. Its name is not reserved, so that a
+/// consumer can forward it; a converted read removes any stored one.
+pub const ERROR_HEADER: &str = "kontiki-convert-error";
 
 impl v1::Record {
     /// Returns the reason why the value is as stored, although the read asked for a conversion.

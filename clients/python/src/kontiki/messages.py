@@ -26,7 +26,7 @@ class _HasHeaders:
     @property
     def convert_error(self) -> str | None:
         """The reason why the value is unchanged, if the reader's `Conversion` failed for it."""
-        reason = self.header("kontiki.convert.error")
+        reason = self.header("kontiki-convert-error")
         return None if reason is None else reason.decode(errors="replace")
 
 

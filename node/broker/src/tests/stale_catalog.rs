@@ -14,6 +14,7 @@ use super::exchanges::{bind, exchange, publication, publish, queue};
 use super::logins::authenticator;
 use super::node::{TestNode, eventually};
 use crate::exchanges::{BindingQuery, CreateExchange, ExchangeKind, Publish};
+use crate::testing::orders;
 use crate::{Kind, Options, Routing};
 
 /// Returns the node that leads the catalog, followed by the id and handle of a different node.
@@ -73,6 +74,17 @@ async fn an_isolated_node_reports_nothing_as_missing() {
         assert_eq!(error.map(|error| error.kind), Some(Kind::Unavailable), "request {index}");
     }
     assert!(isolated.broker.is_ready().is_err());
+}
+
+#[tokio::test]
+async fn an_isolated_node_decodes_no_values() {
+    let cluster = three_nodes(Options::default()).await;
+    let (leader, number, isolated) = roles(&cluster);
+    let mut reader = isolated.session.value_reader(None, 1 << 10).await.unwrap();
+    cluster.cut(number);
+    orders::register(&leader.session).await;
+    let error = isolated.session.refresh_value_reader(&mut reader, false).await.unwrap_err();
+    assert_eq!(error.kind, Kind::Unavailable, "{error}");
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kontiki_formats::convert::DEFAULT_VERSION;
 use kontiki_formats::frame::{self, HeaderId};
 use kontiki_formats::{Format, JsonValue, Schema};
-use kontiki_shards::NameFilter;
+use kontiki_shards::{Error, NameFilter};
 
 use crate::{SchemaKey, Schemas, SubjectView};
 
@@ -67,14 +67,39 @@ impl ValueReader {
     ) -> Self {
         let schemas = Arc::clone(schemas);
         let mut reader = Self { schemas, target, readable, bytes_max, view: None, last: None };
-        reader.refresh();
+        reader.reload();
         reader
     }
 
     /// Reads the registry's current converters and labels. Call it before each group of values.
-    pub fn refresh(&mut self) {
+    /// `with_barrier` also waits for changes that are committed but not yet acknowledged.
+    ///
+    /// # Errors
+    /// The catalog is unavailable.
+    pub async fn refresh(&mut self, with_barrier: bool) -> Result<(), Error> {
+        let node = &self.schemas.node;
+        match with_barrier {
+            true => Box::pin(node.catalog_barrier(node.default_deadline())).await?,
+            false => node.ensure_current_catalog(node.default_deadline()).await?,
+        }
+        self.reload();
+        Ok(())
+    }
+
+    /// Replaces the subjects whose schemas the client may read.
+    pub fn set_readable(&mut self, readable: NameFilter) {
+        (self.readable, self.last) = (readable, None);
+    }
+
+    fn reload(&mut self) {
         self.view = self.target.as_ref().and_then(|to| self.schemas.subject_view(&to.subject));
         self.last = None;
+    }
+
+    /// Returns the subject whose converters apply.
+    #[must_use]
+    pub fn subject(&self) -> Option<&str> {
+        self.target.as_ref().map(|target| target.subject.as_str())
     }
 
     /// Returns the version that values are converted to.
@@ -95,9 +120,10 @@ impl ValueReader {
         let json = decoded.as_ref().map_or(stored.bytes, |decoded| &*decoded.json);
         let value = JsonValue::parse(json)
             .map_err(|violation| format!("only JSON values can be converted: {violation}"))?;
+        let header = stored.version.filter(|text| !text.is_empty());
         let from = (decoded.as_ref().and_then(|decoded| decoded.label.clone()))
-            .or_else(|| stored.version.map(|text| String::from_utf8_lossy(text).into_owned()))
-            .or_else(|| value.version().map(Cow::into_owned))
+            .or_else(|| header.map(|text| String::from_utf8_lossy(text).into_owned()))
+            .or_else(|| value.version().filter(|text| !text.is_empty()).map(Cow::into_owned))
             .unwrap_or_else(|| DEFAULT_VERSION.to_owned());
         if from == target.version {
             return Ok(decoded.map(|decoded| decoded.json.into_owned()));
@@ -122,10 +148,12 @@ impl ValueReader {
     /// Decodes a value that names its schema. Returns `None` for any other value.
     fn decode<'a>(&mut self, stored: StoredValue<'a>) -> Result<Option<Decoded<'a>>, String> {
         let (key, indexes, payload) = match stored.schema_id.and_then(frame::header_id) {
-            Some(HeaderId::Id(id, indexes)) => (SchemaKey::Id(id), indexes, stored.bytes),
-            Some(HeaderId::Guid(guid, indexes)) => (SchemaKey::Guid(guid), indexes, stored.bytes),
+            Some(HeaderId::Id(id, indexes)) => (SchemaKey::Id(id), Some(indexes), stored.bytes),
+            Some(HeaderId::Guid(guid, indexes)) => {
+                (SchemaKey::Guid(guid), Some(indexes), stored.bytes)
+            }
             None => match frame::split(stored.bytes) {
-                Some((id, payload)) => (SchemaKey::Id(id), &[][..], payload),
+                Some((id, payload)) => (SchemaKey::Id(id), None, payload),
                 None => return Ok(None),
             },
         };
@@ -135,9 +163,11 @@ impl ValueReader {
         if schema.format() == Format::Json {
             return Ok(Some(Decoded { json: Cow::Borrowed(payload), label }));
         }
-        let json = match indexes {
-            [] => schema.to_json(payload),
-            _ => schema.to_json(&[indexes, payload].concat()),
+        let json = match indexes.filter(|_| schema.format() == Format::Protobuf) {
+            None => schema.to_json(payload),
+            // A header without message indexes selects the first message.
+            Some([]) => schema.to_json(&[&[0][..], payload].concat()),
+            Some(indexes) => schema.to_json(&[indexes, payload].concat()),
         };
         let json = json.map_err(|violation| format!("the value cannot be decoded: {violation}"))?;
         if json.len() > bytes_max {
@@ -166,7 +196,7 @@ impl ValueReader {
             };
             format!("no schema that you may read has {name}")
         })?;
-        let subject = self.target.as_ref().map(|target| target.subject.as_str());
+        let subject = self.subject();
         let label = (found.versions.iter().rev())
             .find(|version| Some(version.subject.as_str()) == subject && !version.label.is_empty())
             .map(|version| version.label.clone());

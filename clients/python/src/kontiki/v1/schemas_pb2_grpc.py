@@ -16,7 +16,7 @@ class SchemasStub(object):
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
-    "kontiki.convert.error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
+    "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
     """
 
     def __init__(self, channel):
@@ -98,7 +98,7 @@ class SchemasServicer(object):
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
-    "kontiki.convert.error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
+    "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
     """
 
     def RegisterSchema(self, request, context):
@@ -267,7 +267,7 @@ class Schemas(object):
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
-    "kontiki.convert.error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
+    "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
     """
 
     @staticmethod

@@ -28,7 +28,7 @@ class SchemasStub:
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
-    "kontiki.convert.error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
+    "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
     """
 
     def __init__(self, channel: typing.Union[grpc.Channel, grpc.aio.Channel]) -> None: ...
@@ -117,7 +117,7 @@ class SchemasAsyncStub:
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
-    "kontiki.convert.error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
+    "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
     """
 
     RegisterSchema: grpc.aio.UnaryUnaryMultiCallable[
@@ -205,7 +205,7 @@ class SchemasServicer(metaclass=abc.ABCMeta):
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
-    "kontiki.convert.error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
+    "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
     """
 
     @abc.abstractmethod

@@ -1,8 +1,13 @@
 //! Tests of converted and decoded reads.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
+use kontiki_broker::access::{self, Credentials, ResourceNames, Rights, Rule, RuleSubject};
+use kontiki_broker::schemas::formats::frame::VALUE_HEADER;
 use kontiki_broker::testing::{self, Disk, TestNode};
+use kontiki_broker::{BrokerConfig, Listener, Protocol};
 use kontiki_proto::conversion::ERROR_HEADER;
 use kontiki_proto::v1;
 use prost::Message as _;
@@ -29,7 +34,10 @@ async fn register(service: &Service, subject: &str, format: v1::SchemaFormat, te
 /// Starts a node with the queue `q` and the subject `s`. Version 2.0 has one more member than 1.0,
 /// and 3.0 is so large that a response holds only two values.
 async fn start() -> Service {
-    let node = TestNode::start(testing::start(&Disk::new(), 1_700_000_000_000)).await;
+    start_on(&TestNode::start(testing::start(&Disk::new(), 1_700_000_000_000)).await).await
+}
+
+async fn start_on(node: &TestNode) -> Service {
     let options = Arc::new(Options { answer_bytes_max: RESPONSE_BYTES, ..Options::default() });
     let service = Service { session: node.session(), options, fetch_count: Arc::default() };
     let queue = v1::CreateQueueRequest { queue: "q".to_owned(), ..Default::default() };
@@ -59,7 +67,7 @@ fn to<T>(version: &str, message: T) -> Request<T> {
     with(message, &[(SUBJECT_KEY, "s"), (VERSION_KEY, version)])
 }
 
-fn message(body: impl Into<bytes::Bytes>) -> v1::OutgoingMessage {
+fn message(body: impl Into<Bytes>) -> v1::OutgoingMessage {
     v1::OutgoingMessage { body: body.into(), ..Default::default() }
 }
 
@@ -201,4 +209,121 @@ async fn split_streams_of_records_report_the_position_after_each_part() {
     let rest = conversion.page(&mut first).await.unwrap().unwrap();
     let summary = |part: v1::SubscribeResponse| (part.records.len(), part.positions[0].offset);
     assert_eq!([first, rest].map(summary), [(2, 7), (1, 9)]);
+}
+
+fn with_header(body: &'static [u8], name: &str, value: impl Into<Bytes>) -> v1::OutgoingMessage {
+    let headers = vec![v1::Header { name: name.to_owned(), value: Some(value.into()) }];
+    v1::OutgoingMessage { headers, ..message(body) }
+}
+
+#[tokio::test(start_paused = true)]
+async fn empty_versions_and_missing_message_indexes_mean_the_same_as_in_validation() {
+    let service = start().await;
+    let text = r#"syntax = "proto3"; message M { int32 n = 1; }"#;
+    let id = register(&service, "p", v1::SchemaFormat::Protobuf, text).await;
+    let messages = vec![
+        with_header(b"{}", "version", ""),
+        message(r#"{"version":""}"#),
+        with_header(&[8, 7], VALUE_HEADER, [&[0][..], &id.to_be_bytes()].concat()),
+    ];
+    send(&service, messages).await;
+    let expected = [
+        r#"{"source":"unknown"} version=2.0"#,
+        r#"{"source":"unknown","version":"2.0"}"#,
+        r#"{"n":7,"source":"unknown"}"#,
+    ];
+    assert_eq!(peeked(&service, to("2.0", peek(0))).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_converters_of_a_soft_deleted_subject_still_apply() {
+    let service = start().await;
+    send(&service, vec![message("{}")]).await;
+    service.session.delete_schemas("s", None, false).await.unwrap();
+    assert_eq!(peeked(&service, to("2.0", peek(0))).await, [r#"{"source":"unknown"}"#]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_error_header_can_be_forwarded_but_not_forged() {
+    let service = start().await;
+    send(&service, vec![with_header(b"{}", ERROR_HEADER, "forged")]).await;
+    assert_eq!(peeked(&service, to("1.0", peek(0))).await, ["{}"]);
+    assert_eq!(peeked(&service, to("2.0", peek(0))).await, [r#"{"source":"unknown"}"#]);
+}
+
+fn records(value: &'static str, count: usize) -> v1::SubscribeResponse {
+    let record = v1::Record { value: Some(value.into()), ..Default::default() };
+    v1::SubscribeResponse { records: vec![record; count], ..Default::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_item_that_outgrows_a_response_is_returned_as_stored() {
+    let service = start().await;
+    let mut page = records("{}", 1);
+    page.records[0].key = Some(vec![b'k'; 50_000].into());
+    let mut conversion = service.conversion(to("3.0", ()).metadata()).await.unwrap();
+    assert!(conversion.page(&mut page).await.unwrap().is_none());
+    assert_eq!(page.records[0].value, Some("{}".into()));
+    assert!(page.records[0].conversion_error().unwrap().contains("grpc.answer_bytes_max"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_task_yields_after_failures_and_after_many_small_items() {
+    let service = start().await;
+    for (mut page, yields) in [(records("{}", 640), 10), (records("text", 50), 50)] {
+        let mut conversion = service.conversion(to("2.0", ()).metadata()).await.unwrap();
+        let (mut converted, mut polls) = (Box::pin(conversion.page(&mut page)), 0);
+        let counted = std::future::poll_fn(|context| {
+            polls += 1;
+            converted.as_mut().poll(context)
+        });
+        counted.await.unwrap();
+        assert!(polls > yields, "{polls}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revoked_subject_ends_a_stream_and_a_receive_returns_its_leases() {
+    let access = access::Options { enabled: true, ..access::Options::default() };
+    let config = BrokerConfig { access, ..testing::start(&Disk::new(), 1_700_000_000_000) };
+    let node = TestNode::start(config).await;
+    let service = start_on(&node).await;
+    let rule = |allow, kind| Rule {
+        subject: RuleSubject::AllUsers,
+        allow,
+        rights: Rights::of(&[access::Right::Read]),
+        kind,
+        names: ResourceNames::Prefix(String::new()),
+    };
+    service.session.add_rule(rule(true, None)).await.unwrap();
+    let login = node.broker.authenticator().authenticate(Credentials::Certificate("ann"), None);
+    let client = login.await.unwrap().client;
+    let session = node.broker.session(Listener::unnamed(Protocol::Grpc), client);
+    let ann = Service { session, ..service.clone() };
+    let mut conversion = ann.conversion(to("2.0", ()).metadata()).await.unwrap();
+
+    let receive = v1::ReceiveRequest {
+        queue: "q".to_owned(),
+        max_messages: 1,
+        wait_ms: 10_000,
+        ..Default::default()
+    };
+    let revoke = async {
+        // The paused clock advances only when the receive is waiting.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        service.session.add_rule(rule(false, Some(access::Kind::Subject))).await.unwrap();
+        send(&service, vec![message("{}")]).await;
+    };
+    let (denied, ()) = tokio::join!(ann.receive(to("2.0", receive.clone())), Box::pin(revoke));
+    assert_eq!(denied.unwrap_err().code(), Code::PermissionDenied);
+    let again = service.receive(Request::new(receive)).await.unwrap().into_inner();
+    assert_eq!(again.messages[0].deliveries, 1);
+
+    let (failure, (sender, source)) = (conversion.failure(), mpsc::channel(1));
+    let mut stream = conversion.stream(ReceiverStream::new(source));
+    sender.send(Ok(records("{}", 1))).await.unwrap();
+    assert_eq!(failure.await.kind, kontiki_broker::Kind::Denied);
+    assert!(!sender.is_closed(), "the source ends the stream");
+    drop(sender);
+    assert_eq!(stream.next().await.unwrap().unwrap_err().code(), Code::PermissionDenied);
 }

@@ -1,8 +1,11 @@
 //! Converts the records, messages and events of one response within its size limit.
 
+use std::mem::replace;
+
 use bytes::Bytes;
 use kontiki_broker::schemas::formats::frame::{KEY_HEADER, VALUE_HEADER};
 use kontiki_broker::schemas::reading::{StoredValue, ValueReader};
+use kontiki_broker::{Error, Session};
 use kontiki_proto::conversion::ERROR_HEADER;
 use kontiki_proto::v1;
 
@@ -14,9 +17,12 @@ const VERSION_HEADER: &str = "version";
 const ENVELOPE_BYTES: usize = 1 << 10;
 /// The task yields after converting this many bytes, so that it does not delay Raft's tasks.
 const YIELD_BYTES: usize = 64 << 10;
+/// It also yields after this many items, however small they are.
+const YIELD_ITEMS: usize = 64;
 
 /// The state of a conversion.
 pub(crate) struct ItemConverter {
+    session: Session,
     reader: ValueReader,
     decodes_keys: bool,
     /// Whether the events that it converts are read from one stream.
@@ -25,45 +31,100 @@ pub(crate) struct ItemConverter {
     /// The size of the items in the current response.
     used: usize,
     since_yield: usize,
+    /// Whether the reader has been refreshed for the current response.
+    is_refreshed: bool,
+    /// Whether a failure in the current response has been retried after a catalog barrier.
+    has_retried: bool,
 }
 
 /// A record, message or event.
 pub(super) trait Item: prost::Message + Clone {
-    fn convert(&mut self, converter: &mut ItemConverter);
+    /// Converts the item, or returns the reason why its value is unchanged.
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String>;
+
+    /// Sets the reason why the value is unchanged, and removes any that the sender has stored.
+    fn set_error(&mut self, reason: Option<String>);
 }
 
 impl ItemConverter {
-    pub(super) fn new(reader: ValueReader, decodes_keys: bool, bytes_max: usize) -> Self {
-        let bytes_max = bytes_max.saturating_sub(ENVELOPE_BYTES);
-        Self { reader, decodes_keys, is_stream: false, bytes_max, used: 0, since_yield: 0 }
+    pub(super) fn new(
+        session: Session,
+        reader: ValueReader,
+        decodes_keys: bool,
+        bytes_max: usize,
+    ) -> Self {
+        Self {
+            session,
+            reader,
+            decodes_keys,
+            is_stream: false,
+            bytes_max: bytes_max.saturating_sub(ENVELOPE_BYTES),
+            used: 0,
+            since_yield: 0,
+            is_refreshed: false,
+            has_retried: false,
+        }
     }
 
     pub(super) fn start_response(&mut self) {
-        self.reader.refresh();
-        self.used = 0;
+        (self.used, self.is_refreshed, self.has_retried) = (0, false, false);
     }
 
     /// Converts the items that fit into the response, and returns the others unchanged. The list
-    /// is one of `lists` that share the response. The first item of a response always fits.
-    pub(super) async fn fit<T: Item>(&mut self, items: &mut Vec<T>, lists: usize) -> Vec<T> {
+    /// is one of `lists` that share the response. The first item of a response always fits. After
+    /// an error, `items` still has all items.
+    pub(super) async fn fit<T: Item>(
+        &mut self,
+        items: &mut Vec<T>,
+        lists: usize,
+    ) -> Result<Vec<T>, Error> {
+        if !items.is_empty() && !replace(&mut self.is_refreshed, true) {
+            self.session.refresh_value_reader(&mut self.reader, false).await?;
+        }
         let share_end = self.used + self.bytes_max / lists.max(1);
         for index in 0..items.len() {
-            let mut item = items[index].clone();
-            item.convert(self);
-            let bytes = size::of(&item);
-            let end = if index == 0 { self.bytes_max } else { share_end.min(self.bytes_max) };
-            if self.used > 0 && self.used + bytes > end {
-                return items.split_off(index);
+            let (mut item, mut error) = self.convert(&items[index]);
+            // Consumers commit past a failure, so it must not be due to a schema whose id another
+            // node has shown before its registration was acknowledged.
+            if error.is_some() && !replace(&mut self.has_retried, true) {
+                self.session.refresh_value_reader(&mut self.reader, true).await?;
+                (item, error) = self.convert(&items[index]);
             }
-            self.used += bytes;
-            self.since_yield += bytes.max(size::of(&items[index]));
-            items[index] = item;
+            // The size of a failed item says nothing about the work that it took.
+            let work_min = if error.is_some() { YIELD_BYTES } else { YIELD_BYTES / YIELD_ITEMS };
+            item.set_error(error);
+            let bytes = size::of(&item);
+            self.since_yield += bytes.max(size::of(&items[index])).max(work_min);
             if self.since_yield >= YIELD_BYTES {
                 self.since_yield = 0;
                 tokio::task::yield_now().await;
             }
+            let end = if index == 0 { self.bytes_max } else { share_end.min(self.bytes_max) };
+            if self.used > 0 && self.used + bytes > end {
+                return Ok(items.split_off(index));
+            }
+            self.used += bytes;
+            items[index] = item;
         }
-        Vec::new()
+        Ok(Vec::new())
+    }
+
+    /// Returns the converted item, or one with the stored value and the reason.
+    fn convert<T: Item>(&mut self, stored: &T) -> (T, Option<String>) {
+        let mut item = stored.clone();
+        let error = item.convert(self).err();
+        let (before, after, max) = (size::of(stored), size::of(&item), self.bytes_max);
+        // A client cannot advance past a response that is too large for it.
+        if after > max.max(before) && before <= max + ENVELOPE_BYTES {
+            let too_large = || {
+                format!(
+                    "the result has {after} bytes with its key and headers, more than {max}: \
+                     raise grpc.answer_bytes_max"
+                )
+            };
+            return (stored.clone(), Some(error.unwrap_or_else(too_large)));
+        }
+        (item, error)
     }
 
     fn convert_key(&mut self, key: Option<&mut Bytes>, headers: &mut Vec<v1::Header>) {
@@ -75,24 +136,22 @@ impl ItemConverter {
         }
     }
 
-    fn convert_value(&mut self, value: Option<&mut Bytes>, headers: &mut Vec<v1::Header>) {
-        let Some(value) = value else { return };
+    fn convert_value(
+        &mut self,
+        value: Option<&mut Bytes>,
+        headers: &mut Vec<v1::Header>,
+    ) -> Result<(), String> {
+        let Some(value) = value else { return Ok(()) };
         let (version, schema_id) = (last(headers, VERSION_HEADER), last(headers, VALUE_HEADER));
-        match self.reader.value(StoredValue { bytes: value, version, schema_id }) {
-            Ok(None) => {}
-            Ok(Some(json)) => {
-                *value = json.into();
-                headers.retain(|header| header.name != VALUE_HEADER);
-                let Some(version) = self.reader.version() else { return };
-                for header in headers.iter_mut().filter(|header| header.name == VERSION_HEADER) {
-                    header.value = Some(Bytes::copy_from_slice(version.as_bytes()));
-                }
-            }
-            Err(reason) => {
-                let name = ERROR_HEADER.to_owned();
-                headers.push(v1::Header { name, value: Some(reason.into()) });
-            }
+        let stored = StoredValue { bytes: value, version, schema_id };
+        let Some(json) = self.reader.value(stored)? else { return Ok(()) };
+        *value = json.into();
+        headers.retain(|header| header.name != VALUE_HEADER);
+        let Some(version) = self.reader.version() else { return Ok(()) };
+        for header in headers.iter_mut().filter(|header| header.name == VERSION_HEADER) {
+            header.value = Some(Bytes::copy_from_slice(version.as_bytes()));
         }
+        Ok(())
     }
 }
 
@@ -100,48 +159,73 @@ fn last<'a>(headers: &'a [v1::Header], name: &str) -> Option<&'a [u8]> {
     headers.iter().rev().find(|header| header.name == name)?.value.as_deref()
 }
 
+fn set_error_header(headers: &mut Vec<v1::Header>, reason: Option<String>) {
+    headers.retain(|header| header.name != ERROR_HEADER);
+    if let Some(reason) = reason {
+        headers.push(v1::Header { name: ERROR_HEADER.to_owned(), value: Some(reason.into()) });
+    }
+}
+
 impl Item for v1::Record {
-    fn convert(&mut self, converter: &mut ItemConverter) {
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String> {
         converter.convert_key(self.key.as_mut(), &mut self.headers);
-        converter.convert_value(self.value.as_mut(), &mut self.headers);
+        converter.convert_value(self.value.as_mut(), &mut self.headers)
+    }
+
+    fn set_error(&mut self, reason: Option<String>) {
+        set_error_header(&mut self.headers, reason);
     }
 }
 
 impl Item for v1::IncomingMessage {
-    fn convert(&mut self, converter: &mut ItemConverter) {
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String> {
         converter.convert_key(self.key.as_mut(), &mut self.headers);
-        converter.convert_value(Some(&mut self.body), &mut self.headers);
+        converter.convert_value(Some(&mut self.body), &mut self.headers)
+    }
+
+    fn set_error(&mut self, reason: Option<String>) {
+        set_error_header(&mut self.headers, reason);
     }
 }
 
 impl Item for v1::peek_response::Peeked {
-    fn convert(&mut self, converter: &mut ItemConverter) {
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String> {
+        self.message.as_mut().map_or(Ok(()), |message| message.convert(converter))
+    }
+
+    fn set_error(&mut self, reason: Option<String>) {
         if let Some(message) = &mut self.message {
-            message.convert(converter);
+            message.set_error(reason);
         }
     }
 }
 
 impl Item for v1::KeyedRecord {
-    fn convert(&mut self, converter: &mut ItemConverter) {
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String> {
+        self.record.as_mut().map_or(Ok(()), |record| record.convert(converter))
+    }
+
+    fn set_error(&mut self, reason: Option<String>) {
         if let Some(record) = &mut self.record {
-            record.convert(converter);
+            record.set_error(reason);
         }
     }
 }
 
 impl Item for v1::Event {
-    fn convert(&mut self, converter: &mut ItemConverter) {
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String> {
         // System events have no application schema.
         if self.r#type.starts_with('$') {
-            return;
+            return Ok(());
         }
-        match converter.reader.value(StoredValue { bytes: &self.data, ..StoredValue::default() }) {
-            Ok(None) => {}
-            Ok(Some(json)) => {
-                (self.data, self.content_type) = (json.into(), "application/json".to_owned());
-            }
-            Err(reason) => self.convert_error = reason,
+        let stored = StoredValue { bytes: &self.data, ..StoredValue::default() };
+        if let Some(json) = converter.reader.value(stored)? {
+            (self.data, self.content_type) = (json.into(), "application/json".to_owned());
         }
+        Ok(())
+    }
+
+    fn set_error(&mut self, reason: Option<String>) {
+        self.convert_error = reason.unwrap_or_default();
     }
 }

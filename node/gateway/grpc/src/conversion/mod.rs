@@ -13,7 +13,7 @@ use kontiki_broker::Error;
 use kontiki_broker::schemas::reading::{Target, ValueReader};
 use kontiki_proto::conversion::{DECODE_JSON, DECODE_KEY, SUBJECT_KEY, VERSION_KEY};
 use percent_encoding::percent_decode;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
@@ -33,6 +33,8 @@ pub(crate) struct Conversion(Option<Box<Active>>);
 struct Active {
     service: Service,
     converter: ItemConverter,
+    /// Reports a failure to the source of the stream.
+    failure: Option<oneshot::Sender<Error>>,
 }
 
 impl Service {
@@ -47,8 +49,8 @@ impl Service {
         let reader: ValueReader = Box::pin(self.session.value_reader(target, bytes_max))
             .await
             .map_err(|error| self.status(error))?;
-        let converter = ItemConverter::new(reader, decodes_keys, bytes_max);
-        Ok(Conversion(Some(Box::new(Active { service: self.clone(), converter }))))
+        let converter = ItemConverter::new(self.session.clone(), reader, decodes_keys, bytes_max);
+        Ok(Conversion(Some(Box::new(Active { service: self.clone(), converter, failure: None }))))
     }
 }
 
@@ -66,12 +68,33 @@ impl Conversion {
         self
     }
 
+    /// Returns a future that resolves if the conversion fails. The source of the stream must then
+    /// end with that error. Other sources see a failure as a client that has disconnected.
+    pub(crate) fn failure(&mut self) -> impl Future<Output = Error> + Send + use<> {
+        let (sender, receiver) = oneshot::channel();
+        if let Some(active) = &mut self.0 {
+            active.failure = Some(sender);
+        }
+        async move {
+            match receiver.await {
+                Ok(error) => error,
+                Err(_) => std::future::pending().await,
+            }
+        }
+    }
+
     /// Converts a response, and returns the unconverted items that no longer fit into it.
     pub(crate) async fn page<P: Page>(&mut self, page: &mut P) -> Result<Option<P>, Status> {
         let Some(active) = &mut self.0 else { return Ok(None) };
         active.converter.start_response();
         let rest = Box::pin(page.convert(&mut active.converter)).await;
-        rest.map_err(|error| active.service.status(error))
+        rest.map_err(|error| {
+            if let Some(failure) = active.failure.take() {
+                // Ignore a send error: the source may have ended.
+                let _ = failure.send(error.clone());
+            }
+            active.service.status(error)
+        })
     }
 
     /// Converts a response whose cursor lets the client read the remaining items again.
@@ -85,6 +108,7 @@ impl Conversion {
         if !self.is_active() {
             return responses;
         }
+        let notifies_source = self.0.as_ref().is_some_and(|active| active.failure.is_some());
         let mut source = responses.into_inner();
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
@@ -106,7 +130,11 @@ impl Conversion {
                 };
                 match self.page(&mut page).await {
                     Ok(more) => rest = more,
-                    Err(status) => return permit.send(Err(status)),
+                    Err(status) => {
+                        // Wait for the source's error, so that it sees no disconnection first.
+                        while notifies_source && matches!(source.recv().await, Some(Ok(_))) {}
+                        return permit.send(Err(status));
+                    }
                 }
                 permit.send(Ok(page));
             }

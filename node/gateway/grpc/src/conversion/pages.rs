@@ -26,7 +26,7 @@ async fn convert_partition(
         let expected = "RECORD_FORMAT_RECORDS, because the call converts or decodes values";
         return Err(Error::invalid("format", "RECORD_FORMAT_BATCHES", expected));
     }
-    let records = converter.fit(&mut partition.records, lists).await;
+    let records = converter.fit(&mut partition.records, lists).await?;
     let Some(first) = records.first() else { return Ok(None) };
     let next_offset = std::mem::replace(&mut partition.next_offset, first.offset);
     Ok(Some(v1::FetchedPartition {
@@ -62,7 +62,7 @@ impl Page for v1::FetchStreamResponse {
 
 impl Page for v1::SubscribeResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
-        let records = converter.fit(&mut self.records, 1).await;
+        let records = converter.fit(&mut self.records, 1).await?;
         let Some(first) = records.first() else { return Ok(None) };
         let positions = self.positions.clone();
         // A response with records has one position, that of their partition.
@@ -75,21 +75,21 @@ impl Page for v1::SubscribeResponse {
 
 impl Page for v1::ReceiveResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
-        let messages = converter.fit(&mut self.messages, 1).await;
+        let messages = converter.fit(&mut self.messages, 1).await?;
         Ok((!messages.is_empty()).then_some(Self { messages }))
     }
 }
 
 impl Page for v1::StreamingReceiveResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
-        let messages = converter.fit(&mut self.messages, 1).await;
+        let messages = converter.fit(&mut self.messages, 1).await?;
         Ok((!messages.is_empty()).then_some(Self { messages, results: Vec::new() }))
     }
 }
 
 impl Page for v1::PeekResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
-        let rest = converter.fit(&mut self.messages, 1).await;
+        let rest = converter.fit(&mut self.messages, 1).await?;
         let first = rest.first().and_then(|peeked| peeked.message.as_ref());
         if let Some(offset) = first.and_then(|message| offset_of(&message.message_id)) {
             (self.next, self.more) = (offset.0, true);
@@ -100,7 +100,7 @@ impl Page for v1::PeekResponse {
 
 impl Page for v1::GetRecordsResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
-        converter.fit(&mut self.records, 1).await;
+        converter.fit(&mut self.records, 1).await?;
         Ok(None)
     }
 }
@@ -109,14 +109,14 @@ impl Page for v1::GetRecordsResponse {
 impl Page for v1::ListRecordsResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
         let mut rest = Self::default();
-        rest.records = converter.fit(&mut self.records, 1).await;
+        rest.records = converter.fit(&mut self.records, 1).await?;
         Ok((!rest.records.is_empty()).then_some(rest))
     }
 }
 
 impl Page for v1::ReadEventsResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
-        let rest = converter.fit(&mut self.events, 1).await;
+        let rest = converter.fit(&mut self.events, 1).await?;
         self.next = cursor(&rest, converter).or(self.next);
         Ok(None)
     }
@@ -125,7 +125,7 @@ impl Page for v1::ReadEventsResponse {
 impl Page for v1::SubscribeEventsResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
         let mut rest = Self::default();
-        rest.events = converter.fit(&mut self.events, 1).await;
+        rest.events = converter.fit(&mut self.events, 1).await?;
         let Some(next) = cursor(&rest.events, converter) else { return Ok(None) };
         rest.next = std::mem::replace(&mut self.next, next);
         rest.caught_up = std::mem::take(&mut self.caught_up);

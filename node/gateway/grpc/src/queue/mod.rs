@@ -14,6 +14,7 @@ mod stream;
 #[cfg(test)]
 mod validation_test;
 
+use kontiki_broker::queues::{Action, Settle};
 use kontiki_proto::v1;
 use kontiki_proto::v1::queue_server::Queue;
 use tokio_stream::wrappers::ReceiverStream;
@@ -186,8 +187,9 @@ impl Queue for Service {
         &self,
         request: Request<Streaming<v1::StreamingReceiveRequest>>,
     ) -> RpcResult<Self::StreamingReceiveStream> {
-        let conversion = self.conversion(request.metadata()).await?;
-        Ok(Response::new(conversion.stream(stream::serve(self.clone(), request.into_inner()))))
+        let mut conversion = self.conversion(request.metadata()).await?;
+        let responses = stream::serve(self.clone(), request.into_inner(), conversion.failure());
+        Ok(Response::new(conversion.stream(responses)))
     }
 
     async fn acknowledge(
@@ -216,7 +218,7 @@ impl Queue for Service {
         let deadline = Deadline::from_metadata(request.metadata());
         let v1::RejectRequest { queue, receipts, error, error_class } = request.into_inner();
         let failure = messages::failure_details(error_class, error);
-        let action = kontiki_broker::queues::Action::Reject;
+        let action = Action::Reject;
         let settled =
             self.settle_all("Reject", queue, receipts, Ok(action), failure, deadline).await;
         settled.map(Response::new).map_err(|error| self.status(error))
@@ -240,7 +242,7 @@ impl Queue for Service {
 
 impl Service {
     /// Receives messages, and returns to the queue those that no longer fit into the response after
-    /// their conversion.
+    /// their conversion, or all if the call fails.
     async fn receive_converted(
         &self,
         request: v1::ReceiveRequest,
@@ -251,12 +253,22 @@ impl Service {
         let queue = conversion.is_active().then(|| request.queue.clone());
         let received = self.receive_messages(request, attempt_id, deadline).await;
         let mut received = received.map_err(|error| self.status(error))?;
-        if let (Some(rest), Some(queue)) = (conversion.page(&mut received).await?, queue) {
-            let receipts = rest.messages.into_iter().map(|message| message.receipt).collect();
-            let action = Ok(kontiki_broker::queues::Action::Return);
+        let Some(queue) = queue else { return Ok(Response::new(received)) };
+        let (undelivered, result) = match conversion.page(&mut received).await {
+            Ok(rest) => (rest, Ok(Response::new(received))),
+            Err(status) => (Some(received), Err(status)),
+        };
+        if let Some(v1::ReceiveResponse { messages }) = undelivered {
+            let returned = |message: v1::IncomingMessage| Settle {
+                receipt: message.receipt,
+                action: Action::Return,
+                cause: None,
+            };
+            let settlements = messages.into_iter().map(returned).collect();
+            let released = Box::pin(self.session.release_held(&queue, settlements));
             // If this fails, the messages are delivered again when their leases expire.
-            let _ = self.settle_all("Receive", queue, receipts, action, None, deadline).await;
+            let _ = deadline.within("Receive", released).await;
         }
-        Ok(Response::new(received))
+        result
     }
 }

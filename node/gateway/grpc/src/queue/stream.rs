@@ -37,9 +37,11 @@ type ResponseSender = mpsc::Sender<Result<v1::StreamingReceiveResponse, Status>>
 /// Returns the client address of a node.
 type AddressLookup = Box<dyn Fn(NodeId) -> Option<String> + Send + Sync>;
 
+/// Serves a stream. `failure` ends it without counting its messages as failed deliveries.
 pub(super) fn serve(
     service: Service,
     requests: Streaming<Request>,
+    failure: impl Future<Output = Error> + Send + 'static,
 ) -> ReceiverStream<Result<v1::StreamingReceiveResponse, Status>> {
     let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
     tokio::spawn(async move {
@@ -50,7 +52,14 @@ pub(super) fn serve(
         let clock = session.clone();
         let skew_ms = Box::new(move || clock.clock_skew_ms());
         let stream = ReceiveStream { responses, addresses, skew_ms };
-        stream.run(session.clone(), requests, session.ended(), shutdown_guard).await;
+        let ended = async {
+            tokio::select! {
+                biased;
+                error = session.ended() => error,
+                error = failure => error,
+            }
+        };
+        stream.run(session.clone(), requests, ended, shutdown_guard).await;
     });
     ReceiverStream::new(receiver)
 }
