@@ -11087,6 +11087,13 @@ pub struct Schema {
     /// The registered schemas that it uses.
     #[prost(message, repeated, tag = "3")]
     pub references: ::prost::alloc::vec::Vec<SchemaReference>,
+    /// Confluent's `metadata`: a JSON object of at most 64 KiB, or empty. Its exact text is part of
+    /// the schema's identity; the REST API stores it with sorted members and without whitespace.
+    #[prost(string, tag = "4")]
+    pub metadata: ::prost::alloc::string::String,
+    /// Confluent's `ruleSet`, in the same form as `metadata`. It is never executed.
+    #[prost(string, tag = "5")]
+    pub rule_set: ::prost::alloc::string::String,
 }
 /// Resolves a name in a schema to another registered schema.
 #[non_exhaustive]
@@ -11127,7 +11134,7 @@ pub struct RegisterSchemaRequest {
     pub subject: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub schema: ::core::option::Option<Schema>,
-    /// The version's label, unique in its subject; at most 64 bytes. Empty: none.
+    /// The version's label, unique among the subject's live versions; at most 64 bytes. Empty: none.
     #[prost(string, tag = "3")]
     pub label: ::prost::alloc::string::String,
     /// Store the schema in its normal form.
@@ -11296,6 +11303,18 @@ pub struct SchemaConfig {
     /// READWRITE, READONLY, READONLY_OVERRIDE or IMPORT.
     #[prost(string, tag = "2")]
     pub mode: ::prost::alloc::string::String,
+    /// Whether schemas are always looked up and, unless imported, stored in their normal form.
+    #[prost(bool, tag = "3")]
+    pub normalize: bool,
+    /// The level that is set on this subject, or on the registry. Absent: the default applies.
+    #[prost(string, optional, tag = "4")]
+    pub own_compatibility: ::core::option::Option<::prost::alloc::string::String>,
+    /// The same for `normalize`.
+    #[prost(bool, optional, tag = "5")]
+    pub own_normalize: ::core::option::Option<bool>,
+    /// The registry's id counter: new schemas get higher ids.
+    #[prost(uint32, tag = "6")]
+    pub last_id: u32,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -11319,6 +11338,13 @@ pub struct AlterSchemaConfigRequest {
     /// Enter the mode IMPORT although schemas exist.
     #[prost(bool, tag = "4")]
     pub force: bool,
+    /// "true" or "false". Absent: unchanged. Empty: the default.
+    #[prost(string, optional, tag = "5")]
+    pub normalize: ::core::option::Option<::prost::alloc::string::String>,
+    /// Raise the id counter to this value, at most 1,610,612,736; a lower value changes nothing. Only
+    /// for the registry, and only in the mode IMPORT, which the same request may set.
+    #[prost(uint32, optional, tag = "6")]
+    pub last_id: ::core::option::Option<u32>,
 }
 /// Converts JSON messages from one version to another. A message's version is its header "version",
 /// else its member "version", else "1.0".
@@ -11415,7 +11441,7 @@ pub mod schemas_client {
     /// * "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
     ///
     /// A value that cannot be converted or decoded is returned unchanged, with the reason in the header
-    /// "kontiki.convert.error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
+    /// "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
     #[derive(Debug, Clone)]
     pub struct SchemasClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -11686,7 +11712,7 @@ pub mod schemas_client {
                 .insert(GrpcMethod::new("kontiki.v1.Schemas", "DeleteSchemas"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the compatibility level and mode of a subject or of the registry.
+        /// Returns the settings of a subject or of the registry.
         pub async fn get_schema_config(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSchemaConfigRequest>,
@@ -11708,7 +11734,7 @@ pub mod schemas_client {
                 .insert(GrpcMethod::new("kontiki.v1.Schemas", "GetSchemaConfig"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes the compatibility level or mode of a subject or of the registry.
+        /// Changes the settings of a subject or of the registry.
         pub async fn alter_schema_config(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterSchemaConfigRequest>,
@@ -11860,12 +11886,12 @@ pub mod schemas_server {
             tonic::Response<super::DeleteSchemasResponse>,
             tonic::Status,
         >;
-        /// Returns the compatibility level and mode of a subject or of the registry.
+        /// Returns the settings of a subject or of the registry.
         async fn get_schema_config(
             &self,
             request: tonic::Request<super::GetSchemaConfigRequest>,
         ) -> std::result::Result<tonic::Response<super::SchemaConfig>, tonic::Status>;
-        /// Changes the compatibility level or mode of a subject or of the registry.
+        /// Changes the settings of a subject or of the registry.
         async fn alter_schema_config(
             &self,
             request: tonic::Request<super::AlterSchemaConfigRequest>,
@@ -11897,7 +11923,7 @@ pub mod schemas_server {
     /// * "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
     ///
     /// A value that cannot be converted or decoded is returned unchanged, with the reason in the header
-    /// "kontiki.convert.error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
+    /// "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
     #[derive(Debug)]
     pub struct SchemasServer<T> {
         inner: Arc<T>,
@@ -13422,8 +13448,9 @@ pub struct FindMessageRequest {
     /// At most 1,024 bytes. One of:
     ///
     /// * a queue's own message id;
-    /// * in queues with the setting `track_ms`: an SQS or SNS MessageId, an AMQP message-id, the
-    ///   header "message-id", a deduplication id, or the id of an event that a feed copied;
+    /// * in queues with the setting `track_ms`: the MessageId that SQS or SNS gave the sender, an AMQP
+    ///   message-id, the header "message-id", a deduplication id, or the id of an event that a feed
+    ///   copied;
     /// * a record, as TOPIC/PARTITION/OFFSET;
     /// * an event, as STORE@POSITION;
     /// * with `topic`: a record's header "message-id", or an event's id.
@@ -13483,7 +13510,7 @@ pub struct MessageStep {
     #[prost(string, tag = "3")]
     pub consumer: ::prost::alloc::string::String,
     /// FAILED and REJECTED: the consumer's error class. DEAD_LETTERED and DROPPED: the cause, such as
-    /// "delivery_limit" or "expired".
+    /// "delivery_limit", "expired" or "duplicate".
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
     /// FAILED and REJECTED: the consumer's error text.
@@ -13536,7 +13563,7 @@ pub struct DescribeProcessingRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
 }
-/// Totals since the queue was created. Failures and times are counted from feature level 8 on.
+/// Totals since the queue was created. Processing times are counted from feature level 8 on.
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
 pub struct DescribeProcessingResponse {
