@@ -50,9 +50,17 @@ class Schema(google.protobuf.message.Message):
     FORMAT_FIELD_NUMBER: builtins.int
     TEXT_FIELD_NUMBER: builtins.int
     REFERENCES_FIELD_NUMBER: builtins.int
+    METADATA_FIELD_NUMBER: builtins.int
+    RULE_SET_FIELD_NUMBER: builtins.int
     format: global___SchemaFormat.ValueType
     text: builtins.str
     """The source. For Protobuf, also a `FileDescriptorProto` in base64."""
+    metadata: builtins.str
+    """Confluent's `metadata`: a JSON object of at most 64 KiB, or empty. Its exact text is part of
+    the schema's identity; the REST API stores it with sorted members and without whitespace.
+    """
+    rule_set: builtins.str
+    """Confluent's `ruleSet`, in the same form as `metadata`. It is never executed."""
     @property
     def references(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___SchemaReference]:
         """The registered schemas that it uses."""
@@ -63,8 +71,10 @@ class Schema(google.protobuf.message.Message):
         format: global___SchemaFormat.ValueType = ...,
         text: builtins.str = ...,
         references: collections.abc.Iterable[global___SchemaReference] | None = ...,
+        metadata: builtins.str = ...,
+        rule_set: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["format", b"format", "references", b"references", "text", b"text"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["format", b"format", "metadata", b"metadata", "references", b"references", "rule_set", b"rule_set", "text", b"text"]) -> None: ...
 
 global___Schema = Schema
 
@@ -138,7 +148,7 @@ class RegisterSchemaRequest(google.protobuf.message.Message):
     subject: builtins.str
     """1 to 255 bytes."""
     label: builtins.str
-    """The version's label, unique in its subject; at most 64 bytes. Empty: none."""
+    """The version's label, unique among the subject's live versions; at most 64 bytes. Empty: none."""
     normalize: builtins.bool
     """Store the schema in its normal form."""
     id: builtins.int
@@ -498,17 +508,38 @@ class SchemaConfig(google.protobuf.message.Message):
 
     COMPATIBILITY_FIELD_NUMBER: builtins.int
     MODE_FIELD_NUMBER: builtins.int
+    NORMALIZE_FIELD_NUMBER: builtins.int
+    OWN_COMPATIBILITY_FIELD_NUMBER: builtins.int
+    OWN_NORMALIZE_FIELD_NUMBER: builtins.int
+    LAST_ID_FIELD_NUMBER: builtins.int
     compatibility: builtins.str
     """NONE, BACKWARD, FORWARD or FULL; or one of the last three followed by _TRANSITIVE."""
     mode: builtins.str
     """READWRITE, READONLY, READONLY_OVERRIDE or IMPORT."""
+    normalize: builtins.bool
+    """Whether schemas are always looked up and, unless imported, stored in their normal form."""
+    own_compatibility: builtins.str
+    """The level that is set on this subject, or on the registry. Absent: the default applies."""
+    own_normalize: builtins.bool
+    """The same for `normalize`."""
+    last_id: builtins.int
+    """The registry's id counter: new schemas get higher ids."""
     def __init__(
         self,
         *,
         compatibility: builtins.str = ...,
         mode: builtins.str = ...,
+        normalize: builtins.bool = ...,
+        own_compatibility: builtins.str | None = ...,
+        own_normalize: builtins.bool | None = ...,
+        last_id: builtins.int = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["compatibility", b"compatibility", "mode", b"mode"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_own_compatibility", b"_own_compatibility", "_own_normalize", b"_own_normalize", "own_compatibility", b"own_compatibility", "own_normalize", b"own_normalize"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_own_compatibility", b"_own_compatibility", "_own_normalize", b"_own_normalize", "compatibility", b"compatibility", "last_id", b"last_id", "mode", b"mode", "normalize", b"normalize", "own_compatibility", b"own_compatibility", "own_normalize", b"own_normalize"]) -> None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_own_compatibility", b"_own_compatibility"]) -> typing.Literal["own_compatibility"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_own_normalize", b"_own_normalize"]) -> typing.Literal["own_normalize"] | None: ...
 
 global___SchemaConfig = SchemaConfig
 
@@ -536,6 +567,8 @@ class AlterSchemaConfigRequest(google.protobuf.message.Message):
     COMPATIBILITY_FIELD_NUMBER: builtins.int
     MODE_FIELD_NUMBER: builtins.int
     FORCE_FIELD_NUMBER: builtins.int
+    NORMALIZE_FIELD_NUMBER: builtins.int
+    LAST_ID_FIELD_NUMBER: builtins.int
     subject: builtins.str
     """Empty: the registry."""
     compatibility: builtins.str
@@ -544,6 +577,12 @@ class AlterSchemaConfigRequest(google.protobuf.message.Message):
     """Absent: unchanged. Empty: the default."""
     force: builtins.bool
     """Enter the mode IMPORT although schemas exist."""
+    normalize: builtins.str
+    """"true" or "false". Absent: unchanged. Empty: the default."""
+    last_id: builtins.int
+    """Raise the id counter to this value, at most 1,610,612,736; a lower value changes nothing. Only
+    for the registry, and only in the mode IMPORT, which the same request may set.
+    """
     def __init__(
         self,
         *,
@@ -551,13 +590,19 @@ class AlterSchemaConfigRequest(google.protobuf.message.Message):
         compatibility: builtins.str | None = ...,
         mode: builtins.str | None = ...,
         force: builtins.bool = ...,
+        normalize: builtins.str | None = ...,
+        last_id: builtins.int | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_compatibility", b"_compatibility", "_mode", b"_mode", "compatibility", b"compatibility", "mode", b"mode"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_compatibility", b"_compatibility", "_mode", b"_mode", "compatibility", b"compatibility", "force", b"force", "mode", b"mode", "subject", b"subject"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_compatibility", b"_compatibility", "_last_id", b"_last_id", "_mode", b"_mode", "_normalize", b"_normalize", "compatibility", b"compatibility", "last_id", b"last_id", "mode", b"mode", "normalize", b"normalize"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_compatibility", b"_compatibility", "_last_id", b"_last_id", "_mode", b"_mode", "_normalize", b"_normalize", "compatibility", b"compatibility", "force", b"force", "last_id", b"last_id", "mode", b"mode", "normalize", b"normalize", "subject", b"subject"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_compatibility", b"_compatibility"]) -> typing.Literal["compatibility"] | None: ...
     @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_last_id", b"_last_id"]) -> typing.Literal["last_id"] | None: ...
+    @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_mode", b"_mode"]) -> typing.Literal["mode"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_normalize", b"_normalize"]) -> typing.Literal["normalize"] | None: ...
 
 global___AlterSchemaConfigRequest = AlterSchemaConfigRequest
 

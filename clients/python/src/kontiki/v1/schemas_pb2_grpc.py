@@ -159,14 +159,14 @@ class SchemasServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def GetSchemaConfig(self, request, context):
-        """Returns the compatibility level and mode of a subject or of the registry.
+        """Returns the settings of a subject or of the registry.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AlterSchemaConfig(self, request, context):
-        """Changes the compatibility level or mode of a subject or of the registry.
+        """Changes the settings of a subject or of the registry.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

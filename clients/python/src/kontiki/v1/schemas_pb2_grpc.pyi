@@ -86,13 +86,13 @@ class SchemasStub:
         kontiki.v1.schemas_pb2.GetSchemaConfigRequest,
         kontiki.v1.schemas_pb2.SchemaConfig,
     ]
-    """Returns the compatibility level and mode of a subject or of the registry."""
+    """Returns the settings of a subject or of the registry."""
 
     AlterSchemaConfig: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.schemas_pb2.AlterSchemaConfigRequest,
         kontiki.v1.schemas_pb2.SchemaConfig,
     ]
-    """Changes the compatibility level or mode of a subject or of the registry."""
+    """Changes the settings of a subject or of the registry."""
 
     SetConverter: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.schemas_pb2.SetConverterRequest,
@@ -174,13 +174,13 @@ class SchemasAsyncStub:
         kontiki.v1.schemas_pb2.GetSchemaConfigRequest,
         kontiki.v1.schemas_pb2.SchemaConfig,
     ]
-    """Returns the compatibility level and mode of a subject or of the registry."""
+    """Returns the settings of a subject or of the registry."""
 
     AlterSchemaConfig: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.schemas_pb2.AlterSchemaConfigRequest,
         kontiki.v1.schemas_pb2.SchemaConfig,
     ]
-    """Changes the compatibility level or mode of a subject or of the registry."""
+    """Changes the settings of a subject or of the registry."""
 
     SetConverter: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.schemas_pb2.SetConverterRequest,
@@ -280,7 +280,7 @@ class SchemasServicer(metaclass=abc.ABCMeta):
         request: kontiki.v1.schemas_pb2.GetSchemaConfigRequest,
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.schemas_pb2.SchemaConfig, collections.abc.Awaitable[kontiki.v1.schemas_pb2.SchemaConfig]]:
-        """Returns the compatibility level and mode of a subject or of the registry."""
+        """Returns the settings of a subject or of the registry."""
 
     @abc.abstractmethod
     def AlterSchemaConfig(
@@ -288,7 +288,7 @@ class SchemasServicer(metaclass=abc.ABCMeta):
         request: kontiki.v1.schemas_pb2.AlterSchemaConfigRequest,
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.schemas_pb2.SchemaConfig, collections.abc.Awaitable[kontiki.v1.schemas_pb2.SchemaConfig]]:
-        """Changes the compatibility level or mode of a subject or of the registry."""
+        """Changes the settings of a subject or of the registry."""
 
     @abc.abstractmethod
     def SetConverter(

@@ -99,8 +99,9 @@ class FindMessageRequest(google.protobuf.message.Message):
     """At most 1,024 bytes. One of:
 
     - a queue's own message id;
-    - in queues with the setting `track_ms`: an SQS or SNS MessageId, an AMQP message-id, the
-      header "message-id", a deduplication id, or the id of an event that a feed copied;
+    - in queues with the setting `track_ms`: the MessageId that SQS or SNS gave the sender, an AMQP
+      message-id, the header "message-id", a deduplication id, or the id of an event that a feed
+      copied;
     - a record, as TOPIC/PARTITION/OFFSET;
     - an event, as STORE@POSITION;
     - with `topic`: a record's header "message-id", or an event's id.
@@ -207,7 +208,7 @@ class MessageStep(google.protobuf.message.Message):
     """DELIVERED: the consumer's name, or else its user, protocol and address."""
     reason: builtins.str
     """FAILED and REJECTED: the consumer's error class. DEAD_LETTERED and DROPPED: the cause, such as
-    "delivery_limit" or "expired".
+    "delivery_limit", "expired" or "duplicate".
     """
     error: builtins.str
     """FAILED and REJECTED: the consumer's error text."""
@@ -312,7 +313,7 @@ global___DescribeProcessingRequest = DescribeProcessingRequest
 
 @typing.final
 class DescribeProcessingResponse(google.protobuf.message.Message):
-    """Totals since the queue was created. Failures and times are counted from feature level 8 on."""
+    """Totals since the queue was created. Processing times are counted from feature level 8 on."""
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
