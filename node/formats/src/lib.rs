@@ -11,6 +11,7 @@
 //! | [`frame`] | the schema id in a record |
 //! | [`convert`] | converters between versions of JSON messages |
 //! | `value`, `text` | JSON messages and JSON text |
+//! | `memory` | estimates of the memory of JSON trees |
 
 mod avro;
 mod binary;
@@ -20,6 +21,7 @@ mod error;
 pub mod frame;
 mod json;
 pub mod limits;
+mod memory;
 mod protobuf;
 mod schema;
 mod text;
@@ -27,5 +29,6 @@ mod value;
 
 pub use dependency::Dependency;
 pub use error::{Incompatibility, SchemaError, Violation};
+pub use json::BatchBudget;
 pub use schema::{Format, Schema};
 pub use value::JsonValue;

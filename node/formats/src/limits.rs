@@ -6,6 +6,9 @@ pub const SCHEMA_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of a schema together with its transitive references.
 pub const TOTAL_BYTES_MAX: usize = 4 << 20;
 
+/// Maximum estimated memory of a parsed schema with its references.
+pub const PARSED_BYTES_MAX: usize = 128 << 20;
+
 /// Maximum nesting depth of a schema.
 pub const DEPTH_MAX: usize = 64;
 

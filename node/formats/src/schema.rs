@@ -5,8 +5,10 @@ use std::fmt;
 use crate::avro::Avro;
 use crate::dependency::Dependency;
 use crate::error::{Incompatibility, SchemaError, Violation, truncate};
-use crate::json::Json;
-use crate::limits::{DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
+use crate::json::{BatchBudget, Json};
+use crate::limits::{
+    DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX, PARSED_BYTES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX,
+};
 use crate::protobuf::Protobuf;
 use crate::text::without_bom;
 use crate::value::JsonValue;
@@ -59,7 +61,23 @@ impl Schema {
         let schema = Self(parsed.map_err(|error| SchemaError(truncate(error.0)))?);
         // The canonical text is stored and parsed again, and it can be the longer one.
         check_sizes(schema.canonical(), &dependencies)?;
+        if schema.bytes() > PARSED_BYTES_MAX {
+            let limit = PARSED_BYTES_MAX >> 20;
+            return Err(SchemaError(format!(
+                "the parsed schema needs more than the limit of {limit} MiB of memory; simplify it"
+            )));
+        }
         Ok(schema)
+    }
+
+    /// The estimated memory of the schema with its references; at most [`PARSED_BYTES_MAX`].
+    pub fn bytes(&self) -> usize {
+        let parsed = match &self.0 {
+            Parsed::Avro(schema) => schema.bytes(),
+            Parsed::Json(schema) => schema.bytes(),
+            Parsed::Protobuf(schema) => schema.bytes(),
+        };
+        parsed + self.canonical().len()
     }
 
     /// The schema's language.
@@ -153,14 +171,18 @@ impl Schema {
         }
     }
 
-    /// Validates a message that is already parsed.
+    /// Validates a message that is already parsed. The messages of a batch share one `budget`.
     ///
     /// # Errors
     ///
     /// The value does not match the schema, or the schema is not a JSON Schema.
-    pub fn validate_json(&self, value: &JsonValue) -> Result<(), Violation> {
+    pub fn validate_json(
+        &self,
+        value: &JsonValue,
+        budget: &mut BatchBudget,
+    ) -> Result<(), Violation> {
         match &self.0 {
-            Parsed::Json(schema) => schema.validate_json(value),
+            Parsed::Json(schema) => schema.validate_json(value, budget),
             Parsed::Avro(_) | Parsed::Protobuf(_) => {
                 Err(Violation::new("", format!("expected {:?} data, found JSON", self.format())))
             }

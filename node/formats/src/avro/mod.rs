@@ -14,7 +14,7 @@ mod tests;
 mod types;
 
 use self::document::Value;
-use self::types::{Id, Types};
+use self::types::{Id, Type, Types};
 use crate::binary::Output;
 use crate::dependency::Dependency;
 use crate::error::{Incompatibility, SchemaError, Violation};
@@ -43,6 +43,10 @@ impl Avro {
         let root = parser.add(&document).map_err(invalid)?;
         let canonical = canonical::text(&document, false);
         Ok(Self { types: parser.finish(), root, canonical })
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.types.iter().map(Type::bytes).sum()
     }
 
     pub(crate) fn canonical(&self) -> &str {

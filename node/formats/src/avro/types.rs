@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::document::Value;
+use crate::memory::MAP_NODE_BYTES;
 
 /// An index into [`Types`].
 pub(super) type Id = usize;
@@ -97,6 +98,26 @@ impl Primitive {
 }
 
 impl Type {
+    /// The estimated memory of the type.
+    pub(super) fn bytes(&self) -> usize {
+        /// Most names are stored in both a list and a map.
+        fn names<'a>(all: impl IntoIterator<Item = &'a String>) -> usize {
+            all.into_iter().map(|name| 192 + 2 * name.len()).sum()
+        }
+        let named = |name: &Name| name.full.len() + names(&name.aliases);
+        let contents = match self {
+            Self::Primitive(_) | Self::Array(_) | Self::Map(_) => return size_of::<Self>(),
+            Self::Union(union) => names(union.by_label.keys()),
+            Self::Record(name, record) => {
+                let aliases = record.fields.iter().flat_map(|field| &field.aliases);
+                named(name) + names(record.positions.keys().chain(aliases))
+            }
+            Self::Enum(name, body) => named(name) + names(&body.symbols),
+            Self::Fixed(name, _) => named(name),
+        };
+        size_of::<Self>() + MAP_NODE_BYTES + contents
+    }
+
     /// The name that distinguishes the branches of a union.
     pub(super) fn label(&self) -> &str {
         match self {

@@ -12,27 +12,42 @@ use serde_json::{Number, Value};
 
 use crate::error::{SchemaError, truncate};
 use crate::limits::{DEPTH_MAX, PATCH_BYTES_MAX, VALUE_DEPTH_MAX};
+use crate::memory::{self, VALUE_BYTES};
 use crate::text;
 use crate::value::JsonValue;
 
 /// The version of a message that declares none.
 pub const DEFAULT_VERSION: &str = "1.0";
 
-/// A conversion may move this many times its size limit to deeper levels. Each such move has to
-/// measure the value's depth.
-const MOVED_SIZES_MAX: usize = 16;
+// The cost of a conversion is the memory that it allocates, in bytes. Other work is converted to
+// that unit.
+
+/// Maximum cost of a conversion, including the tree of the message.
+const COST_MAX: usize = 128 << 20;
+/// A conversion may cost this many copies of the message.
+const COPIES_MAX: usize = 8;
+/// Maximum cost of a patch, and the most that the patches of a chain add to the limit on its cost.
+const PATCH_COST_MAX: usize = 1 << 20;
+/// The cost of an operation, and of each segment of its paths.
+const OPERATION_COST: usize = 128;
+const SEGMENT_COST: usize = 64;
+/// Shifting or measuring values costs this many times less than copying them.
+const SCANS_PER_COPY: usize = 8;
 
 /// A JSON Patch.
 #[derive(Debug, Clone)]
-pub struct Patch(json_patch::Patch);
+pub struct Patch {
+    operations: Vec<PatchOperation>,
+    cost: usize,
+}
 
 impl Patch {
     /// Parses a JSON array of operations, which may start with a byte-order mark.
     ///
     /// # Errors
     ///
-    /// The text is not a JSON Patch, exceeds [`PATCH_BYTES_MAX`] or [`DEPTH_MAX`], or has a number
-    /// that cannot be represented exactly.
+    /// The text is not a JSON Patch, exceeds [`PATCH_BYTES_MAX`] or [`DEPTH_MAX`], needs too much
+    /// memory, or has a number that cannot be represented exactly.
     pub fn parse(text: &str) -> Result<Self, SchemaError> {
         let invalid =
             |reason: String| SchemaError(truncate(format!("invalid JSON Patch: {reason}")));
@@ -43,7 +58,20 @@ impl Patch {
         }
         text::compact(text, DEPTH_MAX).map_err(|error| invalid(error.0))?;
         number::check_exact(text).map_err(invalid)?;
-        serde_json::from_str(text).map(Self).map_err(|error| invalid(error.to_string()))
+        let operations: Vec<PatchOperation> =
+            serde_json::from_str(text).map_err(|error| invalid(error.to_string()))?;
+        let cost = operations.iter().map(fixed_cost).sum();
+        if cost > PATCH_COST_MAX {
+            return Err(invalid(format!(
+                "it needs more than the limit of {PATCH_COST_MAX} bytes of memory; simplify it"
+            )));
+        }
+        Ok(Self { operations, cost })
+    }
+
+    /// The estimated memory of the patch.
+    pub fn bytes(&self) -> usize {
+        self.cost
     }
 }
 
@@ -78,8 +106,8 @@ impl Converters {
     ///
     /// # Errors
     ///
-    /// There is no chain, an operation fails, a number would change, or the result would exceed
-    /// `bytes_max` or [`VALUE_DEPTH_MAX`].
+    /// There is no chain, an operation fails, a number would change, the work is out of proportion
+    /// to the message, or the result would exceed `bytes_max` or [`VALUE_DEPTH_MAX`].
     pub fn convert(
         &self,
         value: JsonValue,
@@ -98,9 +126,11 @@ impl Converters {
         let chain =
             self.chain(from, to).ok_or_else(|| error("No converter found", from, to, ""))?;
         number::check_exact(value.text()).map_err(|why| failed(from, to, why))?;
-        let mut conversion = Conversion { tree: value.tree(0), bytes_max, added: 0, moved: 0 };
+        let patches = chain.iter().map(|(_, _, patch)| patch.cost).sum();
+        let mut conversion =
+            Conversion::new(&value, patches).map_err(|why| failed(from, to, why))?;
         for (from, to, patch) in chain {
-            for (index, operation) in patch.0.iter().enumerate() {
+            for (index, operation) in patch.operations.iter().enumerate() {
                 conversion.apply(operation).map_err(|why| {
                     let path = operation.path().as_str();
                     failed(from, to, format!("operation {} at {path:?}: {why}", index + 1))
@@ -110,7 +140,11 @@ impl Converters {
         }
         let text = conversion.tree.to_string();
         if text.len() > bytes_max {
-            return Err(failed(from, to, too_large(bytes_max)));
+            return Err(failed(
+                from,
+                to,
+                format!("the result exceeds the limit of {bytes_max} bytes"),
+            ));
         }
         Ok(text.into_bytes())
     }
@@ -138,39 +172,77 @@ impl Converters {
 /// A message during its conversion.
 struct Conversion {
     tree: Value,
-    bytes_max: usize,
-    /// Bytes added or copied so far. Removals are not subtracted, so this bounds the time too.
-    added: usize,
-    /// Bytes moved to a deeper level so far.
-    moved: usize,
+    /// The cost so far. Removals are not subtracted, so this bounds the time too.
+    cost: usize,
+    limit: usize,
 }
 
 impl Conversion {
+    /// `patches` is the sum of the costs of the patches.
+    fn new(value: &JsonValue, patches: usize) -> Result<Self, String> {
+        let message = memory::of_message(value);
+        let limit = ((1 + COPIES_MAX) * message + (2 * patches).min(PATCH_COST_MAX)).min(COST_MAX);
+        let mut conversion = Self { tree: Value::Null, cost: 0, limit };
+        conversion.spend(message)?;
+        conversion.tree = value.tree(0);
+        Ok(conversion)
+    }
+
+    fn spend(&mut self, cost: usize) -> Result<(), String> {
+        self.cost += cost;
+        if self.cost > self.limit {
+            return Err(format!(
+                "it needs more than the limit of {} bytes of working memory for this message; \
+                 use fewer operations or smaller messages",
+                self.limit
+            ));
+        }
+        Ok(())
+    }
+
     /// Checks the limits first, so that an operation that exceeds them allocates nothing.
     fn apply(&mut self, operation: &PatchOperation) -> Result<(), String> {
         let source = |from: &Pointer| self.tree.pointer(from.as_str());
-        let (value, total) = match operation {
-            PatchOperation::Add(add) => (Some(&add.value), &mut self.added),
-            PatchOperation::Replace(replace) => (Some(&replace.value), &mut self.added),
-            PatchOperation::Copy(copy) => (source(&copy.from), &mut self.added),
-            PatchOperation::Move(to) if to.path.count() > to.from.count() => {
-                (source(&to.from), &mut self.moved)
+        let (placed, cost) = match operation {
+            PatchOperation::Add(add) => (Some(&add.value), 0),
+            PatchOperation::Replace(replace) => (Some(&replace.value), 0),
+            PatchOperation::Copy(copy) => {
+                let value = source(&copy.from);
+                (value, value.map_or(0, memory::of_tree))
             }
-            PatchOperation::Move(_) | PatchOperation::Remove(_) | PatchOperation::Test(_) => {
-                (None, &mut self.moved)
+            PatchOperation::Move(to) => {
+                let deeper = source(&to.from).filter(|_| to.path.count() > to.from.count());
+                let measuring = deeper.map_or(0, memory::of_tree) / SCANS_PER_COPY;
+                (deeper, measuring + self.shift_cost(&to.from))
             }
+            PatchOperation::Remove(remove) => (None, self.shift_cost(&remove.path)),
+            PatchOperation::Test(_) => (None, 0),
         };
-        if let Some(value) = value {
-            if operation.path().count() + measure(value, total) > VALUE_DEPTH_MAX {
-                return Err(format!("the result is nested deeper than {VALUE_DEPTH_MAX} levels"));
-            }
-            if self.added > self.bytes_max || self.moved / MOVED_SIZES_MAX > self.bytes_max {
-                return Err(too_large(self.bytes_max));
-            }
+        if placed.is_some_and(|value| operation.path().count() + depth(value) > VALUE_DEPTH_MAX) {
+            return Err(format!("the result is nested deeper than {VALUE_DEPTH_MAX} levels"));
         }
+        self.spend(cost + fixed_cost(operation))?;
         // "Unsafe" means only that a failed patch is not undone; the tree is dropped then.
         json_patch::patch_unsafe(&mut self.tree, std::slice::from_ref(operation))
-            .map_err(|error| error.kind.to_string())
+            .map_err(|error| error.kind.to_string())?;
+        // The removal in a move can change the array that the path names, so this comes last.
+        match operation {
+            PatchOperation::Add(_) | PatchOperation::Copy(_) | PatchOperation::Move(_) => {
+                self.spend(self.shift_cost(operation.path()))
+            }
+            PatchOperation::Remove(_) | PatchOperation::Replace(_) | PatchOperation::Test(_) => {
+                Ok(())
+            }
+        }
+    }
+
+    /// The cost of shifting the items after `path`, if it names an item of an array.
+    fn shift_cost(&self, path: &Pointer) -> usize {
+        let items = path.split_back().and_then(|(parent, last)| {
+            let index = last.encoded().parse().ok()?;
+            self.tree.pointer(parent.as_str())?.as_array()?.len().checked_sub(index)
+        });
+        items.unwrap_or(0) * VALUE_BYTES / SCANS_PER_COPY
     }
 
     /// A numeric version stays a number if that keeps its spelling.
@@ -183,26 +255,24 @@ impl Conversion {
     }
 }
 
-/// Returns the depth of a value, and adds a lower bound of its size as text to `bytes`.
-fn measure(value: &Value, bytes: &mut usize) -> usize {
-    *bytes += 1;
-    match value {
-        Value::Null | Value::Bool(_) | Value::Number(_) => 0,
-        Value::String(string) => {
-            *bytes += string.len();
-            0
-        }
-        Value::Array(items) => {
-            *bytes += items.len();
-            1 + items.iter().map(|item| measure(item, bytes)).max().unwrap_or(0)
-        }
-        Value::Object(members) => {
-            *bytes += members.keys().map(|name| name.len() + 4).sum::<usize>();
-            1 + members.values().map(|value| measure(value, bytes)).max().unwrap_or(0)
-        }
-    }
+/// The part of an operation's cost that does not depend on the message.
+fn fixed_cost(operation: &PatchOperation) -> usize {
+    let path = |path: &Pointer| path.as_str().len() + path.count() * SEGMENT_COST;
+    let argument = match operation {
+        PatchOperation::Add(add) => memory::of_tree(&add.value),
+        PatchOperation::Replace(replace) => memory::of_tree(&replace.value),
+        PatchOperation::Test(test) => memory::of_tree(&test.value),
+        PatchOperation::Copy(copy) => path(&copy.from),
+        PatchOperation::Move(to) => path(&to.from),
+        PatchOperation::Remove(_) => 0,
+    };
+    OPERATION_COST + path(operation.path()) + argument
 }
 
-fn too_large(bytes_max: usize) -> String {
-    format!("the conversion exceeds the limit of {bytes_max} bytes")
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
+        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+        Value::Object(members) => 1 + members.values().map(depth).max().unwrap_or(0),
+    }
 }

@@ -87,10 +87,57 @@ fn copies_and_moves_cannot_grow_without_limit() {
         ("1.0", "deep", deepen.iter().cycle().take(600).cloned().collect()),
         ("1.0", "same", json!([])),
     ]);
-    assert!(convert(&converters, "[1]", "wide").unwrap_err().contains("limit of 65536 bytes"));
+    assert!(convert(&converters, "[1]", "wide").unwrap_err().contains("working memory"));
     assert!(convert(&converters, "[1]", "deep").unwrap_err().contains("deeper than 100"));
     let large = json!("a".repeat(1 << 16)).to_string();
     assert!(convert(&converters, &large, "same").unwrap_err().contains("limit of 65536 bytes"));
+}
+
+/// Whether the operations, repeated `count` times, stay within the limit on work.
+fn is_affordable(message: &Value, operations: &[Value], count: usize) -> bool {
+    let patch = operations.iter().cycle().take(count * operations.len()).cloned().collect();
+    let value = JsonValue::parse(message.to_string().as_bytes()).unwrap();
+    let result = converters(&[("1.0", "2.0", patch)]).convert(value, "1.0", "2.0", 16 << 20);
+    result.inspect_err(|error| assert!(error.0.contains("working memory"), "{error}")).is_ok()
+}
+
+#[test]
+fn copies_are_limited_by_the_size_of_the_message() {
+    let double = [json!({"op": "copy", "from": "", "path": "/-"})];
+    let message = json!([{"": {"": {"": 0}}}]);
+    assert!(is_affordable(&message, &double, 3) && !is_affordable(&message, &double, 6));
+    let nested = (0..90).fold(json!(0), |inner, _| json!({"": inner}));
+    assert!(!is_affordable(&json!(vec![nested; 2200]), &[], 0));
+}
+
+#[test]
+fn shifting_the_items_of_an_array_is_charged() {
+    let message = json!([0, [], vec![0; 100_000]]);
+    for operations in [
+        json!([{"op": "remove", "path": "/2/0"}]),
+        json!([{"op": "add", "path": "/2/0", "value": 0}]),
+        json!([{"op": "copy", "from": "/0", "path": "/2/0"}]),
+        json!([{"op": "move", "from": "/2/0", "path": "/1/-"}]),
+        json!([
+            {"op": "move", "from": "/0", "path": "/1/0"},
+            {"op": "add", "path": "/0", "value": 0},
+        ]),
+    ] {
+        let operations = operations.as_array().unwrap();
+        assert!(is_affordable(&message, operations, 20), "{operations:?}");
+        assert!(!is_affordable(&message, operations, 200), "{operations:?}");
+    }
+    assert!(is_affordable(&message, &[json!({"op": "add", "path": "/2/-", "value": 0})], 1500));
+}
+
+#[test]
+fn a_small_message_can_take_a_large_patch_but_not_a_long_chain_of_them() {
+    let patch = json!(vec![json!({"op": "add", "path": "/a", "value": 0}); 1500]);
+    let versions: Vec<_> = (1..=10).map(|major| format!("{major}.0")).collect();
+    let chain: Vec<_> = versions.windows(2).map(|it| (&*it[0], &*it[1], patch.clone())).collect();
+    let converters = converters(&chain);
+    assert_eq!(convert(&converters, "{}", "2.0").unwrap(), r#"{"a":0}"#);
+    assert!(convert(&converters, "{}", "10.0").unwrap_err().contains("working memory"));
 }
 
 #[test]
@@ -100,4 +147,6 @@ fn a_patch_is_checked() {
         assert!(Patch::parse(text).unwrap_err().0.starts_with("invalid JSON Patch"));
     }
     assert!(Patch::parse(&" ".repeat(70_000)).unwrap_err().0.contains("limit is 65536"));
+    let objects = json!([{"op": "add", "path": "", "value": vec![json!({"": 0}); 2000]}]);
+    assert!(Patch::parse(&objects.to_string()).unwrap_err().0.contains("bytes of memory"));
 }

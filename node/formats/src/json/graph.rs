@@ -224,10 +224,12 @@ impl Node {
             }
             Type::Object => {
                 let others = self.additional_properties.or(self.unevaluated_properties);
-                others.or(self.property_names).is_some()
-                    || !(self.properties.is_empty() && self.pattern_properties.is_empty())
-                    || !(self.dependent_required.is_empty() && self.dependent_schemas.is_empty())
-                    || !self.required.is_empty()
+                let entries = self.properties.len()
+                    + self.pattern_properties.len()
+                    + self.dependent_required.len()
+                    + self.dependent_schemas.len()
+                    + self.required.len();
+                entries > 0 || others.or(self.property_names).is_some()
             }
         };
         has_keyword || self.bounds.iter().any(|(bound, _)| bound.quantity.owner() == kind)

@@ -7,43 +7,38 @@ use std::sync::OnceLock;
 use boon::{Compiler, Draft, Format, SchemaIndex, Schemas, SchemeUrlLoader, ValidationError};
 use serde_json::{Map, Value, json};
 
+use super::divisor::{Divisors, MULTIPLE_OF};
 use super::graph::{Graph, Id, Node, TYPES, equality_key};
-use super::violation::{self, MULTIPLE_OF, UNIQUE_ITEMS};
+use super::violation::{self, UNIQUE_ITEMS};
 use crate::error::SchemaError;
+use crate::memory;
 
 const DOCUMENT: &str = "schema:g";
-
-/// Replacements for `multipleOf` with 0.1, 0.01 and so on. `boon` divides binary floats, and would
-/// refuse 19.99 as a multiple of 0.01.
-const DECIMAL_PLACES: [(f64, Format); 8] = [
-    (1e-1, Format { name: "multipleOf 0.1", func: check_places::<1> }),
-    (1e-2, Format { name: "multipleOf 0.01", func: check_places::<2> }),
-    (1e-3, Format { name: "multipleOf 0.001", func: check_places::<3> }),
-    (1e-4, Format { name: "multipleOf 0.0001", func: check_places::<4> }),
-    (1e-5, Format { name: "multipleOf 0.00001", func: check_places::<5> }),
-    (1e-6, Format { name: "multipleOf 0.000001", func: check_places::<6> }),
-    (1e-7, Format { name: "multipleOf 0.0000001", func: check_places::<7> }),
-    (1e-8, Format { name: "multipleOf 0.00000001", func: check_places::<8> }),
-];
 
 /// Every subschema of a graph, compiled.
 pub(super) struct Library {
     schemas: Schemas,
     indexes: Vec<SchemaIndex>,
+    divisors: Divisors,
+    /// The memory of the generated document, which is close to that of its compiled form.
+    pub document_bytes: usize,
 }
 
 impl Library {
     pub fn new(graph: &Graph) -> Result<Self, SchemaError> {
         let failed = |error| SchemaError(format!("invalid JSON Schema: {error:#}"));
         let ids = || (0..graph.nodes.len()).filter(|id| !graph.nodes[*id].is_alias);
-        let definitions = ids().map(|id| (id.to_string(), definition(graph, &graph.nodes[id])));
+        let divisors = Divisors::new(graph)?;
+        let definitions =
+            ids().map(|id| (id.to_string(), definition(graph, &divisors, &graph.nodes[id])));
         let document = Value::from_iter([("$defs", definitions.collect::<Value>())]);
+        let document_bytes = memory::of_tree(&document);
         let mut compiler = compiler();
         compiler.set_default_draft(Draft::V2020_12);
         compiler.enable_format_assertions();
         compiler.register_format(Format { name: UNIQUE_ITEMS, func: check_unique });
-        for (_, format) in DECIMAL_PLACES {
-            compiler.register_format(format);
+        for format in divisors.formats() {
+            compiler.register_format(*format);
         }
         compiler.add_resource(DOCUMENT, document).map_err(failed)?;
         let mut schemas = Schemas::new();
@@ -53,7 +48,7 @@ impl Library {
             let location = format!("{DOCUMENT}#/$defs/{id}");
             indexes[id] = compiler.compile(&location, &mut schemas).map_err(failed)?;
         }
-        Ok(Self { schemas, indexes })
+        Ok(Self { schemas, indexes, divisors, document_bytes })
     }
 
     /// `id` is not an alias. The caller has checked the cost.
@@ -62,6 +57,7 @@ impl Library {
         id: Id,
         value: &'v Value,
     ) -> Result<(), Box<ValidationError<'s, 'v>>> {
+        self.divisors.select();
         self.schemas.validate(value, self.indexes[id]).map_err(Box::new)
     }
 }
@@ -122,7 +118,7 @@ fn meta_schema(draft: Draft) -> &'static Result<(Schemas, SchemaIndex), String> 
 }
 
 /// Writes a subschema in draft 2020-12, with a `$ref` for each of its own subschemas.
-fn definition(graph: &Graph, node: &Node) -> Value {
+fn definition(graph: &Graph, divisors: &Divisors, node: &Node) -> Value {
     if node.is_false {
         return Value::Bool(false);
     }
@@ -146,14 +142,7 @@ fn definition(graph: &Graph, node: &Node) -> Value {
     // The hash of `boon` is the same for arrays that differ only in nesting, which makes its own
     // `uniqueItems` quadratic.
     all_of.extend(node.has_unique_items.then(|| json!({ "format": UNIQUE_ITEMS })));
-    if let Some(divisor) = node.multiple_of {
-        all_of.push(
-            match DECIMAL_PLACES.iter().find(|(step, _)| step.total_cmp(&divisor).is_eq()) {
-                Some((_, format)) => json!({ "format": format.name }),
-                None => json!({ MULTIPLE_OF: divisor }),
-            },
-        );
-    }
+    all_of.extend(node.multiple_of.map(|it| json!({ "format": divisors.format_name(it) })));
     for (keyword, list) in [
         ("allOf", all_of),
         ("anyOf", node.any_of.iter().map(link).collect()),
@@ -185,12 +174,13 @@ fn assertions(node: &Node) -> Map<String, Value> {
         let strings = values.strings.iter().map(|string| Value::from(string.as_str()));
         strings.chain(values.others.values().cloned()).collect()
     });
+    let is_internal = |name: &str| name == UNIQUE_ITEMS || name.starts_with(MULTIPLE_OF);
     let dependent = &node.dependent_required;
     let optional = [
         ("type", (node.types != 0).then(|| types.collect())),
         ("enum", values),
         ("pattern", node.pattern.as_ref().map(|pattern| pattern.regex.as_str().into())),
-        ("format", node.format.as_deref().map(Value::from)),
+        ("format", node.format.as_deref().filter(|name| !is_internal(name)).map(Value::from)),
         ("required", (!node.required.is_empty()).then(|| json!(node.required))),
         ("dependentRequired", (!dependent.is_empty()).then(|| json!(dependent))),
     ];
@@ -203,11 +193,4 @@ fn check_unique(value: &Value) -> Result<(), Box<dyn Error>> {
     let mut keys = BTreeSet::new();
     let mut items = value.as_array().into_iter().flatten();
     if items.all(|item| keys.insert(equality_key(item))) { Ok(()) } else { Err("repeated".into()) }
-}
-
-fn check_places<const PLACES: usize>(value: &Value) -> Result<(), Box<dyn Error>> {
-    // A float is displayed with the fewest digits that identify it, and without an exponent.
-    let text = value.as_f64().map(|number| number.to_string()).unwrap_or_default();
-    let places = text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
-    if places <= PLACES { Ok(()) } else { Err("too many decimal places".into()) }
 }

@@ -19,11 +19,19 @@ pub(super) const PATTERN_SIZES: [usize; 4] = [8 << 10, 64 << 10, 512 << 10, 2 <<
 /// Maximum sum of the rounded sizes of a schema's regular expressions.
 pub(super) const PATTERNS_SIZE_MAX: usize = 32 << 20;
 
-/// Steps that the validation of any message may take. A step applies one subschema to one value.
-pub(super) const STEPS_BASE: usize = 50_000;
-
-/// Further steps for each byte of the message.
+/// Steps that validation may take for each byte of a message. A step applies one subschema to one
+/// value.
 pub(super) const STEPS_PER_BYTE: usize = 32;
+
+/// Further steps that one message may take, and that all messages of a batch may take together.
+pub(super) const EXTRA_STEPS: usize = 50_000;
+pub(super) const BATCH_EXTRA_STEPS: usize = 10_000_000;
+
+/// Maximum steps for a message of any size.
+pub(super) const STEPS_MAX: usize = 16_000_000;
+
+/// Advancing this many states of a regular expression by one byte counts as a step.
+pub(super) const PATTERN_STATES_PER_STEP: usize = 16;
 
 /// Maximum steps of one call of `boon`, which may allocate an error in each.
 pub(super) const LIBRARY_STEPS_MAX: usize = 500_000;

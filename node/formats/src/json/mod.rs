@@ -9,6 +9,7 @@
 //! | `resolve`, `pattern`, `build`, `graph` | reading a schema |
 //! | `complexity` | refusing schemas whose validation takes exponential time |
 //! | `library`, `violation` | validation by `boon`, and the wording of its errors |
+//! | `divisor` | `multipleOf` in decimal arithmetic |
 //! | `validate`, `cost` | a fast path for common keywords, and the limit on work per message |
 //! | `compatibility` | Confluent's rules |
 
@@ -16,6 +17,7 @@ mod build;
 mod compatibility;
 mod complexity;
 mod cost;
+mod divisor;
 mod graph;
 mod library;
 mod limits;
@@ -28,7 +30,8 @@ mod violation;
 
 use serde_json::Value;
 
-use self::graph::Graph;
+pub use self::cost::BatchBudget;
+use self::graph::{Graph, Node};
 use self::validate::Validator;
 use crate::dependency::Dependency;
 use crate::error::{Incompatibility, SchemaError, Violation};
@@ -58,6 +61,17 @@ impl Json {
         Ok(Self { canonical, graph, validator })
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        let nodes = &self.graph.nodes;
+        let patterns = nodes.iter().flat_map(|node| {
+            node.pattern.iter().chain(node.pattern_properties.iter().map(|(pattern, _)| pattern))
+        });
+        let patterns: usize = patterns.map(|pattern| pattern.size).sum();
+        // The graph and `boon` each have a copy of the keywords and of the patterns. A pattern has
+        // a second automaton for searching backwards, which the rounding of its size partly covers.
+        nodes.len() * size_of::<Node>() + 2 * self.validator.library.document_bytes + 3 * patterns
+    }
+
     pub(crate) fn canonical(&self) -> &str {
         &self.canonical
     }
@@ -74,11 +88,15 @@ impl Json {
     }
 
     pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
-        self.validate_json(&JsonValue::parse(payload)?)
+        self.validate_json(&JsonValue::parse(payload)?, &mut BatchBudget::default())
     }
 
-    pub(crate) fn validate_json(&self, value: &JsonValue) -> Result<(), Violation> {
-        self.validator.validate(&self.graph, value)
+    pub(crate) fn validate_json(
+        &self,
+        value: &JsonValue,
+        batch: &mut BatchBudget,
+    ) -> Result<(), Violation> {
+        self.validator.validate(&self.graph, value, batch)
     }
 }
 

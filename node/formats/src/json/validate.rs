@@ -4,7 +4,7 @@
 
 use boon::Type;
 
-use super::cost::{Budget, Exceeded};
+use super::cost::{BatchBudget, Budget, Exceeded};
 use super::graph::{Bound, Graph, Id, Node, Quantity, ROOT, Values, equality_key, type_of};
 use super::library::Library;
 use super::limits::NESTING_MAX;
@@ -51,10 +51,17 @@ impl Validator {
         Ok(Self { library: Library::new(graph)?, plans })
     }
 
-    pub fn validate(&self, graph: &Graph, value: &JsonValue) -> Result<(), Violation> {
-        let budget = Budget::new(value);
+    pub fn validate(
+        &self,
+        graph: &Graph,
+        value: &JsonValue,
+        batch: &mut BatchBudget,
+    ) -> Result<(), Violation> {
+        let budget = Budget::new(value, batch);
         let mut run = Run { validator: self, graph, value, budget, nesting: 0, seen: Vec::new() };
-        let Mismatch { id, position, cause } = match run.check(ROOT, 0) {
+        let outcome = run.check(ROOT, 0);
+        run.budget.finish(batch);
+        let Mismatch { id, position, cause } = match outcome {
             Ok(None) => return Ok(()),
             Ok(Some(mismatch)) => mismatch,
             Err(exceeded) => return Err(Violation::new("", exceeded.reason())),
@@ -64,7 +71,7 @@ impl Validator {
             let name = graph.nodes[id].required.iter().nth(index);
             return Err(violation::missing(path, name.map_or("", String::as_str)));
         }
-        if Budget::new(value).spend_on_library(graph, value, (id, position), 0).is_ok()
+        if Budget::new(value, batch).spend_on_library(graph, value, (id, position), 0).is_ok()
             && let Err(error) = self.library.validate(id, &value.tree(position))
         {
             return Err(violation::describe(path, &error));

@@ -2,12 +2,12 @@
 
 use boon::{ErrorKind, Type, ValidationError};
 
+use super::divisor::MULTIPLE_OF;
 use crate::error::Violation;
 use crate::value::push_segment;
 
-/// Keywords that are implemented as formats; the names of those formats start with them.
+/// The name of the format that implements this keyword.
 pub(super) const UNIQUE_ITEMS: &str = "uniqueItems";
-pub(super) const MULTIPLE_OF: &str = "multipleOf";
 
 type Error<'a> = ValidationError<'a, 'a>;
 
@@ -75,10 +75,8 @@ fn reason(error: &Error<'_>) -> String {
         ErrorKind::Format { want: UNIQUE_ITEMS, .. } | ErrorKind::UniqueItems { .. } => {
             "the items must be unique".into()
         }
-        ErrorKind::Format { want, .. } => match want.strip_prefix(MULTIPLE_OF) {
-            Some(divisor) => format!("must be a multiple of{divisor}"),
-            None => format!("does not have the format {want:?}"),
-        },
+        ErrorKind::Format { want, err, .. } if want.starts_with(MULTIPLE_OF) => err.to_string(),
+        ErrorKind::Format { want, .. } => format!("does not have the format {want:?}"),
         ErrorKind::Pattern { want, .. } => format!("does not match the pattern {want:?}"),
         ErrorKind::MinLength { want, .. } => format!("must have at least {want} characters"),
         ErrorKind::MaxLength { want, .. } => format!("must have at most {want} characters"),

@@ -97,7 +97,8 @@ impl<'a> Loader<'a> {
     fn find(&self, name: &str) -> Result<Box<Unlinked>, String> {
         // The bundled files win over references, because the linker relies on their definitions.
         if let Ok(file) = GoogleFileResolver::new().open_file(name) {
-            return Ok(Box::new(Unlinked { file: file.into(), encoded: None }));
+            let file = FileDescriptorProto { source_code_info: None, ..file.into() };
+            return Ok(Box::new(Unlinked { file, encoded: None }));
         }
         if let Some(dependency) = self.dependencies.iter().rfind(|found| found.name == name) {
             return Unlinked::parse(name, dependency.text);

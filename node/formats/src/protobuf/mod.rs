@@ -26,6 +26,9 @@ use crate::binary::Input;
 use crate::dependency::Dependency;
 use crate::error::{Incompatibility, SchemaError, Violation};
 
+/// The estimated memory of a definition in a pool, without its names.
+const DEFINITION_BYTES: usize = 1024;
+
 /// A parsed Protobuf file.
 #[derive(Debug)]
 pub(crate) struct Protobuf {
@@ -53,6 +56,22 @@ impl Protobuf {
         let file = if canonical == text { given.clone() } else { loader.root(&canonical)? };
         print::check_indexes(&given, &file)?;
         Ok(Self { layouts: Layouts::new(&file), file, canonical })
+    }
+
+    /// Counts the whole pool: each schema has its own copy of its imports, even built-in ones.
+    pub(crate) fn bytes(&self) -> usize {
+        let pool = self.file.parent_pool();
+        // Each member stores its full name several times.
+        let scope =
+            |name: &str, members: usize| (1 + members) * (DEFINITION_BYTES + 3 * name.len());
+        let messages = pool
+            .all_messages()
+            .map(|it| scope(it.full_name(), it.fields().len() + it.oneofs().len()));
+        let enums = pool.all_enums().map(|it| scope(it.full_name(), it.values().len()));
+        let services = pool.services().map(|it| scope(it.full_name(), it.methods().len()));
+        let extensions = pool.all_extensions().map(|it| scope(it.full_name(), 0));
+        let files = pool.files().map(|it| scope(it.name(), 1) + 8 * it.encode_to_vec().len());
+        messages.chain(enums).chain(services).chain(extensions).chain(files).sum()
     }
 
     pub(crate) fn canonical(&self) -> &str {

@@ -18,6 +18,8 @@ const DEFINITIONS_MAX: usize = 50_000;
 /// The linker searches all values of an enum for each default, so both are limited.
 const ENUM_VALUES_MAX: usize = 10_000;
 const ENUM_DEFAULTS_MAX: usize = 1000;
+/// The library copies a field's default each time it decodes the field, in messages and options.
+const DEFAULT_BYTES_MAX: usize = 256;
 /// Limit of the reserved and extension ranges of one type.
 const RANGES_MAX: usize = 1000;
 /// Limit of the parts of a package or option name.
@@ -132,6 +134,9 @@ impl Checker<'_> {
             return Err(format!(
                 "more than {ENUM_DEFAULTS_MAX} enum fields have a default; split it"
             ));
+        }
+        if field.default_value().len() > DEFAULT_BYTES_MAX {
+            return Err(format!("the default of {name:?} exceeds {DEFAULT_BYTES_MAX} bytes"));
         }
         if field.r#type() == Type::Bytes && !field.default_value().is_ascii() {
             return Err(format!("the default of {name:?} is not escaped"));

@@ -265,6 +265,31 @@ fn invalid_and_excessive_text_is_refused() {
 }
 
 #[test]
+fn long_defaults_are_refused_wherever_they_are_declared() {
+    let field = |bytes| format!("optional string s = 5000 [default = '{}'];", "a".repeat(bytes));
+    let valid = parse(&format!("message M {{ {} }}", field(256)));
+    let mut file = valid.file.file_descriptor_proto().clone();
+    file.message_type[0].field[0].default_value = Some("a".repeat(257));
+    let option = format!(
+        "import 'google/protobuf/descriptor.proto'; extend google.protobuf.FileOptions {{ {} }}
+         option (s) = '';",
+        field(257)
+    );
+    let message = format!("message M {{ {} }}", field(257));
+    for text in [&message, &option, &STANDARD.encode(file.encode_to_vec())] {
+        assert!(refusal(text, &[]).contains("exceeds 256 bytes"));
+        let imported = refusal("import 'a';", &[Dependency { name: "a", text }]);
+        assert!(imported.contains("exceeds 256 bytes"));
+    }
+}
+
+#[test]
+fn the_memory_of_a_schema_includes_built_in_imports() {
+    assert!(parse("message M {}").bytes() < 8 << 10);
+    assert!(parse("import 'confluent/meta.proto'; message M {}").bytes() > 200 << 10);
+}
+
+#[test]
 fn descriptors_that_protoc_would_not_write_are_refused() {
     let valid = parse(PROTO2).file.file_descriptor_proto().clone();
     let check = |reason: &str, change: fn(&mut FileDescriptorProto)| {

@@ -2,7 +2,7 @@
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The least size that an entry counts. It bounds the number of entries, which an eviction scans.
 const ENTRY_BYTES_MIN: usize = 4 << 10;
@@ -10,6 +10,8 @@ const ENTRY_BYTES_MIN: usize = 4 << 10;
 pub(crate) struct Cache<K, V> {
     bytes_max: usize,
     state: Mutex<State<K, V>>,
+    /// Held while a value is built. Hits do not wait for it.
+    loading: Mutex<()>,
 }
 
 struct State<K, V> {
@@ -27,7 +29,7 @@ struct Entry<V> {
 impl<K: Ord + Clone, V> Cache<K, V> {
     pub(crate) fn new(bytes_max: usize) -> Self {
         let state = State { entries: BTreeMap::new(), bytes: 0, uses: 0 };
-        Self { bytes_max, state: Mutex::new(state) }
+        Self { bytes_max, state: Mutex::new(state), loading: Mutex::new(()) }
     }
 
     fn lock(&self) -> MutexGuard<'_, State<K, V>> {
@@ -43,6 +45,21 @@ impl<K: Ord + Clone, V> Cache<K, V> {
         state.uses += 1;
         entry.last_use = state.uses;
         Some(Arc::clone(&entry.value))
+    }
+
+    /// Handles a miss: inserts the value and size that `build` returns, unless another caller has
+    /// inserted a current value in the meantime. It blocks, because values are built one at a time.
+    pub(crate) fn load<E>(
+        &self,
+        key: K,
+        is_current: impl FnOnce(&V) -> bool,
+        build: impl FnOnce() -> Result<(V, usize), E>,
+    ) -> Result<Arc<V>, E> {
+        let _loading = self.loading.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cached) = self.get(&key).filter(|value| is_current(value)) {
+            return Ok(cached);
+        }
+        build().map(|(value, bytes)| self.insert(key, value, bytes))
     }
 
     /// Inserts or replaces an entry, and returns its value. An entry that exceeds the limit by
@@ -90,5 +107,27 @@ mod tests {
         assert_eq!(contents(), "e");
         cache.insert(6, 'f', 1);
         assert_eq!(contents(), "f");
+    }
+
+    #[test]
+    fn concurrent_misses_build_a_value_once() {
+        let cache: Cache<u8, usize> = Cache::new(ENTRY_BYTES_MIN);
+        let barrier = std::sync::Barrier::new(8);
+        let load = |value: usize| {
+            assert_eq!(cache.get(&1_u8), None);
+            barrier.wait();
+            let build = || {
+                assert!(cache.loading.try_lock().is_err() && cache.get(&1_u8).is_none());
+                Ok::<_, ()>((value, 1))
+            };
+            cache.load(1, |_| true, build).unwrap();
+        };
+        std::thread::scope(|scope| {
+            for value in 0..8 {
+                scope.spawn(move || load(value));
+            }
+        });
+        assert_eq!(cache.load(1, |_| false, || Err("failed")), Err("failed"));
+        assert_eq!(cache.load(1, |_| false, || Ok::<_, ()>((9, 1))), Ok(Arc::new(9)));
     }
 }

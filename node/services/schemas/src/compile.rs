@@ -14,8 +14,6 @@ use tokio::time::{Instant, timeout_at};
 use crate::request::{format_of, stored_format};
 use crate::{Definition, SchemaKey, Schemas, WORKERS_MAX};
 
-/// The estimated memory of a parsed schema or patch for each byte of its source.
-pub(crate) const PARSED_BYTES_PER_BYTE: usize = 8;
 const RETRY_AFTER_MS: u32 = 1_000;
 
 /// The transitive references of a schema by name, each after those that it needs.
@@ -70,11 +68,17 @@ impl Schemas {
             dependencies(registry, &row.definition.references).map(|all| (Arc::clone(&row), all))
         })?;
         let stored::Definition { format, text, .. } = &row.definition;
-        let parsed =
-            kontiki_storage::blocking::run(|| parse(format_of(*format), text, &dependencies));
-        let schema = parsed.map_err(|error| error.about(format_args!("registered schema {id}")))?;
-        let used: usize = dependencies.iter().map(|(_, one)| one.definition.text.len()).sum();
-        Ok(self.compiled.insert(row.guid, schema, PARSED_BYTES_PER_BYTE * (text.len() + used)))
+        let build = || match parse(format_of(*format), text, &dependencies) {
+            Ok(schema) => Ok(with_size(schema)),
+            Err(error) => Err(error.about(format_args!("registered schema {id}"))),
+        };
+        kontiki_storage::blocking::run(|| self.compiled.load(row.guid, |_| true, build))
+    }
+
+    /// Caches a schema that is being registered, so that its first use need not parse it again.
+    pub(crate) fn cache_compiled(&self, guid: Guid, schema: Schema) {
+        let (schema, bytes) = with_size(schema);
+        self.compiled.insert(guid, schema, bytes);
     }
 
     /// Resolves the references of a client's schema, and parses it. Call it on a worker.
@@ -111,6 +115,11 @@ impl Schemas {
     pub(crate) fn registry<T>(&self, read: impl FnOnce(&Registry) -> T) -> T {
         self.node.catalog.read(|catalog| read(catalog.schemas()))
     }
+}
+
+fn with_size(schema: Schema) -> (Schema, usize) {
+    let bytes = schema.bytes();
+    (schema, bytes)
 }
 
 fn check_names(references: &[Reference]) -> Result<(), Error> {

@@ -42,8 +42,9 @@ pub(crate) use self::view::SubjectView;
 
 /// Maximum number of requests on a node that parse or compare schemas at the same time.
 const WORKERS_MAX: usize = 2;
-/// The estimated memory of the parsed schemas that a node keeps, in bytes.
-const COMPILED_BYTES_MAX: usize = 64 << 20;
+/// The estimated memory of the parsed schemas that a node keeps, in bytes. The largest schema
+/// leaves room for others.
+const COMPILED_BYTES_MAX: usize = 2 * formats::limits::PARSED_BYTES_MAX;
 /// The estimated memory of the definitions that a node keeps, and also of its views, in bytes.
 const COPIES_BYTES_MAX: usize = 16 << 20;
 

@@ -67,6 +67,7 @@ impl Schemas {
             }
             Admission::New { .. } | Admission::Unlabelled(_) => {}
         }
+        self.cache_compiled(guid, schema);
         Ok((new, None))
     }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use kontiki_formats::convert::DEFAULT_VERSION;
 use kontiki_formats::frame::{self, HeaderId, VALUE_HEADER};
-use kontiki_formats::{Format, JsonValue, Schema, Violation};
+use kontiki_formats::{BatchBudget, Format, JsonValue, Schema, Violation};
 use kontiki_shards::validator::{BatchValidator, EXEMPT_HEADER, HeaderRef, Mismatch, Validator};
 use kontiki_shards::{Code, Error, Kind};
 
@@ -29,7 +29,8 @@ const UNDECLARED_HINT: &str = "; the message declares no version: set \"version\
 
 impl Validator for Schemas {
     fn batch(self: Arc<Self>) -> Box<dyn BatchValidator> {
-        let compiled = Compiled { schemas: self, by_id: BTreeMap::new() };
+        let compiled =
+            Compiled { schemas: self, by_id: BTreeMap::new(), budget: BatchBudget::default() };
         Box::new(Batch { compiled, subjects: BTreeMap::new(), values: 0 })
     }
 }
@@ -45,6 +46,7 @@ struct Batch {
 struct Compiled {
     schemas: Arc<Schemas>,
     by_id: BTreeMap<u32, Arc<Schema>>,
+    budget: BatchBudget,
 }
 
 struct Subject {
@@ -241,12 +243,16 @@ impl Compiled {
         value: &mut Value<'_>,
         payload: &[u8],
     ) -> Result<(), Failure> {
-        let schema = self.of(version)?;
-        let checked = match schema.format() {
-            Format::Json => value.json(payload).and_then(|json| schema.validate_json(json)),
+        // The schema borrows all of `self`.
+        let mut budget = std::mem::take(&mut self.budget);
+        let checked = self.of(version).map(|schema| match schema.format() {
+            Format::Json => {
+                value.json(payload).and_then(|json| schema.validate_json(json, &mut budget))
+            }
             Format::Avro | Format::Protobuf => schema.validate_unframed(payload),
-        };
-        checked.map_err(invalid(version))
+        });
+        self.budget = budget;
+        checked?.map_err(invalid(version))
     }
 }
 

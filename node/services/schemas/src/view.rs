@@ -6,7 +6,6 @@ use kontiki_formats::convert::{Converters, Patch};
 use kontiki_state::catalog::CatalogVersion;
 use kontiki_state::catalog::schemas::Converter;
 
-use crate::compile::PARSED_BYTES_PER_BYTE;
 use crate::{Schemas, Version};
 
 /// The versions and converters of a subject at one time.
@@ -22,22 +21,27 @@ impl Schemas {
     /// while reading the catalog.
     pub(crate) fn subject_view(&self, subject: &str) -> Option<Arc<SubjectView>> {
         let revision = self.registry(|registry| registry.revision(subject));
-        if let Some(cached) = self.views.get(subject).filter(|view| view.revision == revision) {
+        let is_current = |view: &SubjectView| view.revision == revision;
+        if let Some(cached) = self.views.get(subject).filter(|view| is_current(view)) {
             return Some(cached);
         }
+        let build = || self.build_view(subject).ok_or(());
+        kontiki_storage::blocking::run(|| self.views.load(subject.to_owned(), is_current, build))
+            .ok()
+    }
+
+    /// Returns a view and its estimated memory.
+    fn build_view(&self, subject: &str) -> Option<(SubjectView, usize)> {
         let (revision, rows, converters) = self.registry(|registry| {
             let rows = Self::rows(registry, subject, true).ok()?;
             Some((registry.revision(subject), rows, registry.subject(subject)?.converters()))
         })?;
         let schemas: usize = rows.iter().map(|(_, schema)| schema.definition.bytes()).sum();
-        let patches: usize = converters.iter().map(|converter| converter.patch.len()).sum();
         // Each patch was parsed before it was stored.
         let parse = |one: Converter| Some((one.from, one.to, Patch::parse(&one.patch).ok()?));
-        let view = kontiki_storage::blocking::run(|| SubjectView {
-            revision,
-            versions: self.versions_of(rows),
-            converters: Converters::new(converters.into_iter().filter_map(parse).collect()),
-        });
-        Some(self.views.insert(subject.to_owned(), view, schemas + PARSED_BYTES_PER_BYTE * patches))
+        let converters: Vec<_> = converters.into_iter().filter_map(parse).collect();
+        let patches: usize = converters.iter().map(|(_, _, patch)| patch.bytes()).sum();
+        let (versions, converters) = (self.versions_of(rows), Converters::new(converters));
+        Some((SubjectView { revision, versions, converters }, schemas + patches))
     }
 }

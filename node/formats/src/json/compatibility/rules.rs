@@ -5,6 +5,7 @@ use boon::Type;
 use super::condition::Conditions;
 use super::containers;
 use super::term::{Kind, Pair, Term};
+use crate::json::divisor::Decimal;
 use crate::json::graph::Node;
 
 const SUBSCHEMAS_CHANGED: &str = "COMBINED_TYPE_SUBSCHEMAS_CHANGED";
@@ -177,11 +178,8 @@ fn compare_patterns(conditions: &mut Conditions<'_>, writer: &Node, reader: &Nod
 
 fn compare_divisors(conditions: &mut Conditions<'_>, writer: &Node, reader: &Node) {
     let Some(new) = reader.multiple_of else { return };
-    // Decimal fractions are not exact in binary: 0.3 / 0.1 is slightly less than 3.
-    let is_multiple = |multiple: f64, divisor: f64| {
-        let quotient = multiple / divisor;
-        (quotient - quotient.round()).abs() < quotient * 4.0 * f64::EPSILON
-    };
+    let is_multiple =
+        |number: f64, divisor: f64| Decimal::from(number).is_multiple_of(divisor.into());
     let kind = match writer.multiple_of {
         None => "MULTIPLE_OF_ADDED",
         Some(old) if is_multiple(old, new) => return,

@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{accepts, parse, refusal, validate};
+use super::{DRAFT_2020, accepts, parse, refusal, validate};
 use crate::limits::{ERROR_BYTES_MAX, SCHEMA_BYTES_MAX};
-use crate::{Dependency, Format, Schema};
+use crate::{BatchBudget, Dependency, Format, JsonValue, Schema};
 
 /// A schema of `count` definitions, each made from a reference to the next.
 fn chain(count: usize, define: impl Fn(Value) -> Value) -> Value {
@@ -137,4 +137,84 @@ fn violations_in_large_messages_are_located_and_short() {
     assert_eq!(validate(&schema, &json!(vec![json!({}); 300_000])).unwrap_err().path, "/0/a");
     let violation = validate(&schema, &json!([{"é".repeat(100_000): 1}])).unwrap_err();
     assert!(violation.path.len().max(violation.reason.len()) <= ERROR_BYTES_MAX);
+}
+
+fn reaches_step_limit(schema: &Value, value: &Value) -> bool {
+    validate(&parse(schema), value).is_err_and(|violation| violation.reason.contains("steps"))
+}
+
+/// Validates `count` copies of a value as one batch.
+fn validate_batch(schema: &Value, value: &Value, count: usize) -> Result<(), String> {
+    let (schema, mut budget) = (parse(schema), BatchBudget::default());
+    let value = JsonValue::parse(value.to_string().as_bytes()).unwrap();
+    (0..count).try_for_each(|_| schema.validate_json(&value, &mut budget)).map_err(|it| it.reason)
+}
+
+#[test]
+fn a_pattern_is_charged_for_the_states_that_can_be_active_at_once() {
+    let text = json!("ab".repeat(1000));
+    for pattern in
+        ["[ab]*a[ab]{15000}c", "^[ab]*a[ab]{5000}c", "^(?:a|ab?){2000}c", "(?:^|a)[ab]{5000}c"]
+    {
+        assert!(reaches_step_limit(&json!({"pattern": pattern}), &text), "{pattern}");
+    }
+    for (pattern, text) in [
+        (r"\w{1,255}", "a".repeat(255)),
+        (r"^\w{1,255}$", "a".repeat(255)),
+        (r"^\S(.|\n){0,1000}$", "a".repeat(1000)),
+        (r"^[\w.]{1,64}@[\w.]{1,255}\.[a-z]{2,63}$", "a".repeat(60) + "@example.test"),
+        ("^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$", "a".repeat(4000)),
+    ] {
+        assert!(
+            accepts(&json!({"items": {"pattern": pattern}}), &json!(vec![text; 500])),
+            "{pattern}"
+        );
+    }
+}
+
+#[test]
+fn the_steps_of_a_large_message_are_capped() {
+    let schema = json!({"pattern": "a{1,400}"});
+    assert!(accepts(&schema, &json!("a".repeat(500_000))));
+    assert!(reaches_step_limit(&schema, &json!("a".repeat(1 << 20))));
+}
+
+#[test]
+fn the_messages_of_a_batch_share_their_extra_steps() {
+    let mut types = vec![json!({"type": "null"}); 3999];
+    types.push(json!(true));
+    let union = json!({"anyOf": types});
+    assert!(validate_batch(&union, &json!(1), 3000).unwrap_err().contains("smaller batches"));
+
+    let event = |index| json!({"properties": {"id": {}, "type": {"const": format!("e{index}")}}});
+    let mut events =
+        json!({"$schema": DRAFT_2020, "oneOf": (0..500).map(event).collect::<Value>()});
+    let value = json!({"id": 1, "type": "e499"});
+    assert_eq!(validate_batch(&events, &value, 5000), Ok(()));
+    events["unevaluatedProperties"] = false.into();
+    assert_eq!(validate_batch(&events, &value, 100), Ok(()));
+}
+
+#[test]
+fn tracking_unevaluated_members_and_items_is_charged() {
+    let mut types = vec![json!({"type": "null"}); 200];
+    types.push(json!(true));
+    let members: Value = (0..2000).map(|index| (index.to_string(), 0)).collect();
+    for (keyword, value) in
+        [("unevaluatedProperties", members), ("unevaluatedItems", json!(vec![0; 2000]))]
+    {
+        let mut schema = json!({"$schema": DRAFT_2020, "anyOf": types, "minProperties": 1});
+        assert!(accepts(&schema, &value));
+        schema[keyword] = json!({});
+        assert!(reaches_step_limit(&schema, &value), "{keyword}");
+    }
+}
+
+#[test]
+fn the_memory_of_a_schema_includes_patterns_and_is_limited() {
+    assert!(parse(&json!({"pattern": "a"})).bytes() < 32 << 10);
+    let largest = parse(&json!({"items": vec![json!({"pattern": "a{30000}"}); 16]}));
+    assert!(largest.bytes() > 64 << 20);
+    let deep = |index: usize| nest(50, index.into(), |inner| json!({"": inner}));
+    assert!(refusal(&json!({"enum": (0..2000).map(deep).collect::<Value>()})).contains("128 MiB"));
 }

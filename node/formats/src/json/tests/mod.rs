@@ -43,6 +43,7 @@ fn invalid_schemas_are_refused_with_their_location() {
         (json!({"minLength": -1}), "must be at least 0"),
         (json!({"required": [1]}), "not a string"),
         (json!({"pattern": "(?!a)"}), "look-around"),
+        (json!({"pattern": "(?<=a>)"}), "look-around"),
         (json!({"$ref": "#/definitions/a"}), "does not exist"),
         (json!({"$schema": "http://json-schema.org/draft-03/schema#"}), "must be draft 4"),
     ] {
@@ -168,11 +169,46 @@ fn prices_are_multiples_of_a_cent() {
 }
 
 #[test]
+fn every_divisor_is_exact_wherever_it_occurs() {
+    for (divisor, valid, invalid) in [
+        (json!(0.05), json!([0.15, -4.35, 0, 7, 1e300]), json!([0.151, 0.01, 1e-300])),
+        (json!(0.07), json!([0.21, 7, 4.9e21]), json!([0.2, 1, 1e300])),
+        (json!(1.1), json!([3.3, 11]), json!([3.300_000_000_000_1])),
+        (json!(3e-12), json!([2.1e-11]), json!([2e-11])),
+        (json!(30), json!([0, 60.0, u64::MAX - 15]), json!([3, u64::MAX - 14, i64::MIN])),
+    ] {
+        let direct = json!({"multipleOf": divisor});
+        let other = json!({"multipleOf": 1e-300});
+        let nested = json!({"contains": {"allOf": [other, {"not": {"not": direct}}]}});
+        for (numbers, is_valid) in [(valid, true), (invalid, false)] {
+            for number in numbers.as_array().unwrap() {
+                assert_eq!(accepts(&direct, number), is_valid, "{number} / {divisor}");
+                assert_eq!(accepts(&nested, &json!([number])), is_valid, "{number} / {divisor}");
+            }
+        }
+    }
+    let item = |divisor: usize| json!({"multipleOf": divisor});
+    let divisors = |count| json!({"items": (1..=count).map(item).collect::<Value>()});
+    let numbers: Value = (1..64).chain([65]).collect();
+    let violation = validate(&parse(&divisors(64)), &numbers).unwrap_err();
+    assert_eq!(violation, Violation::new("/63", "must be a multiple of 64"));
+    assert!(refusal(&divisors(65)).contains("limit of 64 different"));
+}
+
+#[test]
+fn a_schema_cannot_name_an_internal_format() {
+    assert!(accepts(&json!({"contains": {"format": "uniqueItems"}}), &json!([[1, 1]])));
+    let schema = json!({"contains": {"format": "multipleOf 0"}, "multipleOf": 2});
+    assert!(accepts(&schema, &json!([1])));
+}
+
+#[test]
 fn patterns_have_the_meaning_of_ecma_262() {
     for (pattern, valid, invalid) in [
         (r"^\d+$", "12", "١٢"),
         (r"^[\w-.]{1,255}$", "a-b.c", "é"),
         (r"^[[&&]\<\a\cJ$", "[<a\n", "<a\n"),
+        (r"^(a|b)(?<c>c)(?P<d>d)(?:e)[(]\($", "bcde((", "bcde?("),
         (r"\bb\s", "a b\u{a0}", "ab "),
     ] {
         let schema = json!({"pattern": pattern});
