@@ -13,7 +13,6 @@ use crate::tests::node::{TestNode, node, record};
 use crate::tests::routes::ann;
 use crate::tracking::{MessageState, ReaderKind, Report};
 use crate::{Code, Routing, testing};
-use kontiki_storage::id::Offset;
 
 const UUID: &str = "6f1c2a9e-0000-4000-8000-00000000000a";
 

@@ -12,7 +12,7 @@ use super::entry::{Entry, Settings, Version};
 use super::input::{Schema, display, read_text};
 use super::subjects::names;
 use crate::commands::CommandError;
-use crate::commands::output::{self, counted};
+use crate::commands::output::counted;
 use crate::commands::topic::print_result;
 
 /// Maximum size of an export. A registry holds 64 MiB of schemas, but an export repeats a schema
