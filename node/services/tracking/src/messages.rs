@@ -46,7 +46,9 @@ pub(crate) async fn find(
 ) -> Vec<TrackedMessage> {
     let (node, visible) = (search.node, search.visible);
     let natives = BTreeSet::from([id.to_owned()]);
-    let own = Round { natives, aliases: BTreeSet::from([native_alias(id.as_bytes())]) };
+    // For any other text the two aliases are equal, and this round would ignore its time below.
+    let native = Some(native_alias(id.as_bytes())).filter(|it| *it != alias_of(id.as_bytes()));
+    let own = Round { natives, aliases: native.into_iter().collect() };
     // A record's address also matches the copies from a deleted topic of the same name, so each
     // alias has a time before which its messages cannot have been stored.
     let mut starts = BTreeMap::from([(0, own)]);
