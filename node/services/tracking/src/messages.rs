@@ -26,7 +26,9 @@ struct Trail {
     moves: BTreeSet<(String, String)>,
     /// The ids and step sizes of the removed messages, in the order in which they were added. At a
     /// limit, the last ones make room for a message that is still in its queue.
-    evictable: Vec<(String, usize)>,
+    removed: Vec<(String, usize)>,
+    /// The same for duplicates, which make room for any other message, such as their original.
+    duplicates: Vec<(String, usize)>,
     step_bytes: usize,
     is_truncated: bool,
 }
@@ -203,16 +205,20 @@ impl Trail {
     /// Counts a message toward the limits. Returns false if there is no room for it.
     fn reserve(&mut self, id: &str, message: &FoundMessage) -> bool {
         let (bytes, is_removed) = (message.step_bytes(), message.state == MessageState::Removed);
+        let is_duplicate = message.steps.iter().any(Step::is_duplicate);
         while self.messages.len() == MESSAGES_MAX || self.step_bytes + bytes > STEP_BYTES_MAX {
             self.is_truncated = true;
-            let Some((evicted, freed)) = self.evictable.pop_if(|_| !is_removed) else {
+            let duplicate = self.duplicates.pop_if(|_| !is_duplicate);
+            let Some((evicted, freed)) = duplicate.or_else(|| self.removed.pop_if(|_| !is_removed))
+            else {
                 return false;
             };
             self.messages.remove(&evicted);
             self.step_bytes -= freed;
         }
         self.step_bytes += bytes;
-        self.evictable.extend(is_removed.then(|| (id.to_owned(), bytes)));
+        let evictable = if is_duplicate { &mut self.duplicates } else { &mut self.removed };
+        evictable.extend(is_removed.then(|| (id.to_owned(), bytes)));
         true
     }
 

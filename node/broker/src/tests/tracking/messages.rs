@@ -150,6 +150,16 @@ async fn the_id_of_a_deduplicated_send_leads_to_the_original() {
     node.send("jobs", (2..80).map(attempt).collect()).await;
     let report = find(&node.session, "once").await;
     assert_eq!((report.messages.len(), report.messages[0].state), (64, MessageState::Available));
+
+    let original = process(&node, "jobs", Action::Reject).await;
+    node.until("dead", |queue| queue.available == 1).await;
+    node.until("jobs", |queue| queue.moving == 0).await;
+    let dead = process(&node, "dead", Action::Acknowledge).await;
+    let report = find(&node.session, "once").await;
+    assert_eq!(report.messages.len(), 64);
+    for id in [original, dead] {
+        assert!(report.messages.iter().any(|message| message.message_id == id), "{id}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
