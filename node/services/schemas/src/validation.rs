@@ -6,7 +6,8 @@
 //!    it.
 //! 2. For a JSON subject with labels, the version whose label the value declares in its header
 //!    `version`, or else in its member `version`. A value without either is read as
-//!    [`DEFAULT_VERSION`], so the version with that label applies, if there is one.
+//!    [`DEFAULT_VERSION`], so the version with that label applies, if there is one. If only a
+//!    soft-deleted version has that label, the value is refused.
 //! 3. The latest version.
 
 use std::borrow::Cow;
@@ -186,6 +187,11 @@ impl Subject {
             return compiled.check_unframed(version, value, bytes);
         }
         let default = self.newest(|version| version.label == DEFAULT_VERSION);
+        if default.is_none() && self.view.versions.iter().any(|it| it.label == DEFAULT_VERSION) {
+            let reason =
+                format!("the default version {DEFAULT_VERSION:?} is deleted{UNDECLARED_HINT}");
+            return Err(no_version(reason));
+        }
         let version = default.unwrap_or(&self.view.versions[self.latest]);
         let mut checked = compiled.check_unframed(version, value, bytes);
         if let Err(Failure::Invalid(_, violation)) = &mut checked {

@@ -62,6 +62,10 @@ async fn undeclared_json_is_checked_against_the_default_label_or_else_the_latest
     assert_refused(refused, 0, "declares no version");
 
     node.session.delete_schemas(SUBJECT, Some(Selector::Number(1)), false).await.unwrap();
+    assert_refused(produce(&node, named, &[]).await, 0, "deleted; the message declares no version");
+    produce(&node, named, &[Header::new("version", "2.0")]).await.unwrap();
+
+    node.session.delete_schemas(SUBJECT, Some(Selector::Number(1)), true).await.unwrap();
     produce(&node, named, &[]).await.unwrap();
     assert_refused(produce(&node, VALID.as_bytes(), &[]).await, 0, "version 2)");
 }
