@@ -44,6 +44,14 @@ impl<'a> Validation<'a> {
         Self { node, required: BTreeMap::new(), validator: None }
     }
 
+    /// Gives the following values a new work budget, and yields if the earlier ones took much work.
+    /// Call it between independent writes: gateways combine those, so no client can send fewer.
+    pub async fn renew_budget(&mut self) {
+        if self.validator.as_mut().is_some_and(|validator| validator.renew_budget()) {
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Validates the value of the request's message `index` for all of its `destinations`.
     ///
     /// # Errors

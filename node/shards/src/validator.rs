@@ -29,6 +29,9 @@ pub trait BatchValidator: Send + Sync {
         value: &[u8],
         headers: &mut dyn Iterator<Item = HeaderRef<'_>>,
     ) -> Result<Option<Mismatch>, Error>;
+
+    /// Gives the following values a new work budget. Returns whether the task should yield first.
+    fn renew_budget(&mut self) -> bool;
 }
 
 /// The reason why a subject does not accept a value.

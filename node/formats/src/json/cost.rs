@@ -6,7 +6,7 @@
 use super::graph::{Graph, Id, Node};
 use super::limits::{
     BATCH_EXTRA_STEPS, EXTRA_STEPS, LIBRARY_LEVELS, LIBRARY_STEPS_MAX, NESTING_MAX, STEPS_MAX,
-    STEPS_PER_BYTE,
+    STEPS_PER_BYTE, YIELD_STEPS,
 };
 use crate::value::{JsonValue, Position};
 
@@ -39,6 +39,21 @@ impl Exceeded {
 #[derive(Debug, Default)]
 pub struct BatchBudget {
     used: usize,
+    /// The extra steps of earlier batches since the caller last yielded.
+    since_yield: usize,
+}
+
+impl BatchBudget {
+    /// Starts the next batch. Returns whether the caller should first yield to other tasks.
+    #[must_use]
+    pub fn renew(&mut self) -> bool {
+        self.since_yield += std::mem::take(&mut self.used);
+        let should_yield = self.since_yield >= YIELD_STEPS;
+        if should_yield {
+            self.since_yield = 0;
+        }
+        should_yield
+    }
 }
 
 /// Counts the steps of one message.

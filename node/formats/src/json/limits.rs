@@ -27,6 +27,9 @@ pub(super) const STEPS_PER_BYTE: usize = 32;
 pub(super) const EXTRA_STEPS: usize = 50_000;
 pub(super) const BATCH_EXTRA_STEPS: usize = 10_000_000;
 
+/// The extra steps of consecutive batches after which their task should yield.
+pub(super) const YIELD_STEPS: usize = 500_000;
+
 /// Maximum steps for a message of any size.
 pub(super) const STEPS_MAX: usize = 16_000_000;
 

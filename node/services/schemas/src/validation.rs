@@ -112,6 +112,10 @@ impl BatchValidator for Batch {
         }
         Ok(None)
     }
+
+    fn renew_budget(&mut self) -> bool {
+        self.compiled.budget.renew()
+    }
 }
 
 impl Subject {

@@ -181,6 +181,26 @@ async fn events_are_validated_except_system_events() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn independent_writes_do_not_share_a_work_budget() {
+    // Each item takes about 4,000 steps.
+    const COSTLY: &str = "[1,1,1]";
+    let node = Box::pin(node()).await;
+    let schema = format!(r#"{{"items":{{"anyOf":[{}true]}}}}"#, r#"{"type":"null"},"#.repeat(3999));
+    orders::register_as(&node.session, SUBJECT, Format::Json, &schema, "").await;
+    node.create_queue("q", &[REQUIRED]).await;
+    create_store(&node).await;
+    let messages = vec![message(COSTLY); 1000];
+    let send = Send { queue: "q".to_owned(), messages, timeout: TIMEOUT };
+    assert!(node.session.send(send).await.unwrap_err().detail.contains("smaller batches"));
+
+    let published = publish(&node, "", vec![publication("q", COSTLY); 1000]).await;
+    assert_eq!(published.into_iter().find_map(Result::err), None);
+    let appends = vec![append(&[COSTLY; 100]); 10];
+    let appended = Box::pin(node.session.append_events("store", appends)).await.unwrap();
+    assert_eq!(appended.into_iter().find_map(Result::err), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn dead_letters_are_exempt() {
     let node = validating_node().await;
     node.create_queue("source", &[("dead_letter", "q")]).await;

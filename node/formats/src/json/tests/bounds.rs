@@ -196,6 +196,19 @@ fn the_messages_of_a_batch_share_their_extra_steps() {
 }
 
 #[test]
+fn a_renewed_budget_asks_for_a_yield_only_after_much_work() {
+    let mut types = vec![json!({"type": "null"}); 3999];
+    types.push(json!(true));
+    let (schema, mut budget) = (parse(&json!({"anyOf": types})), BatchBudget::default());
+    let value = JsonValue::parse(b"1").unwrap();
+    let yields = (0..1000).filter(|_| {
+        schema.validate_json(&value, &mut budget).unwrap();
+        budget.renew()
+    });
+    assert!((5..50).contains(&yields.count()));
+}
+
+#[test]
 fn tracking_unevaluated_members_and_items_is_charged() {
     let mut types = vec![json!({"type": "null"}); 200];
     types.push(json!(true));

@@ -50,13 +50,14 @@ impl Events {
         let store = self.store(store).await?;
         let (mut bytes, mut refusals) = (0, Vec::with_capacity(appends.len()));
         let mut validation = Validation::new(&self.node);
-        appends.retain_mut(|append| {
-            let checked = self.prepare(append, store, &mut validation).map(|own| bytes += own);
-            let is_valid = checked.is_ok();
-            refusals.push(checked.err());
-            is_valid
-        });
+        for append in &mut appends {
+            validation.renew_budget().await;
+            refusals
+                .push(self.prepare(append, store, &mut validation).map(|own| bytes += own).err());
+        }
         drop(validation);
+        let mut checked = refusals.iter();
+        appends.retain(|_| checked.next().is_some_and(Option::is_none));
         let _share = self.node.reserve_write(bytes)?;
         let mut results = self.submit(store.location, appends, None).await.into_iter();
         let missing = || Err(Error::internal("an append has no result"));

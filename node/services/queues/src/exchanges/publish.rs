@@ -138,6 +138,7 @@ impl Queues {
         let mut deliveries: BTreeMap<TopicId, Delivery> = BTreeMap::new();
         let (mut copies, mut validation) = (0, Validation::new(&queues.node));
         for (at, publication) in messages.iter_mut().enumerate() {
+            validation.renew_budget().await;
             let routed = router.route(at, publication).await;
             results.push(routed.and_then(|routed| {
                 count_copies(routed.len(), &mut copies)?;
