@@ -30,6 +30,21 @@ pub struct StoredValue<'a> {
     pub schema_id: Option<&'a [u8]>,
 }
 
+/// The failure to decode or convert a value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReadFailure {
+    /// The explanation for the reader.
+    pub reason: String,
+    /// The schema that the value names, if the reader cannot find it in this node's catalog copy.
+    pub unknown_schema: Option<SchemaKey>,
+}
+
+impl From<String> for ReadFailure {
+    fn from(reason: String) -> Self {
+        Self { reason, unknown_schema: None }
+    }
+}
+
 /// Returns values in a registered format as plain JSON, optionally in another version.
 pub struct ValueReader {
     schemas: Arc<Schemas>,
@@ -112,7 +127,7 @@ impl ValueReader {
     ///
     /// # Errors
     /// The reason why the value cannot be decoded or converted.
-    pub fn value(&mut self, stored: StoredValue<'_>) -> Result<Option<Vec<u8>>, String> {
+    pub fn value(&mut self, stored: StoredValue<'_>) -> Result<Option<Vec<u8>>, ReadFailure> {
         let decoded = self.decode(stored)?;
         let Some(target) = &self.target else {
             return Ok(decoded.map(|decoded| decoded.json.into_owned()));
@@ -129,10 +144,10 @@ impl ValueReader {
             return Ok(decoded.map(|decoded| decoded.json.into_owned()));
         }
         let Some(view) = &self.view else {
-            return Err(format!("the subject {:?} has been deleted", target.subject));
+            return Err(format!("the subject {:?} has been deleted", target.subject).into());
         };
         let converted = view.converters.convert(value, &from, &target.version, self.bytes_max);
-        converted.map(Some).map_err(|error| error.0)
+        converted.map(Some).map_err(|error| error.0.into())
     }
 
     /// Returns a key as plain JSON; `None` unless it is valid in a registered format. Other keys,
@@ -146,7 +161,7 @@ impl ValueReader {
     }
 
     /// Decodes a value that names its schema. Returns `None` for any other value.
-    fn decode<'a>(&mut self, stored: StoredValue<'a>) -> Result<Option<Decoded<'a>>, String> {
+    fn decode<'a>(&mut self, stored: StoredValue<'a>) -> Result<Option<Decoded<'a>>, ReadFailure> {
         let (key, indexes, payload) = match stored.schema_id.and_then(frame::header_id) {
             Some(HeaderId::Id(id, indexes)) => (SchemaKey::Id(id), Some(indexes), stored.bytes),
             Some(HeaderId::Guid(guid, indexes)) => {
@@ -172,12 +187,14 @@ impl ValueReader {
         let json = json.map_err(|violation| format!("the value cannot be decoded: {violation}"))?;
         if json.len() > bytes_max {
             let bytes = json.len();
-            return Err(format!("the decoded value has {bytes} bytes, more than {bytes_max}"));
+            return Err(
+                format!("the decoded value has {bytes} bytes, more than {bytes_max}").into()
+            );
         }
         Ok(Some(Decoded { json: Cow::Owned(json.into_bytes()), label }))
     }
 
-    fn writer_schema(&mut self, key: SchemaKey) -> Result<&WriterSchema, String> {
+    fn writer_schema(&mut self, key: SchemaKey) -> Result<&WriterSchema, ReadFailure> {
         let schema = match self.last.take().filter(|last| last.key == key) {
             Some(last) => last,
             None => self.load(key)?,
@@ -185,7 +202,7 @@ impl ValueReader {
         Ok(self.last.insert(schema))
     }
 
-    fn load(&self, key: SchemaKey) -> Result<WriterSchema, String> {
+    fn load(&self, key: SchemaKey) -> Result<WriterSchema, ReadFailure> {
         let found = self.schemas.find(key).filter(|found| {
             found.versions.iter().any(|version| self.readable.allows(&version.subject))
         });
@@ -194,7 +211,8 @@ impl ValueReader {
                 SchemaKey::Id(id) => format!("the id {id}"),
                 SchemaKey::Guid(guid) => format!("the GUID {:032x}", u128::from_be_bytes(guid)),
             };
-            format!("no schema that you may read has {name}")
+            let reason = format!("no schema that you may read has {name}");
+            ReadFailure { reason, unknown_schema: Some(key) }
         })?;
         let subject = self.subject();
         let label = (found.versions.iter().rev())

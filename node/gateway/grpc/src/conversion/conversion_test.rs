@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_broker::access::{self, Credentials, ResourceNames, Rights, Rule, RuleSubject};
+use kontiki_broker::schemas::SchemaKey;
 use kontiki_broker::schemas::formats::frame::VALUE_HEADER;
+use kontiki_broker::schemas::reading::StoredValue;
 use kontiki_broker::testing::{self, Disk, TestNode};
 use kontiki_broker::{BrokerConfig, Listener, Protocol};
 use kontiki_proto::conversion::ERROR_HEADER;
@@ -121,6 +123,17 @@ async fn registered_formats_are_decoded_and_other_values_are_not_touched() {
     let decoded = peeked(&service, with(peek(0), &[(DECODE_KEY, DECODE_JSON)])).await;
     assert_eq!(decoded[..2], [r#"{"n":7}"#, "text"]);
     assert!(decoded[2].ends_with("no schema that you may read has the id 99"), "{decoded:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_unknown_schema_can_need_a_barrier() {
+    let service = start().await;
+    let target = Target { subject: "s".to_owned(), version: "9.0".to_owned() };
+    let mut reader = service.session.value_reader(Some(target), 1 << 10).await.unwrap();
+    let unknown = [&b"text"[..], b"{}", &[0, 0, 0, 0, 99, 14]].map(|bytes| {
+        reader.value(StoredValue { bytes, ..StoredValue::default() }).unwrap_err().unknown_schema
+    });
+    assert_eq!(unknown, [None, None, Some(SchemaKey::Id(99))]);
 }
 
 #[tokio::test(start_paused = true)]

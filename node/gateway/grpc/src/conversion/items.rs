@@ -4,11 +4,12 @@ use std::mem::replace;
 
 use bytes::Bytes;
 use kontiki_broker::schemas::formats::frame::{KEY_HEADER, VALUE_HEADER};
-use kontiki_broker::schemas::reading::{StoredValue, ValueReader};
+use kontiki_broker::schemas::reading::{ReadFailure, StoredValue, ValueReader};
 use kontiki_broker::{Error, Session};
 use kontiki_proto::conversion::ERROR_HEADER;
 use kontiki_proto::v1;
 
+use super::barriers::Barriers;
 use crate::size;
 
 /// The header in which a message can declare its version.
@@ -33,14 +34,13 @@ pub(crate) struct ItemConverter {
     since_yield: usize,
     /// Whether the reader has been refreshed for the current response.
     is_refreshed: bool,
-    /// Whether a failure in the current response has been retried after a catalog barrier.
-    has_retried: bool,
+    barriers: Barriers,
 }
 
 /// A record, message or event.
 pub(super) trait Item: prost::Message + Clone {
     /// Converts the item, or returns the reason why its value is unchanged.
-    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String>;
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), ReadFailure>;
 
     /// Sets the reason why the value is unchanged, and removes any that the sender has stored.
     fn set_error(&mut self, reason: Option<String>);
@@ -62,12 +62,13 @@ impl ItemConverter {
             used: 0,
             since_yield: 0,
             is_refreshed: false,
-            has_retried: false,
+            barriers: Barriers::default(),
         }
     }
 
     pub(super) fn start_response(&mut self) {
-        (self.used, self.is_refreshed, self.has_retried) = (0, false, false);
+        (self.used, self.is_refreshed) = (0, false);
+        self.barriers.start_response();
     }
 
     /// Converts the items that fit into the response, and returns the others unchanged. The list
@@ -84,15 +85,14 @@ impl ItemConverter {
         let share_end = self.used + self.bytes_max / lists.max(1);
         for index in 0..items.len() {
             let (mut item, mut error) = self.convert(&items[index]);
-            // Consumers commit past a failure, so it must not be due to a schema whose id another
-            // node has shown before its registration was acknowledged.
-            if error.is_some() && !replace(&mut self.has_retried, true) {
+            let unknown = error.as_ref().and_then(|error| error.unknown_schema);
+            if unknown.is_some_and(|schema| self.barriers.should_retry(schema)) {
                 self.session.refresh_value_reader(&mut self.reader, true).await?;
                 (item, error) = self.convert(&items[index]);
             }
             // The size of a failed item says nothing about the work that it took.
             let work_min = if error.is_some() { YIELD_BYTES } else { YIELD_BYTES / YIELD_ITEMS };
-            item.set_error(error);
+            item.set_error(error.map(|error| error.reason));
             let bytes = size::of(&item);
             self.since_yield += bytes.max(size::of(&items[index])).max(work_min);
             if self.since_yield >= YIELD_BYTES {
@@ -110,7 +110,7 @@ impl ItemConverter {
     }
 
     /// Returns the converted item, or one with the stored value and the reason.
-    fn convert<T: Item>(&mut self, stored: &T) -> (T, Option<String>) {
+    fn convert<T: Item>(&mut self, stored: &T) -> (T, Option<ReadFailure>) {
         let mut item = stored.clone();
         let error = item.convert(self).err();
         let (before, after, max) = (size::of(stored), size::of(&item), self.bytes_max);
@@ -122,7 +122,7 @@ impl ItemConverter {
                      raise grpc.answer_bytes_max"
                 )
             };
-            return (stored.clone(), Some(error.unwrap_or_else(too_large)));
+            return (stored.clone(), Some(error.unwrap_or_else(|| too_large().into())));
         }
         (item, error)
     }
@@ -140,7 +140,7 @@ impl ItemConverter {
         &mut self,
         value: Option<&mut Bytes>,
         headers: &mut Vec<v1::Header>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ReadFailure> {
         let Some(value) = value else { return Ok(()) };
         let (version, schema_id) = (last(headers, VERSION_HEADER), last(headers, VALUE_HEADER));
         let stored = StoredValue { bytes: value, version, schema_id };
@@ -167,7 +167,7 @@ fn set_error_header(headers: &mut Vec<v1::Header>, reason: Option<String>) {
 }
 
 impl Item for v1::Record {
-    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String> {
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), ReadFailure> {
         converter.convert_key(self.key.as_mut(), &mut self.headers);
         converter.convert_value(self.value.as_mut(), &mut self.headers)
     }
@@ -178,7 +178,7 @@ impl Item for v1::Record {
 }
 
 impl Item for v1::IncomingMessage {
-    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String> {
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), ReadFailure> {
         converter.convert_key(self.key.as_mut(), &mut self.headers);
         converter.convert_value(Some(&mut self.body), &mut self.headers)
     }
@@ -189,7 +189,7 @@ impl Item for v1::IncomingMessage {
 }
 
 impl Item for v1::peek_response::Peeked {
-    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String> {
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), ReadFailure> {
         self.message.as_mut().map_or(Ok(()), |message| message.convert(converter))
     }
 
@@ -201,7 +201,7 @@ impl Item for v1::peek_response::Peeked {
 }
 
 impl Item for v1::KeyedRecord {
-    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String> {
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), ReadFailure> {
         self.record.as_mut().map_or(Ok(()), |record| record.convert(converter))
     }
 
@@ -213,7 +213,7 @@ impl Item for v1::KeyedRecord {
 }
 
 impl Item for v1::Event {
-    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), String> {
+    fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), ReadFailure> {
         // System events have no application schema.
         if self.r#type.starts_with('$') {
             return Ok(());

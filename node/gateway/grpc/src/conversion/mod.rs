@@ -3,9 +3,11 @@
 //! Values can grow, so a response may no longer fit into its size limit. A stream then sends the
 //! rest in further responses, and a unary call ends its page earlier.
 //!
+//! * `barriers`: retries of values with unknown schemas
 //! * `items`: records, messages and events
 //! * `pages`: the responses that carry them
 
+mod barriers;
 mod items;
 mod pages;
 
