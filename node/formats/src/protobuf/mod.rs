@@ -22,12 +22,14 @@ use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use self::load::Loader;
 use self::validate::Layouts;
-use crate::binary::Input;
+use crate::binary::{Input, violation};
 use crate::dependency::Dependency;
 use crate::error::{Incompatibility, SchemaError, Violation};
 
 /// The estimated memory of a definition in a pool, without its names.
 const DEFINITION_BYTES: usize = 1024;
+/// Maximum estimated memory of a message that is decoded.
+const DECODED_BYTES_MAX: usize = 64 << 20;
 
 /// A parsed Protobuf file.
 #[derive(Debug)]
@@ -98,21 +100,28 @@ impl Protobuf {
 
     /// Validates the file's first message, without indexes.
     pub(crate) fn validate_message(&self, payload: &[u8]) -> Result<(), Violation> {
-        self.layouts.validate(self.layouts.select(&mut Input(&[0]))?, payload)
+        self.layouts.validate(self.layouts.select(&mut Input(&[0]))?, payload).map(drop)
     }
 
     pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String, Violation> {
-        let (descriptor, message) = self.validated(payload)?;
+        let (descriptor, message, bytes) = self.validated(payload)?;
+        if bytes > DECODED_BYTES_MAX {
+            return Err(violation(format_args!(
+                "its fields need about {bytes} bytes of memory, more than the limit of \
+                 {DECODED_BYTES_MAX}; decode it in the client"
+            )));
+        }
         json::convert(descriptor, message)
     }
 
+    /// Returns the selected message's type, its bytes, and its estimated memory when decoded.
     fn validated<'a>(
         &self,
         payload: &'a [u8],
-    ) -> Result<(&MessageDescriptor, &'a [u8]), Violation> {
+    ) -> Result<(&MessageDescriptor, &'a [u8], usize), Violation> {
         let mut input = Input(payload);
         let layout = self.layouts.select(&mut input)?;
-        self.layouts.validate(layout, input.0)?;
-        Ok((&layout.descriptor, input.0))
+        let bytes = self.layouts.validate(layout, input.0)?;
+        Ok((&layout.descriptor, input.0, bytes))
     }
 }

@@ -392,6 +392,24 @@ fn violations_name_the_field() {
 }
 
 #[test]
+fn a_valid_message_that_needs_too_much_memory_is_not_decoded() {
+    let schema = parse(&proto3("message M { repeated M m = 1; repeated bool b = 2; bool c = 3; }"));
+    let packed = [&[0x12, 100][..], &[1; 100]].concat();
+    // Nested messages, packed items, unknown fields and unknown groups.
+    for (field, count) in [
+        (&b"\x0a\x02\x18\x01"[..], 100_000),
+        (&packed[..], 12_000),
+        (&b"\x20\x01"[..], 1_200_000),
+        (&b"\x23\x08\x01\x24"[..], 200_000),
+    ] {
+        let payload = |count| [vec![0], field.repeat(count)].concat();
+        assert!(schema.to_json(&payload(count / 10)).is_ok());
+        assert_eq!(schema.validate(&payload(count)), Ok(()));
+        assert!(schema.to_json(&payload(count)).unwrap_err().reason.contains("memory"));
+    }
+}
+
+#[test]
 fn the_deepest_valid_message_is_decoded() {
     let schema = parse(&proto3("message M { M m = 1; }"));
     let wrap = |inner: Vec<u8>| {

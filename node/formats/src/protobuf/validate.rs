@@ -14,6 +14,12 @@ const START_GROUP: u64 = 3;
 const END_GROUP: u64 = 4;
 const FIXED32: u64 = 5;
 
+/// The estimated memory in a `DynamicMessage` of a value, of the first node of a message's field
+/// map, and of the first allocation of a list. The contents of strings and bytes are not counted.
+const VALUE_BYTES: usize = 64;
+const MESSAGE_BYTES: usize = 640;
+const LIST_BYTES: usize = 256;
+
 /// The fields of all messages in a pool. Lookups in descriptors are too slow for each record.
 #[derive(Debug)]
 pub(super) struct Layouts {
@@ -28,6 +34,7 @@ pub(super) struct Layout {
     /// Sorted by number.
     fields: Vec<Field>,
     required_count: usize,
+    is_map_entry: bool,
 }
 
 #[derive(Debug)]
@@ -71,7 +78,8 @@ impl Layouts {
         selected.map(|id| &self.all[*id]).ok_or_else(unknown)
     }
 
-    pub(super) fn validate(&self, layout: &Layout, message: &[u8]) -> Result<(), Violation> {
+    /// Returns the estimated memory of the decoded message, like the functions that it calls.
+    pub(super) fn validate(&self, layout: &Layout, message: &[u8]) -> Result<usize, Violation> {
         self.message(Some(layout), &mut Input(message), None, 0)
     }
 
@@ -82,10 +90,11 @@ impl Layouts {
         input: &mut Input<'_>,
         group: Option<u64>,
         depth: usize,
-    ) -> Result<(), Violation> {
+    ) -> Result<usize, Violation> {
         let depth = deeper(depth)?;
         let fields = layout.map_or(&[][..], |layout| &layout.fields);
         let mut seen = Seen::default();
+        let (mut bytes, mut previous) = (0, 0);
         while group.is_some() || !input.0.is_empty() {
             let key = input.varint()?;
             let (number, wire_type) = (key >> 3, key & 7);
@@ -95,14 +104,23 @@ impl Layouts {
             if wire_type == END_GROUP && group == Some(number) {
                 break;
             }
+            let list_bytes = if number == previous { 0 } else { LIST_BYTES };
+            previous = number;
             if let Ok(index) = fields.binary_search_by_key(&number, |field| field.number) {
                 let field = &fields[index];
-                self.field(field, wire_type, input, depth).map_err(|v| within(&field.name, v))?;
+                bytes += self
+                    .field(field, wire_type, input, depth)
+                    .map_err(|v| within(&field.name, v))?;
+                bytes += VALUE_BYTES + if field.is_repeated { list_bytes } else { 0 };
                 field.required.into_iter().for_each(|position| seen.insert(position));
             } else if wire_type == START_GROUP {
-                self.message(None, input, Some(number), depth).map_err(|v| within(number, v))?;
+                bytes += self
+                    .message(None, input, Some(number), depth)
+                    .map_err(|v| within(number, v))?;
+                bytes += VALUE_BYTES + list_bytes;
             } else {
                 value(wire_type, input).map_err(|inner| within(number, inner))?;
+                bytes += VALUE_BYTES + list_bytes;
             }
         }
         if layout.is_some_and(|layout| layout.required_count > seen.len())
@@ -110,7 +128,7 @@ impl Layouts {
         {
             return Err(within(&field.name, violation("the required field is missing")));
         }
-        Ok(())
+        Ok(bytes)
     }
 
     fn field(
@@ -119,31 +137,33 @@ impl Layouts {
         wire_type: u64,
         input: &mut Input<'_>,
         depth: usize,
-    ) -> Result<(), Violation> {
+    ) -> Result<usize, Violation> {
         let expected = field.wire_type;
         let is_packable = field.is_repeated && matches!(expected, VARINT | FIXED32 | FIXED64);
         if is_packable && wire_type == DELIMITED {
-            let mut packed = Input(value(DELIMITED, input)?);
+            let (mut packed, mut bytes) = (Input(value(DELIMITED, input)?), 0);
             while !packed.0.is_empty() {
                 value(expected, &mut packed)?;
+                bytes += VALUE_BYTES;
             }
-            return Ok(());
+            return Ok(bytes);
         }
         if wire_type != expected {
             return Err(violation(format_args!(
                 "expected wire type {expected}, found {wire_type}"
             )));
         }
-        match field.content {
-            Content::Opaque => value(wire_type, input).map(drop),
-            Content::Text => utf8(value(wire_type, input)?).map(drop),
-            Content::Message(id) if wire_type == START_GROUP => {
-                self.message(Some(&self.all[id]), input, Some(field.number), depth)
-            }
-            Content::Message(id) => {
-                self.message(Some(&self.all[id]), &mut Input(value(wire_type, input)?), None, depth)
-            }
-        }
+        let layout = match field.content {
+            Content::Opaque => return value(wire_type, input).map(|_| 0),
+            Content::Text => return utf8(value(wire_type, input)?).map(|_| 0),
+            Content::Message(id) => &self.all[id],
+        };
+        let bytes = if wire_type == START_GROUP {
+            self.message(Some(layout), input, Some(field.number), depth)?
+        } else {
+            self.message(Some(layout), &mut Input(value(wire_type, input)?), None, depth)?
+        };
+        Ok(if field.is_repeated && layout.is_map_entry { bytes } else { bytes + MESSAGE_BYTES })
     }
 }
 
@@ -173,7 +193,8 @@ impl Layout {
             required_count += 1;
         }
         let nested = descriptor.child_messages().map(id).collect();
-        Self { descriptor, nested, fields, required_count }
+        let is_map_entry = descriptor.is_map_entry();
+        Self { descriptor, nested, fields, required_count, is_map_entry }
     }
 }
 
