@@ -39,9 +39,13 @@ struct ReferenceRequest {
 
 /// Reads the schema of a request about `subject`.
 pub(crate) fn read(call: &Call, subject: &str) -> Result<Registration, ApiError> {
+    read_optional(call, subject)?.ok_or_else(|| ApiError::new(42201, "Empty schema"))
+}
+
+/// Like [`read`], but returns `None` if the schema is missing or blank.
+pub(crate) fn read_optional(call: &Call, subject: &str) -> Result<Option<Registration>, ApiError> {
     let request: SchemaRequest = call.json()?;
-    let text = request.schema.filter(|text| !text.trim().is_empty());
-    let text = text.ok_or_else(|| ApiError::new(42201, "Empty schema"))?;
+    let Some(text) = request.schema.filter(|text| !text.trim().is_empty()) else { return Ok(None) };
     for (name, tags) in [
         ("schemaTagsToAdd", request.schema_tags_to_add),
         ("schemaTagsToRemove", request.schema_tags_to_remove),
@@ -61,20 +65,20 @@ pub(crate) fn read(call: &Call, subject: &str) -> Result<Registration, ApiError>
     };
     // Clients send 0 or -1 for "none".
     let positive = |number: Option<i32>| number.filter(|it| *it > 0).map(i32::unsigned_abs);
-    Ok(Registration {
+    Ok(Some(Registration {
         subject: subject.to_owned(),
         definition,
         label: request.label.unwrap_or_default(),
         normalize: call.query.flag("normalize"),
         id: positive(request.id),
         version: positive(request.version),
-    })
+    }))
 }
 
 fn schema_format(name: &str) -> Result<Format, ApiError> {
     let found = TYPES.into_iter().find(|(known, _)| *known == name).map(|(_, format)| format);
     found.or(name.is_empty().then_some(Format::Avro)).ok_or_else(|| {
-        ApiError::invalid_schema(format!("schemaType is {name:?}, expected AVRO, JSON or PROTOBUF"))
+        ApiError::new(42201, format!("Invalid schema type {name:?}: use AVRO, JSON or PROTOBUF"))
     })
 }
 

@@ -45,8 +45,13 @@ pub(crate) async fn register(call: &Call, subject: &str) -> Result {
 }
 
 pub(crate) async fn lookup(call: &Call, subject: &str) -> Result {
-    let Registration { definition: schema, normalize, .. } = definition::read(call, subject)?;
     let with_deleted = call.query.flag("deleted");
+    let Some(request) = definition::read_optional(call, subject)? else {
+        // A missing subject has its own error code.
+        call.session.list_schema_versions(subject, with_deleted).await?;
+        return Err(ApiError::schema_not_found().into());
+    };
+    let Registration { definition: schema, normalize, .. } = request;
     let version = call.session.lookup_schema(subject, schema, normalize, with_deleted).await?;
     let text = definition::text(call, version.id, &version.definition).await?;
     let encode = if call.accepts_unknown { version_json } else { short_version_json };

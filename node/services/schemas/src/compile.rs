@@ -188,7 +188,7 @@ fn parse(format: Format, text: &str, dependencies: &Dependencies) -> Result<Sche
         }
         texts.push(Dependency { name, text: &schema.definition.text });
     }
-    Schema::parse(format, text, &texts).map_err(|error| invalid(format!("invalid schema: {error}")))
+    Schema::parse(format, text, &texts).map_err(|error| invalid(error.0))
 }
 
 /// Computes a schema's identity. Clients store it in records, so it must never change. It covers

@@ -185,3 +185,11 @@ async fn converters_are_set_listed_and_deleted() {
     node.refuses(&format!("DELETE {path}?from=1.0&to=2.0"), &Value::Null, 40490, "2.0").await;
     assert_eq!(node.get(path).await, json!([]));
 }
+
+#[tokio::test]
+async fn a_lookup_without_a_schema_finds_nothing() {
+    let node = node().await;
+    node.refuses("POST /subjects/a", &json!({}), 40401, "Subject 'a'").await;
+    node.register("a", &record(&[])).await;
+    node.refuses("POST /subjects/a", &json!({ "schema": " " }), 40403, "Schema not found").await;
+}
