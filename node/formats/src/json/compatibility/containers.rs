@@ -4,7 +4,7 @@
 
 use super::condition::Conditions;
 use super::term::{Kind, Term};
-use crate::json::graph::Id;
+use crate::json::graph::{Id, Node};
 
 /// The treatment of an undeclared property or item.
 #[derive(Clone, Copy)]
@@ -35,8 +35,18 @@ impl<'a> Model<'a> {
     }
 
     fn of_items(array: Term<'a>) -> Self {
-        Self::new(array, array.node().items.or(array.node().unevaluated_items))
+        Self::new(array, additional_items(array.node()).or(array.node().unevaluated_items))
     }
+}
+
+/// The subschema for the items of a list. Confluent never compares it with those of a tuple.
+fn list_items(array: &Node) -> Option<Id> {
+    array.items.filter(|_| array.prefix_items.is_empty())
+}
+
+/// The subschema for the items that follow those of a tuple.
+fn additional_items(array: &Node) -> Option<Id> {
+    array.items.filter(|_| !array.prefix_items.is_empty())
 }
 
 /// A keyword for undeclared properties or items, with Confluent's names for a reader that refuses
@@ -209,15 +219,16 @@ pub(super) fn compare_arrays<'a>(
     for index in 0..old.prefix_items.len().max(new.prefix_items.len()) {
         compare_position(conditions, writer, reader, index);
     }
-    let (written, read) = (Model::new(writer, old.items), Model::new(reader, new.items));
-    match (old.items, new.items) {
-        _ if !(old.prefix_items.is_empty() && new.prefix_items.is_empty()) => {
-            let names = undeclared!("additionalItems", "ADDITIONAL_ITEMS");
-            compare_undeclared(conditions, names, written, read);
-        }
+    compare_undeclared(
+        conditions,
+        undeclared!("additionalItems", "ADDITIONAL_ITEMS"),
+        Model::new(writer, additional_items(old)),
+        Model::new(reader, additional_items(new)),
+    );
+    match (list_items(old), list_items(new)) {
         (Some(old), Some(new)) => conditions.require(&["items"], (writer.at(old), reader.at(new))),
-        (None, Some(_)) if !matches!(read, Model::Open) => {
-            let reason = "the reader restricts the items, but the writer does not";
+        (None, Some(new)) if reader.at(new).kind != Kind::Any => {
+            let reason = "the reader has one schema for all items, but the writer does not";
             conditions.refuse(&["items"], "SCHEMA_ADDED", reason);
         }
         _ => {}

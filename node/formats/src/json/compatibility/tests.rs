@@ -100,6 +100,11 @@ fn items_follow_the_content_model() {
         ],
         [tuple(1, json!(false)), tuple(1, json!(true)), "", "ADDITIONAL_ITEMS_REMOVED"],
         [tuple(1, int.clone()), tuple(2, int.clone()), "", ""],
+        [{"items": int}, tuple(1, json!(true)), "ITEM_ADDED_TO_OPEN_CONTENT_MODEL", "SCHEMA_ADDED"],
+        [
+            tuple(1, json!(false)), {"items": int},
+            "SCHEMA_ADDED", "ITEM_ADDED_TO_OPEN_CONTENT_MODEL"
+        ],
     ]));
 }
 
