@@ -9,6 +9,10 @@ use super::types::{self, Primitive};
 
 type Members = Vec<(String, Value)>;
 
+/// Members that are never custom properties of a type. Types that do not use them drop them.
+const RESERVED: [&str; 10] =
+    ["aliases", "doc", "fields", "items", "name", "namespace", "size", "symbols", "type", "values"];
+
 /// The compact text. `is_sorted` also sorts custom properties, aliases and the members of defaults.
 pub(super) fn text(document: &Value, is_sorted: bool) -> String {
     serde_json::to_string(&Printer { is_sorted }.schema(document, ""))
@@ -36,10 +40,10 @@ impl Printer {
             "array" | "map" => {
                 let key = if kind == "array" { "items" } else { "values" };
                 members.extend(schema.get(key).map(|v| member(key, self.schema(v, namespace))));
-                members.extend(self.properties(schema, &["type", key]));
+                members.extend(self.properties(schema, &RESERVED));
             }
             _ if Primitive::id(kind).is_some() => {
-                members.extend(self.properties(schema, &["type"]));
+                members.extend(self.properties(schema, &RESERVED));
                 if members.len() == 1 {
                     return Value::string(kind);
                 }
@@ -70,7 +74,7 @@ impl Printer {
                 Some(_) | None => member(key, value.clone()),
             }));
         }
-        let reserved = [&["type", "name", "namespace", "doc", "aliases"], own].concat();
+        let reserved = [RESERVED.as_slice(), own].concat();
         members.extend(self.properties(schema, &reserved));
         members.extend(self.aliases(schema, Some(namespace)));
     }

@@ -51,6 +51,17 @@ fn canonical_text_has_confluents_order_and_keeps_defaults_docs_and_properties() 
 }
 
 #[test]
+fn canonical_text_drops_reserved_members_that_a_type_does_not_use() {
+    assert_eq!(parse("{'type':'int','name':'n','doc':'d'}").canonical(), "\"int\"");
+    let array = parse("{'type':'array','name':'n','items':'int','x':1}");
+    assert_eq!(array.canonical(), r#"{"type":"array","items":"int","x":1}"#);
+    assert_eq!(
+        parse(&record("").replace("'R'", "'R','size':1")).canonical(),
+        parse(&record("")).canonical()
+    );
+}
+
+#[test]
 fn invalid_schemas_are_refused_with_the_reason() {
     let default = |of, value| record(&format!("{{'name':'f','type':{of},'default':{value}}}"));
     for (text, reason) in [
