@@ -70,6 +70,21 @@ impl Schema {
         Ok(schema)
     }
 
+    /// Applies the rules that only new schemas must meet. Older registries accepted Avro defaults
+    /// of the wrong type, and their schemas must remain importable.
+    ///
+    /// # Errors
+    ///
+    /// The default of an Avro field does not have the field's type.
+    pub fn check_new(&self) -> Result<(), SchemaError> {
+        match &self.0 {
+            Parsed::Avro(schema) => {
+                schema.check_defaults().map_err(|error| SchemaError(truncate(error.0)))
+            }
+            Parsed::Json(_) | Parsed::Protobuf(_) => Ok(()),
+        }
+    }
+
     /// The estimated memory of the schema with its references; at most [`PARSED_BYTES_MAX`].
     pub fn bytes(&self) -> usize {
         let parsed = match &self.0 {

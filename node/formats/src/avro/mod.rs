@@ -25,6 +25,8 @@ pub(crate) struct Avro {
     types: Types,
     root: Id,
     canonical: String,
+    /// The first invalid default. Nodes never use the values of defaults.
+    default_error: Option<SchemaError>,
 }
 
 impl Avro {
@@ -42,7 +44,12 @@ impl Avro {
         let document = Value::parse(text).map_err(invalid)?;
         let root = parser.add(&document).map_err(invalid)?;
         let canonical = canonical::text(&document, false);
-        Ok(Self { types: parser.finish(), root, canonical })
+        let default_error = parser.check_defaults().err().map(invalid);
+        Ok(Self { types: parser.finish(), root, canonical, default_error })
+    }
+
+    pub(crate) fn check_defaults(&self) -> Result<(), SchemaError> {
+        self.default_error.clone().map_or(Ok(()), Err)
     }
 
     pub(crate) fn bytes(&self) -> usize {

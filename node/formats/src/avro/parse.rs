@@ -25,9 +25,13 @@ impl Default for Parser {
 impl Parser {
     /// Adds a document, which can use the named types of earlier ones.
     pub(super) fn add(&mut self, document: &Value) -> Result<Id, String> {
-        let root = self.schema(document, "", 0)?;
-        defaults::check(&self.types, &std::mem::take(&mut self.defaults))?;
-        Ok(root)
+        self.defaults.clear();
+        self.schema(document, "", 0)
+    }
+
+    /// Checks the defaults of the last document.
+    pub(super) fn check_defaults(&self) -> Result<(), String> {
+        defaults::check(&self.types, &self.defaults)
     }
 
     pub(super) fn finish(self) -> Types {
@@ -92,7 +96,7 @@ impl Parser {
     /// Assigns the next id to the name of a definition. The caller pushes the type.
     fn define(&mut self, schema: &Value, enclosing: &str) -> Result<Name, String> {
         schema.text("name").ok_or("a record, enum or fixed type needs a string \"name\"")?;
-        // As in Confluent, namespaces are not checked: connectors put hyphens in them.
+        // Unlike Confluent 8, this accepts any namespace: connectors put hyphens in them.
         let (namespace, simple) = types::defined_name(schema, enclosing);
         check_name(simple)?;
         let full = types::join((namespace, simple));

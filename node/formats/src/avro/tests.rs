@@ -15,6 +15,12 @@ fn parse(text: &str) -> Avro {
     schema
 }
 
+/// Parses and checks a new schema that is written with single quotes.
+fn check_new(text: &str) -> Result<(), String> {
+    let schema = Avro::parse(&text.replace('\'', "\""), &[]);
+    schema.and_then(|schema| schema.check_defaults()).map_err(|error| error.0)
+}
+
 fn record(fields: &str) -> String {
     format!("{{'type':'record','name':'R','fields':[{fields}]}}")
 }
@@ -82,11 +88,12 @@ fn invalid_schemas_are_refused_with_the_reason() {
         ("[".repeat(1 << 20), "127 levels"),
         ("{'type':'array','items':".repeat(65) + "'int'" + &"}".repeat(65), "64 levels"),
     ] {
-        let error = Avro::parse(&text.replace('\'', "\""), &[]).unwrap_err().0;
+        let error = check_new(&text).unwrap_err();
         assert!(error.contains(reason), "{error}");
     }
-    parse(&default(LIST, "{'next':{'next':null}}"));
-    parse(&default("['null','double']", "'NaN'"));
+    for text in [default(LIST, "{'next':{'next':null}}"), default("['null','double']", "'NaN'")] {
+        parse(&text).check_defaults().unwrap();
+    }
     parse("{'type':'error','name':'E','namespace':'my-db.public','fields':[]}");
 }
 
@@ -95,7 +102,7 @@ fn a_default_that_needs_exponential_time_is_refused() {
     let inner = "{'type':'record','name':'S','fields':[{'name':'f','type':['R','S']}]}";
     let value = "{'f':".repeat(60) + "1" + &"}".repeat(60);
     let text = record(&format!("{{'name':'f','type':['R',{inner}],'default':{value}}}"));
-    assert!(Avro::parse(&text.replace('\'', "\""), &[]).unwrap_err().0.contains("steps"));
+    assert!(check_new(&text).unwrap_err().contains("steps"));
 }
 
 #[test]

@@ -63,6 +63,7 @@ impl Schemas {
         match admission {
             Admission::Existing(row) => return Ok((new, Some(row))),
             Admission::New { .. } if configs.mode != Mode::Import => {
+                schema.check_new().map_err(|error| invalid(error.0))?;
                 comparison?.require(self, subject, &schema)?;
             }
             Admission::New { .. } | Admission::Unlabelled(_) => {}
@@ -92,6 +93,7 @@ impl Schemas {
             });
             let comparison = comparison?;
             let candidate = schemas.candidate(&definition, normalize || configs.normalize)?;
+            candidate.schema.check_new().map_err(|error| invalid(error.0))?;
             comparison.run(schemas, &candidate.schema)
         };
         self.on_worker(deadline, check).await

@@ -64,3 +64,19 @@ async fn only_the_import_mode_keeps_an_id_and_a_version() {
     assert_eq!(node.delete("/mode/c").await, mode("READONLY"));
     node.register("c", &record(&[])).await;
 }
+
+#[tokio::test]
+async fn an_invalid_avro_default_can_only_be_imported() {
+    let node = node().await;
+    let field = json!({ "name": "f", "type": ["null", "int"], "default": "null" });
+    let schema = json!({ "type": "record", "name": "R", "fields": [field] }).to_string();
+    let body = json!({ "schema": schema });
+    for request in ["POST /subjects/a/versions", "POST /compatibility/subjects/a/versions"] {
+        node.refuses(request, &body, 42201, "the default of field \"f\"").await;
+    }
+    node.ok("PUT /mode", &json!({ "mode": "IMPORT" })).await;
+    node.register("a", &json!({ "schema": schema, "id": 7, "version": 1 })).await;
+    node.ok("PUT /mode", &json!({ "mode": "READWRITE" })).await;
+    assert_eq!(node.ok("POST /subjects/a", &body).await["id"], 7);
+    assert_eq!(node.register("a", &body).await, 7);
+}
