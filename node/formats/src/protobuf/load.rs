@@ -10,6 +10,7 @@ use prost_types::FileDescriptorProto;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
 use super::structure::{self, Extensions, MESSAGE_DEPTH_MAX};
+use super::undeclared::Undeclared;
 use super::{builtin, scan};
 use crate::binary::{Input, NAME_BYTES_MAX};
 use crate::dependency::Dependency;
@@ -41,7 +42,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Links `text` in a pool of its own. Further calls reuse the imports.
-    pub(super) fn root(&mut self, text: &str) -> Result<FileDescriptor, String> {
+    pub(super) fn root(&mut self, text: &str) -> Result<(FileDescriptor, Undeclared), String> {
         // Confluent's clients use the same name.
         let mut name = "default".to_owned();
         while self.dependencies.iter().any(|dependency| dependency.name == name) {
@@ -50,8 +51,9 @@ impl<'a> Loader<'a> {
         let root = Unlinked::parse(&name, text)?;
         self.import_all(&root.file)?;
         let mut pool = self.pool.clone();
-        root.link(&mut pool, &mut self.extensions.clone())?;
-        pool.get_file_by_name(&name).ok_or_else(|| "the file was not linked".to_owned())
+        let undeclared = root.link(&mut pool, &mut self.extensions.clone())?;
+        let file = pool.get_file_by_name(&name).ok_or("the file was not linked")?;
+        Ok((file, undeclared))
     }
 
     /// Loads the imports of `file`, and returns the number of its chains of public imports.
@@ -156,13 +158,19 @@ impl Unlinked {
         file.public_dependency.extend(addition.public_dependency);
     }
 
-    fn link(self, pool: &mut DescriptorPool, extensions: &mut Extensions) -> Result<(), String> {
+    fn link(
+        mut self,
+        pool: &mut DescriptorPool,
+        extensions: &mut Extensions,
+    ) -> Result<Undeclared, String> {
         structure::check(&self.file, self.encoded.is_none(), extensions)?;
+        let undeclared = Undeclared::extract(&mut self.file, pool);
         match self.encoded {
             Some(encoded) => pool.decode_file_descriptor_proto(encoded.as_slice()),
             None => pool.add_file_descriptor_proto(self.file),
         }
-        .map_err(|error| error.to_string())
+        .map_err(|error| error.to_string())?;
+        Ok(undeclared)
     }
 }
 

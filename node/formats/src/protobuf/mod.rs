@@ -12,6 +12,7 @@ mod structure;
 #[cfg(test)]
 mod tests;
 mod text;
+mod undeclared;
 mod validate;
 
 use std::panic::catch_unwind;
@@ -21,6 +22,7 @@ use base64::engine::general_purpose::STANDARD;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use self::load::Loader;
+use self::undeclared::Undeclared;
 use self::validate::Layouts;
 use crate::binary::{Input, violation};
 use crate::dependency::Dependency;
@@ -36,6 +38,7 @@ const DECODED_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct Protobuf {
     /// Parsed from `canonical`, so that all spellings of a schema behave alike.
     file: FileDescriptor,
+    undeclared: Undeclared,
     layouts: Layouts,
     canonical: String,
 }
@@ -53,11 +56,15 @@ impl Protobuf {
             return Err("the text is empty".to_owned());
         }
         let mut loader = Loader::new(dependencies);
-        let given = loader.root(text)?;
-        let canonical = print::source(&given, false)?;
-        let file = if canonical == text { given.clone() } else { loader.root(&canonical)? };
+        let (given, undeclared) = loader.root(text)?;
+        let canonical = print::source(&given, &undeclared, false)?;
+        let (file, undeclared) = if canonical == text {
+            (given.clone(), undeclared)
+        } else {
+            loader.root(&canonical)?
+        };
         print::check_indexes(&given, &file)?;
-        Ok(Self { layouts: Layouts::new(&file), file, canonical })
+        Ok(Self { layouts: Layouts::new(&file), file, undeclared, canonical })
     }
 
     /// Counts the whole pool: each schema has its own copy of its imports, even built-in ones.
@@ -73,7 +80,8 @@ impl Protobuf {
         let services = pool.services().map(|it| scope(it.full_name(), it.methods().len()));
         let extensions = pool.all_extensions().map(|it| scope(it.full_name(), 0));
         let files = pool.files().map(|it| scope(it.name(), 1) + 8 * it.encode_to_vec().len());
-        messages.chain(enums).chain(services).chain(extensions).chain(files).sum()
+        let definitions = messages.chain(enums).chain(services).chain(extensions);
+        definitions.chain(files).sum::<usize>() + self.undeclared.bytes()
     }
 
     pub(crate) fn canonical(&self) -> &str {
@@ -82,7 +90,7 @@ impl Protobuf {
 
     /// Falls back to the canonical text if the full type names exceed the size limit.
     pub(crate) fn normalized(&self) -> String {
-        print::source(&self.file, true).unwrap_or_else(|_| self.canonical.clone())
+        print::source(&self.file, &self.undeclared, true).unwrap_or_else(|_| self.canonical.clone())
     }
 
     pub(crate) fn serialized(&self) -> Option<String> {

@@ -56,6 +56,11 @@ fn scopes(scope: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+/// The full name of `name` in `scope`.
+pub(super) fn qualified(scope: &str, name: &str) -> String {
+    if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
+}
+
 /// The JSON name of a field that declares none.
 pub(super) fn camel_case(name: &str) -> String {
     let mut parts = name.split('_');

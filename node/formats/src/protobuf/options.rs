@@ -1,4 +1,4 @@
-//! Prints options and their values. Options that no imported file declares are left out.
+//! Prints options and their values. The undeclared options of a descriptor are left out.
 
 use prost_reflect::{DynamicMessage, Kind, Value};
 
@@ -8,8 +8,13 @@ use super::text::{Text, quoted};
 /// One `name = value`, or one member of a message value.
 pub(super) struct Assignment {
     pub(super) name: String,
-    pub(super) kind: Kind,
-    pub(super) value: Value,
+    pub(super) value: Operand,
+}
+
+pub(super) enum Operand {
+    Typed(Kind, Value),
+    /// The source text of an undeclared option's value.
+    Source(String),
 }
 
 /// The options of an element in `scope`. A repeated option is assigned once for each item.
@@ -22,7 +27,8 @@ pub(super) fn assignments(options: &DynamicMessage, names: &Names, scope: &str) 
     let mut result = Vec::new();
     for (name, kind, value) in standard.chain(custom) {
         let values = items(&kind, value).unwrap_or_else(|| vec![value.clone()]);
-        let assign = |value| Assignment { name: name.clone(), kind: kind.clone(), value };
+        let assign =
+            |value| Assignment { name: name.clone(), value: Operand::Typed(kind.clone(), value) };
         result.extend(values.into_iter().map(assign));
     }
     result
@@ -31,11 +37,15 @@ pub(super) fn assignments(options: &DynamicMessage, names: &Names, scope: &str) 
 impl Assignment {
     pub(super) fn write(&self, text: &mut Text) {
         text.push(format_args!("{} = ", self.name));
-        let number = self.value.as_f64().or(self.value.as_f32().map(f64::from));
+        let (kind, value) = match &self.value {
+            Operand::Typed(kind, value) => (kind, value),
+            Operand::Source(source) => return text.push(source),
+        };
+        let number = value.as_f64().or(value.as_f32().map(f64::from));
         match number.filter(|number| number.is_infinite() && self.name != "default") {
             // The parser accepts `inf` only in defaults and inside message values.
             Some(number) => text.push(if number < 0.0 { "-1e999" } else { "1e999" }),
-            None => write_value(text, &self.kind, &self.value),
+            None => write_value(text, kind, value),
         }
     }
 }

@@ -12,17 +12,27 @@ use prost_reflect::{
 use prost_types::FieldDescriptorProto;
 use prost_types::field_descriptor_proto::{Label, Type};
 
-use super::names::{self, Names};
-use super::options::{self, Assignment};
+use super::names::{self, Names, qualified};
+use super::options::{self, Assignment, Operand};
 use super::text::{Text, quoted};
+use super::undeclared::Undeclared;
 
 const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
 /// The source of `file`. The normalized form sorts what has no order, and qualifies type names.
-pub(super) fn source(file: &FileDescriptor, is_normalized: bool) -> Result<String, String> {
+pub(super) fn source(
+    file: &FileDescriptor,
+    undeclared: &Undeclared,
+    is_normalized: bool,
+) -> Result<String, String> {
     let is_proto3 = file.syntax() == Syntax::Proto3;
-    let mut printer =
-        Printer { text: Text::default(), names: Names::new(file), is_proto3, is_normalized };
+    let mut printer = Printer {
+        text: Text::default(),
+        names: Names::new(file),
+        undeclared,
+        is_proto3,
+        is_normalized,
+    };
     printer.file(file);
     printer.text.finish()
 }
@@ -127,14 +137,15 @@ impl Scope {
     }
 }
 
-struct Printer {
+struct Printer<'a> {
     text: Text,
     names: Names,
+    undeclared: &'a Undeclared,
     is_proto3: bool,
     is_normalized: bool,
 }
 
-impl Printer {
+impl Printer<'_> {
     fn file(&mut self, file: &FileDescriptor) {
         let (proto, package) = (file.file_descriptor_proto(), file.package_name());
         self.text.line(format_args!("syntax = \"proto{}\";", 2 + u8::from(self.is_proto3)));
@@ -151,7 +162,7 @@ impl Printer {
         self.section(imports, |printer, (modifier, name)| {
             printer.text.line(format_args!("import {modifier}{};", quoted(name.as_bytes())));
         });
-        self.option_statements(&file.options(), package);
+        self.option_statements(self.options(&file.options(), package, ""));
         let mut scope = Scope::of_file(file);
         self.types(&mut scope, file.enums());
         self.extensions(&mut scope);
@@ -220,7 +231,7 @@ impl Printer {
         let reserved =
             proto.reserved_range.iter().map(|range| (range.start(), range.end().saturating_sub(1)));
         self.reserved(reserved.collect(), &proto.reserved_name, FIELD_NUMBER_MAX);
-        self.option_statements(&message.options(), &scope.name);
+        self.option_statements(self.options(&message.options(), &scope.name, &scope.name));
         let mut fields = std::mem::take(&mut scope.fields);
         if self.is_normalized {
             fields.sort_by_key(|field| field.proto.number());
@@ -245,7 +256,8 @@ impl Printer {
         self.section(oneofs, |printer, (oneof, members)| {
             members.iter().for_each(|field| printer.make_room(&mut scope, field));
             printer.block("oneof", oneof.name(), |printer| {
-                printer.option_statements(&oneof.options(), &scope.name);
+                let options = printer.options(&oneof.options(), &scope.name, oneof.full_name());
+                printer.option_statements(options);
                 printer.section(members, |printer, f| printer.field(&scope.name, &f, true));
             });
         });
@@ -301,14 +313,17 @@ impl Printer {
             (None, None) => format!("{label}{} {name}", self.type_name(scope, &field.kind)),
         };
         self.text.push(format_args!("{declaration} = {}", proto.number()));
-        let assign = |name: &str, kind, value| Assignment { name: name.to_owned(), kind, value };
+        let assign = |name: &str, kind, value| Assignment {
+            name: name.to_owned(),
+            value: Operand::Typed(kind, value),
+        };
         let mut options = Vec::new();
         options.extend(field.default.clone().map(|v| assign("default", field.kind.clone(), v)));
         if proto.json_name() != names::camel_case(name) && proto.extendee.is_none() {
             let value = Value::String(proto.json_name().to_owned());
             options.push(assign("json_name", Kind::String, value));
         }
-        options.extend(options::assignments(&field.options, &self.names, scope));
+        options.extend(self.options(&field.options, scope, &qualified(scope, name)));
         self.option_list(options);
         match group {
             Some(group) => self.body(|printer| printer.message_body(group)),
@@ -317,10 +332,10 @@ impl Printer {
     }
 
     fn enum_body(&mut self, body: &EnumDescriptor) {
-        let proto = body.enum_descriptor_proto();
+        let (proto, scope) = (body.enum_descriptor_proto(), body.full_name());
         let reserved = proto.reserved_range.iter().map(|range| (range.start(), range.end()));
         self.reserved(reserved.collect(), &proto.reserved_name, i32::MAX);
-        self.option_statements(&body.options(), body.full_name());
+        self.option_statements(self.options(&body.options(), scope, scope));
         let mut values: Vec<_> = body.values().collect();
         values.sort_by_key(|value| value.path().last().copied());
         // The first value is the default, so it stays first.
@@ -329,7 +344,8 @@ impl Printer {
         }
         for value in values {
             self.text.push(format_args!("{} = {}", value.name(), value.number()));
-            self.option_list(options::assignments(&value.options(), &self.names, body.full_name()));
+            let element = qualified(scope, value.name());
+            self.option_list(self.options(&value.options(), scope, &element));
             self.text.line(';');
         }
     }
@@ -337,7 +353,7 @@ impl Printer {
     fn service(&mut self, service: &ServiceDescriptor) {
         let scope = service.full_name();
         self.block("service", service.name(), |printer| {
-            printer.option_statements(&service.options(), scope);
+            printer.option_statements(printer.options(&service.options(), scope, scope));
             printer.section(service.methods(), |printer, method| {
                 let side = |is_stream, message| {
                     let stream = if is_stream { "stream " } else { "" };
@@ -346,11 +362,11 @@ impl Printer {
                 let input = side(method.is_client_streaming(), method.input());
                 let output = side(method.is_server_streaming(), method.output());
                 printer.text.push(format_args!("rpc {} {input} returns {output}", method.name()));
-                let options = method.options();
-                if !options::assignments(&options, &printer.names, scope).is_empty() {
+                let options = printer.options(&method.options(), scope, method.full_name());
+                if !options.is_empty() {
                     printer.text.push(' ');
                     printer.text.open('{');
-                    printer.option_statements(&options, scope);
+                    printer.option_statements(options);
                     printer.text.close('}');
                 }
                 printer.text.line(';');
@@ -373,15 +389,18 @@ impl Printer {
         }
     }
 
-    fn sort(&self, options: &mut [Assignment]) {
-        if self.is_normalized {
-            options.sort_by(|a, b| a.name.trim_matches('(').cmp(b.name.trim_matches('(')));
+    /// The declared and undeclared options of `element`, which is in `scope`.
+    fn options(&self, declared: &DynamicMessage, scope: &str, element: &str) -> Vec<Assignment> {
+        let mut all = options::assignments(declared, &self.names, scope);
+        for (name, value) in self.undeclared.of(element) {
+            all.push(Assignment { name: name.clone(), value: Operand::Source(value.clone()) });
         }
+        all
     }
 
-    fn option_statements(&mut self, options: &DynamicMessage, scope: &str) {
-        let mut options = options::assignments(options, &self.names, scope);
-        self.sort(&mut options);
+    /// Always sorts, because a descriptor does not record the order of options.
+    fn option_statements(&mut self, mut options: Vec<Assignment>) {
+        sort(&mut options);
         self.section(options, |printer, option| {
             printer.text.push("option ");
             option.write(&mut printer.text);
@@ -390,7 +409,9 @@ impl Printer {
     }
 
     fn option_list(&mut self, mut options: Vec<Assignment>) {
-        self.sort(&mut options);
+        if self.is_normalized {
+            sort(&mut options);
+        }
         match &options[..] {
             [] => {}
             [option] => {
@@ -427,6 +448,10 @@ impl Printer {
             self.names.shortest(scope, full, package)
         }
     }
+}
+
+fn sort(options: &mut [Assignment]) {
+    options.sort_by(|a, b| a.name.trim_matches('(').cmp(b.name.trim_matches('(')));
 }
 
 fn range((first, last): (i32, i32), max: i32) -> String {

@@ -10,6 +10,7 @@ use prost_types::{
     UninterpretedOption,
 };
 
+use super::names::qualified;
 use crate::binary::NAME_BYTES_MAX;
 
 /// The limit of `protoc` and `protox`, which descriptors must also meet to be printed as source.
@@ -84,7 +85,7 @@ impl Checker<'_> {
         if self.definitions > DEFINITIONS_MAX {
             return Err(format!("it has more than {DEFINITIONS_MAX} definitions; split it"));
         }
-        let full = if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") };
+        let full = qualified(scope, name);
         if full.len() > NAME_BYTES_MAX {
             return Err(format!("a full name exceeds {NAME_BYTES_MAX} bytes: {full:?}"));
         }

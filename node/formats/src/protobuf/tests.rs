@@ -151,6 +151,46 @@ fn normalization_sorts_fields_and_qualifies_names() {
 }
 
 #[test]
+fn option_statements_are_sorted_by_name() {
+    let schema = parse("option java_package = 'j'; option go_package = 'g';");
+    let options = "option go_package = \"g\";\noption java_package = \"j\";\n";
+    assert!(schema.canonical().ends_with(options), "{}", schema.canonical());
+}
+
+#[test]
+fn undeclared_options_are_kept_as_text() {
+    let options = [
+        "(a) = true",
+        "(b.c).d = -1",
+        "(e) = 1.5",
+        "(f) = \"x\\n\"",
+        "(g) = { h : 1 }",
+        "(i) = 2",
+        "(j) = -1e999",
+        "(k) = K",
+    ];
+    let [file, message, field, oneof, body, value, service, method] = options;
+    let text = proto3(&format!(
+        "package p; option {file};
+         message M {{
+           option {message}; int32 x = 1 [{field}]; oneof o {{ option {oneof}; int32 y = 2; }}
+           enum E {{ option {body}; V = 0 [{value}]; }}
+         }}
+         service S {{ option {service}; rpc R(M) returns (M) {{ option {method}; }} }}"
+    ));
+    let schema = parse(&text);
+    for option in options {
+        assert_eq!(schema.canonical().matches(option).count(), 1, "{}", schema.canonical());
+        assert!(schema.normalized().contains(option), "{option}");
+    }
+    assert_eq!(parse(schema.canonical()).canonical(), schema.canonical());
+    Protobuf::parse("import 'm';", &[Dependency { name: "m", text: &text }]).unwrap();
+    for name in ["unknown", "(confluent.file_meta).doc"] {
+        refusal(&format!("option {name} = 'x';"), &[]);
+    }
+}
+
+#[test]
 fn hidden_names_keep_their_meaning() {
     let text =
         "package p; message A {} message M { message A {} message p {} .p.A x = 1; A y = 2; }";
