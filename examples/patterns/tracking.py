@@ -2,9 +2,9 @@
 
 Output:
     stored
-    delivered courier-1
+    delivered courier-1 (grpc)
     failed nobody at home
-    delivered courier-2
+    delivered courier-2 (grpc)
     acknowledged
     sent 1, processed 1, failed 1, success rate 100%
 """

@@ -32,7 +32,8 @@ def test_a_message_is_followed_through_dead_lettering_and_redrive(cluster, clien
     ]
     first, second, third = report.messages
     assert (first.id, third.id, first.tracked, first.steps_omitted) == (sent, message.id, True, 0)
-    assert [step.consumer for step in first.steps if step.kind == "delivered"] == ["ann", "bob"]
+    consumers = [step.consumer for step in first.steps if step.kind == "delivered"]
+    assert consumers == ["ann (grpc)", "bob (grpc)"]
     assert (first.steps[2].reason, first.steps[2].error) == ("Timeout", "ann timed out")
     assert (first.steps[-1].reason, first.steps[-1].other_queue) == ("delivery_limit", dead)
     assert [step.other_queue for step in second.steps] == [name, name]
