@@ -224,6 +224,7 @@ mod tests {
                 "kontiki.v1.PubSub",
                 "kontiki.v1.Queue",
                 "kontiki.v1.Requests",
+                "kontiki.v1.Schemas",
                 "kontiki.v1.Topics",
                 "kontiki.v1.Tracking",
                 "kontiki.v1.Transactions",
@@ -275,7 +276,7 @@ mod tests {
                 "5: extension of \"\" not found",
                 "kontiki/v1/queue.proto",
                 "kontiki/v1/errors.proto",
-                "15",
+                "17",
                 "3: message_request is not set",
             ]
         );

@@ -123,7 +123,7 @@ async fn lists_are_filtered_and_paged() {
 #[tokio::test]
 async fn a_list_that_repeats_a_large_schema_must_be_paged() {
     let node = node().await;
-    let schema = json!({ "type": "string", "doc": "a".repeat(1_000_000) });
+    let schema = json!({ "type": "fixed", "name": "F", "size": 1, "doc": "a".repeat(1_000_000) });
     let body = json!({ "schema": schema.to_string() });
     for subject in 0..34 {
         node.register(&subject.to_string(), &body).await;

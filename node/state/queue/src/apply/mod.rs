@@ -3,6 +3,7 @@
 
 mod acquire;
 mod deduplication;
+mod delivery_end;
 mod divert;
 mod enqueue;
 mod expiry;

@@ -4,6 +4,7 @@ use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
+use super::delivery_end::{DeliveryEnd, Failure};
 use super::{QueueUpdate, divert, limits};
 use crate::delivery::{DeliveryRow, DeliveryState};
 use crate::level::FeatureLevel;
@@ -87,23 +88,6 @@ pub(super) fn perform(
     update.flush_settlements()?;
     update.finish();
     Ok(settled)
-}
-
-/// A failed delivery.
-#[derive(Clone, Copy)]
-pub(super) struct Failure<'a> {
-    pub kind: FailureKind,
-    pub reason: Option<&'a FailureReport>,
-}
-
-/// How a delivery ended if the consumer did not acknowledge it.
-#[derive(Clone, Copy)]
-pub(super) enum DeliveryEnd<'a> {
-    Failed(Failure<'a>),
-    /// The consumer released the message without reporting a failure.
-    Released,
-    /// The message was leased, but never reached a consumer.
-    Undelivered,
 }
 
 fn check_reasons(settlements: &[Settlement], reasons: &[FailureReport]) -> Result<(), Rejection> {

@@ -6,7 +6,7 @@ use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, queue as keys};
 
-use super::settle::{DeliveryEnd, Failure};
+use super::delivery_end::{DeliveryEnd, Failure};
 use super::{
     QueueUpdate, deduplication, expiry, legacy_retention, limits, overflow, track, transferred,
 };

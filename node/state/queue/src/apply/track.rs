@@ -9,7 +9,7 @@ use kontiki_storage::key::queue as keys;
 use kontiki_storage::{Error, Family};
 
 use super::QueueUpdate;
-use super::settle::{DeliveryEnd, Failure};
+use super::delivery_end::{DeliveryEnd, Failure};
 use crate::mutant::{self, Mutant};
 use crate::search::Detached;
 use crate::state::TrackingState;

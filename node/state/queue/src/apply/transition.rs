@@ -7,8 +7,8 @@ use kontiki_storage::id::Offset;
 use kontiki_storage::key::queue as keys;
 
 use super::QueueUpdate;
+use super::delivery_end::{DeliveryEnd, Failure};
 use super::expiry::ExpiryCause;
-use super::settle::{DeliveryEnd, Failure};
 use crate::delivery::{DeliveryRow, DeliveryState};
 use crate::history::FailureHistory;
 use crate::message::{Location, MessageRow, OutboxRow};
