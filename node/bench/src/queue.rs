@@ -1,7 +1,7 @@
 //! Measures a work queue in which messages are sent, received and acknowledged.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -114,6 +114,8 @@ struct Load {
     message_ids: bool,
     next: AtomicU64,
     received: AtomicU64,
+    /// When the last message was acknowledged. Other receivers then still wait for [`WAIT_MS`].
+    finished: OnceLock<Duration>,
     latencies: Mutex<Latencies>,
 }
 
@@ -143,6 +145,7 @@ pub async fn run(args: &BenchArgs, params: &QueueArgs) -> anyhow::Result<Report>
         message_ids: params.message_ids,
         next: AtomicU64::new(0),
         received: AtomicU64::new(0),
+        finished: OnceLock::new(),
         latencies: Mutex::new(Latencies::default()),
     };
     if params.depth > 0 {
@@ -156,7 +159,8 @@ pub async fn run(args: &BenchArgs, params: &QueueArgs) -> anyhow::Result<Report>
         run_tasks(params.receivers, |_| receive(Arc::clone(&load), params.receive_batch));
     tokio::try_join!(sending, receiving)?;
     let waited = due.map_or(Duration::ZERO, |due| due.after);
-    let elapsed = load.epoch.elapsed().saturating_sub(waited).as_secs_f64();
+    let finished = load.finished.get_or_init(|| load.epoch.elapsed());
+    let elapsed = finished.saturating_sub(waited).as_secs_f64();
     let cluster_cost = cluster.cost().since(cluster_before);
     let client_cost = ResourceUsage::of_this_process().since(client_before);
     let name = match params {
@@ -271,7 +275,9 @@ async fn receive(load: Arc<Load>, batch: u32) -> anyhow::Result<()> {
         if let Some(error) = response.results.into_iter().find_map(|result| result.error) {
             anyhow::bail!("failed to acknowledge a message: {}", error.message);
         }
-        load.received.fetch_add(count, Ordering::Relaxed);
+        if load.received.fetch_add(count, Ordering::Relaxed) + count >= load.messages {
+            load.finished.get_or_init(|| load.epoch.elapsed());
+        }
     }
     Ok(())
 }
