@@ -46,8 +46,7 @@ pub use kontiki_queues::{exchanges, requests};
 pub use kontiki_schemas as schemas;
 pub use kontiki_shards::{
     Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, error, memory, options,
-    validation,
-    trace,
+    trace, validation,
 };
 pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKey, host};
 pub use kontiki_state::partition::ProducerEpoch;

@@ -68,7 +68,7 @@ mod schemas;
 mod self_recovery;
 mod slow_consumers;
 mod subscriptions;
-mod tracking;
 mod traces;
+mod tracking;
 mod transaction_commands;
 mod transactions;

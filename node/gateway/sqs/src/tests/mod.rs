@@ -7,6 +7,6 @@ mod native;
 mod node;
 mod restore;
 mod sns;
-mod validation;
-mod tracking;
 mod traces;
+mod tracking;
+mod validation;
