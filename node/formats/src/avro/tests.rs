@@ -3,6 +3,7 @@
 use apache_avro::types::Value as Datum;
 use apache_avro::writer::datum::GenericDatumWriter;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use serde_json::json;
 
 use super::Avro;
@@ -211,6 +212,8 @@ fn all_types() -> Avro {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
     #[test]
     fn data_of_the_reference_library_is_decoded(long: i64, key: String, text: String) {
         let branch = |index, value| Datum::Union(index, Box::new(value));

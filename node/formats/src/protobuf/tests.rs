@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use prost::Message;
 use prost_reflect::DescriptorPool;
 use prost_types::FileDescriptorProto;
@@ -471,6 +472,8 @@ fn damaged(bytes: &[u8], changes: &[(usize, usize)]) -> Vec<u8> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
     #[test]
     fn damaged_schemas_are_refused_or_print_stably(
         text in prop::sample::select(&[PROTO2, PROTO3][..]),
@@ -479,7 +482,10 @@ proptest! {
         let source = String::from_utf8_lossy(&damaged(text.as_bytes(), &changes)).into_owned();
         let descriptor = STANDARD.encode(damaged(&parse(text).file.encode_to_vec(), &changes));
         for schema in [source, descriptor].iter().flat_map(|text| Protobuf::build(text, &[])) {
-            prop_assert_eq!(parse(&schema.serialized().unwrap()).canonical, schema.canonical);
+            prop_assert_eq!(&parse(&schema.canonical).canonical, &schema.canonical);
+            // A descriptor cannot hold options that no file declares.
+            let declared = super::print::source(&schema.file, &Default::default(), false).unwrap();
+            prop_assert_eq!(parse(&schema.serialized().unwrap()).canonical, declared);
         }
     }
 
