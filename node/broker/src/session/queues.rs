@@ -11,6 +11,7 @@ use kontiki_queues::{
     Redrive, RedriveHandle, Send, SendOutcome, Settle, SettlementResult, Status, Task,
 };
 use kontiki_shards::{Code, Error, Kind as ErrorKind, validation};
+use kontiki_topics::Locator;
 
 use crate::counters::Verb;
 use crate::headers;
@@ -31,7 +32,7 @@ impl Session {
     /// # Errors
     /// The name or a setting is invalid, the queue exists, or the catalog is unavailable.
     pub async fn create_queue(&self, create: Create) -> Result<(u64, String), Error> {
-        self.create_queue_if(create, |queue, settings| {
+        self.create_queue_if(create, Locator::Balanced, |queue, settings| {
             self.check_route(Verb::CreateQueue, queue, Destination::dead_letter(settings))
         })
         .await
@@ -39,7 +40,7 @@ impl Session {
 
     /// Creates a queue whose settings may come from a RabbitMQ policy. The client needs permission
     /// only for the dead-letter destination that it named itself (`requested`), not for one that
-    /// the policy sets.
+    /// the policy sets. As in RabbitMQ, this node preferably becomes the queue's leader.
     ///
     /// # Errors
     /// As [`Session::create_queue`].
@@ -48,7 +49,7 @@ impl Session {
         create: Create,
         requested: Option<Destination<'_>>,
     ) -> Result<(u64, String), Error> {
-        self.create_queue_if(create, |queue, _| {
+        self.create_queue_if(create, Locator::ClientLocal, |queue, _| {
             self.check_route(Verb::CreateQueue, queue, requested)
         })
         .await
@@ -57,6 +58,7 @@ impl Session {
     async fn create_queue_if(
         &self,
         mut create: Create,
+        locator: Locator,
         permit: impl FnOnce((Kind, &str), &QueueSettings) -> Result<(), Error>,
     ) -> Result<(u64, String), Error> {
         // Generate the name first, so that access rules apply to it and not to the empty name.
@@ -69,7 +71,7 @@ impl Session {
         let call = call.ensure(self.check_labels(labels(&create.settings)))?;
         let call = call.ensure(self.check_schema_subject(Verb::CreateQueue, &create.settings))?;
         let permit = |settings: &QueueSettings| permit((Kind::Queue, &name), settings);
-        call.finish(Box::pin(self.services.queues.create_queue(create, permit)).await)
+        call.finish(Box::pin(self.services.queues.create_queue(create, locator, permit)).await)
     }
 
     /// Changes settings of a queue. Returns all of its settings after the change.

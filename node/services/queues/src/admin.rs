@@ -116,6 +116,7 @@ impl Queues {
     pub async fn create_queue(
         self: &Arc<Self>,
         create: Create,
+        locator: kontiki_topics::Locator,
         permit: impl FnOnce(&QueueSettings) -> Result<(), Error>,
     ) -> Result<(u64, String), Error> {
         let name = create.queue.clone();
@@ -144,7 +145,7 @@ impl Queues {
             queue: Some(queue),
         };
         let (if_not_exists, validate_only) = (create.if_not_exists, create.validate_only);
-        let (id, _) = self.topics.create_topic(create).await?;
+        let (id, _) = self.topics.create_located(create, locator).await?;
         if if_not_exists && !validate_only {
             self.redeclare(&name).await;
         }

@@ -3,12 +3,12 @@
 use kontiki_shards::{Code, Error, Kind, RetryOutcome, RetryPolicy};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
-    Command, CreateTopic, PartitionPlacement, Reply, RequestId, Topic, validate_new,
+    Command, CreateTopic, FeatureLevel, PartitionPlacement, Reply, RequestId, Topic, validate_new,
 };
 use kontiki_state::partition;
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::settings::{KafkaConfigs, Overrides, Settings};
-use kontiki_storage::id::TopicId;
+use kontiki_storage::id::{ShardId, TopicId};
 use tokio::time::Instant;
 
 use crate::entity::Entity;
@@ -16,6 +16,16 @@ use crate::{NewTopic, Topics, settings};
 
 /// The settings version of a new topic.
 const INITIAL_SETTINGS_VERSION: u64 = 1;
+
+/// How the shard of a new queue is chosen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Locator {
+    /// The shard with the fewest partitions.
+    Balanced,
+    /// Preferably a shard that this node leads. This saves a hop for clients that send every
+    /// request over one connection.
+    ClientLocal,
+}
 
 /// Partitions that the catalog has added to a topic, but that still have to be created on their
 /// shards.
@@ -59,6 +69,39 @@ impl Topics {
         create: NewTopic,
         kafka_configs: KafkaConfigs,
     ) -> Result<(u64, u32), Error> {
+        self.create(create, kafka_configs, Locator::Balanced).await
+    }
+
+    /// Like [`create_topic`](Self::create_topic), and lets `locator` choose the shards.
+    ///
+    /// # Errors
+    /// As [`create_topic`](Self::create_topic).
+    pub async fn create_located(
+        &self,
+        create: NewTopic,
+        locator: Locator,
+    ) -> Result<(u64, u32), Error> {
+        Box::pin(self.create(create, KafkaConfigs::new(), locator)).await
+    }
+
+    /// Returns the command that creates a topic on the shards that `locator` prefers.
+    fn creation(&self, create: CreateTopic, locator: Locator) -> Command {
+        let node = &self.node;
+        if locator == Locator::Balanced || node.feature_level() < FeatureLevel::PREFERRED_SHARDS {
+            return Command::CreateTopic(create);
+        }
+        let mut preferred: Vec<ShardId> =
+            node.catalog.read(|catalog| catalog.placements().map(|it| it.shard).collect());
+        preferred.retain(|shard| node.router.leader(*shard) == Some(node.id));
+        Command::CreateTopicOn { create, preferred }
+    }
+
+    async fn create(
+        &self,
+        create: NewTopic,
+        kafka_configs: KafkaConfigs,
+        locator: Locator,
+    ) -> Result<(u64, u32), Error> {
         let node = &self.node;
         let entity = Entity::new(create.queue.is_some());
         node.check_level(|level| {
@@ -79,14 +122,15 @@ impl Topics {
             node.catalog_barrier(deadline).await?;
             check_level()?;
         }
-        let command = Command::CreateTopic(CreateTopic {
+        let command = CreateTopic {
             name: create.topic.clone(),
             partitions,
             overrides,
             request: Some(request),
             validate_only: create.validate_only,
             queue: create.queue.clone(),
-        });
+        };
+        let command = self.creation(command, locator);
         // Retry only if the command certainly was not applied. Otherwise a retry could recreate the
         // topic after another client has deleted it.
         let proposal = node.propose_to_catalog(command, RetryPolicy::IfNotApplied, deadline).await;

@@ -284,6 +284,18 @@ pub enum Command {
     /// [`KAFKA_ADMIN`](FeatureLevel::KAFKA_ADMIN).
     #[n(47)]
     Kafka(#[n(0)] Box<KafkaCommand>),
+    /// Like [`CreateTopic`](Self::CreateTopic), but prefers some shards while they are not much
+    /// fuller than the others. Requires feature level
+    /// [`PREFERRED_SHARDS`](FeatureLevel::PREFERRED_SHARDS).
+    #[n(59)]
+    CreateTopicOn {
+        /// The topic to create.
+        #[n(0)]
+        create: CreateTopic,
+        /// The preferred shards. Those that do not exist are ignored.
+        #[cbor(n(1), with = "crate::codec::id")]
+        preferred: Vec<ShardId>,
+    },
 }
 
 /// See [`Command::CreateUser`].

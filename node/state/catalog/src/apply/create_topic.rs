@@ -22,10 +22,15 @@ use crate::{
 /// many. The cap bounds the catalog's memory.
 const EXEMPT_MAX: u32 = 200_000;
 
+/// A preferred shard is chosen until it hosts this many partitions more than the emptiest shard, so
+/// that an application that declares all its queues through one node still uses every node.
+const PREFERRED_EXCESS_MAX: u32 = 16;
+
 pub(super) fn create(
     catalog: &mut Catalog,
     stamp: Stamp,
     create: &CreateTopic,
+    preferred: &[ShardId],
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
     let level = catalog.require_cluster()?.feature_level;
@@ -73,7 +78,7 @@ pub(super) fn create(
     let topic = Topic {
         topic: catalog.counters.next_topic,
         name: create.name.clone(),
-        partitions: allocate_partitions(catalog, &[], create.partitions),
+        partitions: allocate_partitions(catalog, &[], create.partitions, preferred),
         overrides: create.overrides.clone(),
         settings_version: 1,
         state: TopicState::Active,
@@ -174,7 +179,7 @@ pub(super) fn add_partitions(
     }
     let mut row = existing.clone();
     let settings = row.settings();
-    let partitions = allocate_partitions(catalog, &row.partitions, more);
+    let partitions = allocate_partitions(catalog, &row.partitions, more, &[]);
     if more > 0 {
         row.partitions.extend(&partitions);
         catalog.put_topic(row, batch);
@@ -225,18 +230,21 @@ fn check_partitions(catalog: &Catalog, total: u32, more: u32) -> Result<(), Reje
 }
 
 /// Allocates ids and shards for new partitions. Each goes to the shard with the fewest partitions
-/// of this topic; ties go to the shard with the fewest partitions overall.
+/// of this topic; ties go to the shard with the fewest partitions overall, where
+/// `preferred` shards have an advantage.
 fn allocate_partitions(
     catalog: &mut Catalog,
     present: &[PartitionPlacement],
     count: u32,
+    preferred: &[ShardId],
 ) -> Vec<PartitionPlacement> {
     let shard_count = catalog.cluster().map_or(0, |cluster| cluster.shard_count);
     let mut order: BTreeSet<(usize, u32, ShardId)> = (1..=shard_count)
         .map(|number| {
             let shard = ShardId(number);
             let of_topic = present.iter().filter(|partition| partition.shard == shard).count();
-            (of_topic, catalog.partitions_on(shard), shard)
+            let penalty = if preferred.contains(&shard) { 0 } else { PREFERRED_EXCESS_MAX };
+            (of_topic, catalog.partitions_on(shard) + penalty, shard)
         })
         .collect();
     let mut allocated = Vec::with_capacity(usize::try_from(count).unwrap_or(0));

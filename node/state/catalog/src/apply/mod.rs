@@ -94,7 +94,10 @@ impl Catalog {
             Command::MarkReplicaLost { shard, replica } => {
                 place_shard::mark_lost(self, *shard, *replica, batch)
             }
-            Command::CreateTopic(create) => create_topic::create(self, stamp, create, batch),
+            Command::CreateTopic(create) => create_topic::create(self, stamp, create, &[], batch),
+            Command::CreateTopicOn { create, preferred } => {
+                create_topic::create(self, stamp, create, preferred, batch)
+            }
             Command::AlterTopic(alter) => alter_topic::apply(self, alter, batch),
             Command::AddPartitions { topic, total, validate_only } => {
                 create_topic::add_partitions(self, *topic, *total, *validate_only, batch)

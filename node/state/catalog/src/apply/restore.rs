@@ -23,6 +23,7 @@ pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejectio
     let creates = matches!(
         command,
         Command::CreateTopic(_)
+            | Command::CreateTopicOn { .. }
             | Command::AlterTopic(_)
             | Command::AddPartitions { .. }
             | Command::DeleteTopic { .. }

@@ -76,3 +76,4 @@ macro_rules! scripts {
 }
 
 scripts!(found, nodes, topics, settings, compaction, event_stores, placement, plans);
+scripts!(preferred_shards);

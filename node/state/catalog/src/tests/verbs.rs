@@ -82,14 +82,7 @@ pub(super) fn step(shard: &mut Shard, words: &ScriptLine<'_>) -> Vec<String> {
         "activate" => Command::ActivateNode { node: node() },
         "remove" => Command::RemoveNode { node: node() },
         "lost" => Command::MarkReplicaLost { shard: at(), replica: replica(words.args[1]) },
-        "create" => Command::CreateTopic(CreateTopic {
-            name: words.args[0].to_owned(),
-            partitions: words.number("partitions").unwrap_or(1),
-            request: words.number("request").map(|byte| RequestId([byte; 16])),
-            validate_only,
-            overrides: words.settings(),
-            queue: words.has("queue").then(QueueSettings::default),
-        }),
+        "create" => create(words),
         "alter" => {
             let reset: Vec<String> = words.list("reset");
             let named = |text: &String| SettingName::ALL.into_iter().find(|n| n.as_str() == text);
@@ -222,4 +215,20 @@ fn format_replicas(replicas: &[ReplicaId]) -> String {
 fn format_partitions(partitions: &[PartitionPlacement]) -> String {
     let each = partitions.iter().map(|at| format!("{}@{}", at.partition, at.shard));
     format!("[{}]", each.collect::<Vec<_>>().join(" "))
+}
+
+fn create(words: &ScriptLine<'_>) -> Command {
+    let preferred: Vec<ShardId> = words.list("prefer").into_iter().map(ShardId).collect();
+    let create = CreateTopic {
+        name: words.args[0].to_owned(),
+        partitions: words.number("partitions").unwrap_or(1),
+        request: words.number("request").map(|byte| RequestId([byte; 16])),
+        validate_only: words.has("validate"),
+        overrides: words.settings(),
+        queue: words.has("queue").then(QueueSettings::default),
+    };
+    if preferred.is_empty() {
+        return Command::CreateTopic(create);
+    }
+    Command::CreateTopicOn { create, preferred }
 }
