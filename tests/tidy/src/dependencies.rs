@@ -238,6 +238,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-kurrent",
             "kontiki-amqp",
             "kontiki-broker",
+            "kontiki-console",
             "kontiki-state",
             "kontiki-gateway",
             "kontiki-grpc",

@@ -22,7 +22,7 @@ use self::node::{Node, NodeProcess};
 use self::ports::{PortArgs, Ports};
 use crate::cli::SettingArgs;
 use crate::commands::{self, discovery};
-use crate::config::{Config, OFF};
+use crate::config::{Config, ConsoleMode, OFF};
 use crate::exit::{Exit, Failure};
 use crate::profile;
 
@@ -92,6 +92,7 @@ fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {
     let members = members.join(",");
     let binary =
         std::env::current_exe().context("failed to determine the path of this executable")?;
+    let has_default_console = args.settings().console.mode == ConsoleMode::Auto;
     let node = |(id, port): (u16, u16)| {
         let mut arguments = vec![
             "server".to_owned(),
@@ -108,6 +109,9 @@ fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {
             let address = ports.get(usize::from(id - 1)).copied().map(local);
             let address = address.as_deref().unwrap_or(OFF);
             arguments.push(format!("--{}-listen={address}", gateway.name));
+        }
+        if has_default_console {
+            arguments.push("--set=console.mode=full".to_owned());
         }
         arguments.extend(args.config.iter().map(|path| format!("--config={}", path.display())));
         arguments.extend(args.set.iter().map(|setting| format!("--set={setting}")));
@@ -295,6 +299,7 @@ mod tests {
             " --http-listen=127.0.0.1:9652 ",
             "--initial-members=1=127.0.0.1:9641,2=127.0.0.1:9651,3=127.0.0.1:9661",
             " --set=raft.heartbeat_ms=99",
+            " --set=console.mode=full ",
         ] {
             assert!(second.contains(part), "{part} in {second}");
         }

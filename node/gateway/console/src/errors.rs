@@ -1,14 +1,16 @@
 //! Converts broker errors to HTTP responses: a status code and a plain-text message.
 
+use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 use kontiki_broker::{Code, Error, Kind};
+use kontiki_gateway::http::BodyError;
 
-use crate::endpoint::{TEXT, build_response};
+use crate::endpoint::{BODY_LIMITS, TEXT, build_response};
 
 /// Authentication challenge that makes a browser prompt for a user name and password.
 const CHALLENGE: &str = "Basic realm=\"Kontiki\", charset=\"UTF-8\"";
 
-pub(crate) fn error_response(error: &Error) -> Response<String> {
+pub(crate) fn error_response(error: &Error) -> Response<Bytes> {
     let status = match error.kind {
         Kind::Denied if error.code == Code::NOT_AUTHENTICATED => StatusCode::UNAUTHORIZED,
         Kind::Denied => StatusCode::FORBIDDEN,
@@ -28,4 +30,20 @@ pub(crate) fn error_response(error: &Error) -> Response<String> {
         headers.insert(header::RETRY_AFTER, error.retry_after_ms.div_ceil(1_000).into());
     }
     response
+}
+
+pub(crate) fn body_error_response(error: &BodyError) -> Response<Bytes> {
+    let (status, text) = match error {
+        BodyError::Memory(error) => return error_response(error),
+        BodyError::TooLarge => (
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("exceeds {} bytes: send less at once", BODY_LIMITS.bytes_max),
+        ),
+        BodyError::Timeout => (
+            StatusCode::REQUEST_TIMEOUT,
+            format!("did not arrive within {} s: try again", BODY_LIMITS.timeout.as_secs()),
+        ),
+        BodyError::Read(error) => (StatusCode::BAD_REQUEST, format!("cannot be read: {error}")),
+    };
+    build_response(status, TEXT, format!("the request body {text}\n"))
 }

@@ -9,17 +9,22 @@
 //! | `serve` | the HTTP server |
 //! | `endpoint` | routing and authentication |
 //! | `errors` | mapping of broker errors to status codes |
-//! | `assets` | static files: the HTML layout, pages, style and script |
-//! | `views` | the data of each page, as JSON at `/api/NAME` |
+//! | `options` | settings |
+//! | `guard` | the console's mode, and protection against other sites |
+//! | `assets` | static files: the document, style sheet and script |
+//! | `request` | API requests and routes |
+//! | `views` | the data and actions of each page, as JSON under `/api/` |
 //! | `list` | server-side search, sorting and pagination |
 //!
-//! A console page consists of a file in `files/pages`, an entry in `assets::PAGES`, and a view that
-//! provides its data. One shared script fills each HTML element with the data field that it names.
+//! The pages are Preact components in `web/src/pages`.
 
 mod assets;
 mod endpoint;
 mod errors;
+mod guard;
 mod list;
+mod options;
+mod request;
 mod serve;
 mod views;
 
@@ -27,4 +32,5 @@ mod views;
 mod tests;
 
 pub use self::endpoint::{HttpEndpoint, ReadinessCheck};
+pub use self::options::{Mode, Options};
 pub use self::serve::{Limits, serve};

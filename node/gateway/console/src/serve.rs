@@ -38,6 +38,6 @@ pub async fn serve(
 
 impl Handler for HttpEndpoint {
     fn handle<'a>(&'a self, request: Request<Incoming>, peer: &'a Peer) -> ResponseFuture<'a> {
-        Box::pin(async move { self.respond(&request, &peer.info).await.map(Into::into) })
+        Box::pin(self.respond(request, peer))
     }
 }

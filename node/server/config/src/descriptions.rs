@@ -58,6 +58,7 @@ pub const SECTIONS: &[Section] = &[
     section!("amqp", "../../../gateway/amqp/src/options.rs", "Options"),
     section!("management", "../../../gateway/management/src/options.rs", "Options"),
     section!("kurrentdb", "../../../gateway/kurrent/src/options.rs", "Options"),
+    section!("console", "../../../gateway/console/src/options.rs", "Options"),
     section!("telemetry", "telemetry.rs", "TelemetryOptions"),
 ];
 

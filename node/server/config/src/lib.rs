@@ -18,6 +18,8 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+pub use kontiki_console::Mode as ConsoleMode;
+
 pub use self::gateway::{GATEWAYS, Gateway, OFF};
 pub use self::layers::{Layer, load, with_origin};
 pub use self::listen::{ListenOptions, ListenProtocol};
@@ -62,6 +64,8 @@ pub struct Config {
     pub management: kontiki_management::Options,
     /// The KurrentDB gateway.
     pub kurrentdb: kontiki_kurrent::Options,
+    /// The web console.
+    pub console: kontiki_console::Options,
     /// Logging and tracing.
     pub telemetry: TelemetryOptions,
 }
@@ -135,6 +139,7 @@ impl Config {
             key: format!("access.{}", error.field),
             text: error.to_string().replacen("broker.", "access.", 1),
         })?;
+        self.console.validate().map_err(|(key, reason)| joined("console", key, &reason))?;
         self.telemetry.validate().map_err(|(key, reason)| joined("telemetry", &key, &reason))?;
         self.cluster.validate().map_err(|error| InvalidSetting {
             // Unlike in the sections below, `error.field` is already the full key. Remove the wrong

@@ -238,11 +238,16 @@ fn http_handlers(config: &Config, metrics: &Metrics, state: &LifecycleState) -> 
     let for_metrics = state.clone();
     metrics.shards(Arc::new(move || for_metrics.statuses()), config.server.http.shards_max);
     let (for_readiness, state, metrics) = (state.clone(), state.clone(), metrics.clone());
+    let mut options = config.console.clone();
+    for address in [config.node.client_address(), config.node.peer_address()] {
+        options.allowed_hosts.extend(address.rsplit_once(':').map(|(host, _)| host.to_owned()));
+    }
     HttpEndpoint {
         node: config.node.id,
         metrics: Arc::new(move || metrics.render()),
         ready: Arc::new(move || for_readiness.ready()),
         broker: Arc::new(move || state.broker.get().cloned()),
+        options: Arc::new(options),
     }
 }
 

@@ -1,101 +1,22 @@
 //! Tests of the console's content and access control.
 
-use std::collections::BTreeMap;
-
 use kontiki_broker::access::{
     Kind, Options as AccessOptions, ResourceNames, Right, Rights, Rule, RuleSubject,
 };
-use kontiki_broker::queues::{Create, NewMessage, Send};
-use kontiki_broker::subscriptions::{self, PatternSyntax, Start};
-use kontiki_broker::{testing, topics};
 use serde_json::Value;
 
-use super::node::{TestNode, eventually, node};
+use super::node::{ANN, ROOT, WRONG_PASSWORD, eventually, node, node_with_auth};
 use super::*;
 use crate::assets::PAGES;
 
-/// `ann:correct horse`, `ann:wrong battery` and `root:correct horse`, in Base64.
-const ANN: &str = "Authorization: Basic YW5uOmNvcnJlY3QgaG9yc2U=\r\n";
-const WRONG_PASSWORD: &str = "Authorization: Basic YW5uOndyb25nIGJhdHRlcnk=\r\n";
-const ROOT: &str = "Authorization: Basic cm9vdDpjb3JyZWN0IGhvcnNl\r\n";
-
-impl TestNode {
-    async fn view(&self, path: &str, headers: &str) -> Value {
-        let (head, body) = get(self.address, path, headers).await;
-        assert!(head.starts_with("HTTP/1.1 200 "), "{path}: {head}\r\n\r\n{body}");
-        assert!(head.contains("content-type: application/json"), "{head}");
-        serde_json::from_str(&body).expect("JSON")
-    }
-
-    async fn names(&self, path: &str, headers: &str) -> Vec<String> {
-        let view = self.view(path, headers).await;
-        let rows = view["rows"].as_array().expect("a list").iter();
-        rows.map(|row| row["name"].as_str().expect("a name").to_owned()).collect()
-    }
-
-    async fn create_queue(&self, queue: &str) {
-        let (queue, settings) = (queue.to_owned(), BTreeMap::new());
-        let create = Create { queue, settings, validate_only: false, if_not_exists: false };
-        self.session().create_queue(create).await.expect("queue is created");
-    }
-
-    async fn create_topic(&self, topic: &str) {
-        let create = topics::NewTopic {
-            topic: topic.to_owned(),
-            partitions: 2,
-            settings: BTreeMap::new(),
-            validate_only: false,
-            if_not_exists: false,
-            queue: None,
-        };
-        self.session().create_topic(create).await.expect("topic is created");
-    }
-
-    async fn create_subscription(&self, name: &str, pattern: &str) {
-        let create = subscriptions::NewSubscription {
-            name: name.to_owned(),
-            pattern: pattern.to_owned(),
-            syntax: PatternSyntax::Amqp,
-            filter: None,
-            start: Start::Earliest,
-            if_not_exists: false,
-        };
-        self.session().create_subscription(create).await.expect("subscription is created");
-    }
-
-    async fn send(&self, queue: &str, messages: usize) {
-        let messages =
-            vec![NewMessage { body: vec![b'x'; 100].into(), ..NewMessage::default() }; messages];
-        let send = Send { queue: queue.to_owned(), messages, timeout: Duration::from_secs(30) };
-        self.session().send(send).await.expect("messages are sent");
-    }
-}
-
-/// Starts a node with authentication enabled. The directory contains the administrator file.
-async fn node_with_auth() -> (TestNode, tempfile::TempDir) {
-    let dir = tempfile::tempdir().expect("temporary directory is created");
-    (node(testing::root_access(dir.path())).await, dir)
-}
-
 #[tokio::test]
-async fn every_page_has_a_view_that_supports_its_sort_columns() {
+async fn every_page_is_served_with_a_content_security_policy() {
     let node = node(AccessOptions::default()).await;
-    node.create_queue("jobs").await;
     for page in PAGES {
-        let (head, html) = get(node.address, page.path, "").await;
+        let (head, html) = get(node.address, page, "").await;
         assert!(head.starts_with("HTTP/1.1 200 ") && head.contains("text/html"), "{head}");
         assert!(head.contains("default-src 'none'") && head.contains("nosniff"), "{head}");
-        assert!(!html.contains("{{"), "unreplaced placeholder: {html}");
-        let mut attributes = html.split(" on").skip(1).filter_map(|rest| rest.split_once('='));
-        let handler = attributes.find(|(name, _)| name.chars().all(char::is_alphabetic));
-        assert!(!html.contains("style=") && handler.is_none(), "the policy forbids {handler:?}");
-        let view = format!("/api/{}", page.view);
-        node.view(&view, "").await;
-        for (at, _) in html.match_indices("data-sort=\"") {
-            let column =
-                html[at + 11..].split('"').next().expect("the attribute has a closing quote");
-            node.view(&format!("{view}?sort={column}"), "").await;
-        }
+        assert!(html.contains("/console.js"), "{html}");
     }
     for file in ["/console.css", "/console.js", "/icon.svg"] {
         assert!(get(node.address, file, "").await.0.starts_with("HTTP/1.1 200 "), "{file}");

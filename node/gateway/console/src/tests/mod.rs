@@ -44,7 +44,8 @@ async fn send(address: SocketAddr, request: &str) -> String {
 
 /// Sends a GET and returns the response head and body. Each line in `headers` must end with CRLF.
 async fn get(address: SocketAddr, path: &str, headers: &str) -> (String, String) {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: k\r\n{headers}Connection: close\r\n\r\n");
+    let request =
+        format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n{headers}Connection: close\r\n\r\n");
     let response = send(address, &request).await;
     let (head, body) = response.split_once("\r\n\r\n").expect("head and body");
     (head.to_owned(), body.to_owned())

@@ -26,6 +26,7 @@ async fn node(limits: Limits) -> Node {
             false => Err("the catalog has no leader".to_owned()),
         }),
         broker: Arc::new(|| None),
+        options: Arc::default(),
     };
     let (address, stop, task) = listen(endpoint, limits).await;
     Node { address, is_ready, stop, task }

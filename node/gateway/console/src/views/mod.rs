@@ -1,41 +1,56 @@
-//! Views: the JSON data of each page. Times are ages in seconds, so that the browser's clock does
-//! not matter. Unknown values are null, never 0.
+//! Views: the JSON data of each page, and its actions. Ages are computed here, in seconds, so that
+//! the browser's clock does not matter. Unknown values are null, never 0.
 
+mod access;
+mod connections;
+mod events;
+mod exchanges;
+mod groups;
 mod health;
+mod history;
+mod messages;
 mod overview;
+mod queue;
 mod queues;
+mod schemas;
+mod session;
 mod shards;
 mod subscriptions;
+mod topic;
 mod topics;
+mod transactions;
 
+use kontiki_broker::Error;
 use kontiki_broker::activity::{Throughput, VisibleActivity};
 use kontiki_broker::cluster::{ClusterDescription, Severity};
-use kontiki_broker::{Error, Session};
 use serde::Serialize;
 
 use self::health::Health;
-use crate::endpoint::ReadinessCheck;
 use crate::list::{ListPage, ListQuery};
+use crate::request::{Route, ViewRequest, json};
 
-/// A request for the data of a console page, with the user's session.
-pub(crate) struct ViewRequest<'a> {
-    pub(crate) node: u32,
-    pub(crate) session: &'a Session,
-    /// The query string.
-    pub(crate) query: &'a str,
-    pub(crate) ready: &'a ReadinessCheck,
-}
-
-/// Renders the view at `path`; `None` if it does not exist.
-pub(crate) async fn view(path: &str, request: ViewRequest<'_>) -> Option<Result<String, Error>> {
-    Some(match path.strip_prefix("/api/")? {
-        "overview" => overview::view(&request).await,
-        "queues" => queues::view(&request).await,
-        "topics" => topics::view(&request).await,
-        "subscriptions" => subscriptions::view(&request).await,
-        "shards" => shards::view(&request),
-        _ => return None,
-    })
+/// Returns all routes of the API.
+pub(crate) fn routes() -> impl Iterator<Item = &'static Route> {
+    const AREAS: &[&[Route]] = &[
+        access::ROUTES,
+        connections::ROUTES,
+        events::ROUTES,
+        exchanges::ROUTES,
+        groups::ROUTES,
+        history::ROUTES,
+        messages::ROUTES,
+        overview::ROUTES,
+        queue::ROUTES,
+        queues::ROUTES,
+        schemas::ROUTES,
+        session::ROUTES,
+        shards::ROUTES,
+        subscriptions::ROUTES,
+        topic::ROUTES,
+        topics::ROUTES,
+        transactions::ROUTES,
+    ];
+    AREAS.iter().copied().flatten()
 }
 
 /// The data of one console page, plus the fields that every response has.
@@ -55,8 +70,7 @@ impl ViewRequest<'_> {
         view: T,
     ) -> Result<String, Error> {
         let health = cluster.map(|cluster| Health::of(cluster, self.ready));
-        let json = serde_json::to_string(&ViewResponse { node: self.node, health, view });
-        json.map_err(|error| Error::internal(format!("failed to serialize view: {error}")))
+        json(&ViewResponse { node: self.node, health, view })
     }
 
     /// Renders one page of a list. `select` builds the page from the cluster's activity statistics.

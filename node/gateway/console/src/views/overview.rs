@@ -7,7 +7,10 @@ use kontiki_broker::activity::{QueueActivity, VisibleActivity};
 use kontiki_broker::cluster::{ClusterDescription, NodeDescription, Problem};
 use serde::Serialize;
 
-use super::{Badge, Rates, ViewRequest, level, queues, seconds, subscriptions, sum};
+use super::{Badge, Rates, level, queues, seconds, subscriptions, sum};
+use crate::request::{Route, ViewRequest, route};
+
+pub(super) const ROUTES: &[Route] = &[route!(Status "overview" => view)];
 
 /// Number of queues, and of subscriptions, listed on the overview.
 const TOP_COUNT: usize = 5;
@@ -81,7 +84,7 @@ struct Queues {
     dead_letters: Option<u64>,
 }
 
-pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let description = request.session.overview()?;
     let activity = request.session.activity().await?;
     let now_ms = activity.time_ms();

@@ -5,8 +5,11 @@ use kontiki_broker::activity::{QueueActivity, QueueStats};
 use kontiki_broker::queues::BreakerState;
 use serde::Serialize;
 
-use super::{Badge, Rates, ViewRequest, seconds, sort_key};
+use super::{Badge, Rates, seconds, sort_key};
 use crate::list::Column;
+use crate::request::{Route, ViewRequest, route};
+
+pub(super) const ROUTES: &[Route] = &[route!(Status "queues" => view)];
 
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
@@ -35,7 +38,7 @@ const COLUMNS: [Column<QueueActivity>; 10] = [
     ("bytes_out", |queue| sort_key(queue.flow.map(|flow| flow.bytes_out))),
 ];
 
-pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let list = request.list(|activity, query| {
         let to_row = |queue: &QueueActivity| row(queue, activity.time_ms());
         query.select(activity.queues(), |queue| &queue.queue, &COLUMNS, to_row)

@@ -4,8 +4,11 @@ use kontiki_broker::Error;
 use kontiki_broker::cluster::{ReplicaDescription, ReplicaState, ShardDescription};
 use serde::Serialize;
 
-use super::{Badge, ViewRequest};
+use super::Badge;
 use crate::list::{Column, ListQuery};
+use crate::request::{Route, ViewRequest, route};
+
+pub(super) const ROUTES: &[Route] = &[route!(Status "shards" => sync view)];
 
 #[derive(Debug, Clone, Serialize)]
 struct Row {
@@ -27,7 +30,7 @@ const COLUMNS: [Column<Row>; 4] = [
     ("term", |row| row.term as f64),
 ];
 
-pub(super) fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let query = ListQuery::parse(request.query)?;
     let cluster = request.session.overview()?;
     let shards = cluster.as_ref().map(|cluster| cluster.shards.as_slice()).unwrap_or_default();

@@ -4,8 +4,11 @@ use kontiki_broker::Error;
 use kontiki_broker::activity::SubscriptionActivity;
 use serde::Serialize;
 
-use super::{Badge, ViewRequest, seconds, sort_key};
+use super::{Badge, seconds, sort_key};
 use crate::list::Column;
+use crate::request::{Route, ViewRequest, route};
+
+pub(super) const ROUTES: &[Route] = &[route!(Status "subscriptions" => view)];
 
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
@@ -25,7 +28,7 @@ const COLUMNS: [Column<SubscriptionActivity>; 3] = [
     ("attached", |one| sort_key(one.attached)),
 ];
 
-pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let list = request.list(|activity, query| {
         let to_row = |one: &SubscriptionActivity| row(one, activity.time_ms());
         query.select(activity.subscriptions(), |one| &one.subscription, &COLUMNS, to_row)

@@ -4,8 +4,11 @@ use kontiki_broker::Error;
 use kontiki_broker::activity::TopicActivity;
 use serde::Serialize;
 
-use super::{Rates, ViewRequest, sort_key};
+use super::{Rates, sort_key};
 use crate::list::Column;
+use crate::request::{Route, ViewRequest, route};
+
+pub(super) const ROUTES: &[Route] = &[route!(Status "topics" => view)];
 
 #[derive(Debug, Serialize)]
 struct Row {
@@ -26,7 +29,7 @@ const COLUMNS: [Column<TopicActivity>; 7] = [
     ("bytes_out", |topic| sort_key(topic.flow.map(|flow| flow.bytes_out))),
 ];
 
-pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let to_row = |topic: &TopicActivity| Row {
         name: topic.topic.clone(),
         partitions: topic.partitions,

@@ -1,0 +1,5 @@
+//! The connections page.
+
+use crate::request::Route;
+
+pub(super) const ROUTES: &[Route] = &[];

@@ -1,0 +1,5 @@
+//! The messages page.
+
+use crate::request::Route;
+
+pub(super) const ROUTES: &[Route] = &[];

@@ -1,0 +1,29 @@
+//! The data that every page shows: the node, the user, the cluster's health, and the features that
+//! are available to this browser.
+
+use kontiki_broker::Error;
+use serde::Serialize;
+
+use crate::request::{Route, ViewRequest, route};
+
+pub(super) const ROUTES: &[Route] = &[route!(Status "session" => sync view)];
+
+#[derive(Serialize)]
+struct SessionView<'a> {
+    version: &'static str,
+    /// The user's name; null without logins.
+    user: Option<&'a str>,
+    read_refusal: Option<&'a str>,
+    write_refusal: Option<&'a str>,
+}
+
+fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let has_logins = request.broker.authenticator().is_enabled();
+    let view = SessionView {
+        version: env!("CARGO_PKG_VERSION"),
+        user: has_logins.then(|| request.session.client().principal().name()),
+        read_refusal: request.read_refusal.as_deref(),
+        write_refusal: request.write_refusal.as_deref(),
+    };
+    request.render(request.session.overview()?.as_deref(), view)
+}

@@ -1,0 +1,5 @@
+//! The topic page.
+
+use crate::request::Route;
+
+pub(super) const ROUTES: &[Route] = &[];

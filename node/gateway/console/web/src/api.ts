@@ -1,0 +1,116 @@
+// Requests to the node that serves the page.
+
+import { useEffect, useState } from 'preact/hooks';
+import { href, type Params } from './router';
+
+const POLL_INTERVAL_MS = 2_000;
+const POLL_TIMEOUT_MS = 5_000;
+const CHANGED = 'changed';
+
+/** A failed request. The status is 0 if the node did not respond. */
+export class ApiError extends Error {
+  readonly status: number;
+
+  constructor(status: number, message: string) {
+    super(message);
+    this.status = status;
+  }
+}
+
+export const toApiError = (error: unknown): ApiError =>
+  error instanceof ApiError ? error : new ApiError(0, (error as Error).message);
+
+async function request<T>(url: string, init: RequestInit, unanswered: string): Promise<T> {
+  let response: Response;
+  let text: string;
+  try {
+    // An absolute URL, because `fetch` refuses a relative one if the page's URL has credentials.
+    response = await fetch(`${location.origin}/api/${url}`, init);
+    text = await response.text();
+  } catch {
+    throw new ApiError(0, unanswered);
+  }
+  if (!response.ok) throw new ApiError(response.status, text.trim());
+  return JSON.parse(text);
+}
+
+/** Reads `/api/PATH` once. */
+export function get<T>(path: string, params?: Params, signal?: AbortSignal): Promise<T> {
+  return request(href(path, params), { signal }, 'The node is not responding.');
+}
+
+/** Makes a change, and then refreshes everything that `useApi` shows. */
+export async function post<T>(path: string, input: object): Promise<T> {
+  const headers = { 'Content-Type': 'application/json' };
+  const unanswered = 'The node did not respond. The change may or may not have been made.';
+  const init = { method: 'POST', headers, body: JSON.stringify(input) };
+  const result = await request<T>(path, init, unanswered);
+  dispatchEvent(new Event(CHANGED));
+  return result;
+}
+
+/** The last data that arrived, and the error of the last request if that failed. */
+export interface Loading<T> {
+  data?: T;
+  error?: ApiError;
+  /** The time at which `data` arrived. */
+  loadedMs?: number;
+}
+
+interface PollOptions {
+  /** Milliseconds between requests; 0 loads only at first and after a change. */
+  intervalMs?: number;
+  /** Whether to keep the old data while the data for new parameters loads. */
+  keepsData?: boolean;
+}
+
+/** Polls `/api/PATH` while the tab is visible. A null path loads nothing. */
+export function useApi<T>(
+  path: string | null,
+  params?: Params,
+  { intervalMs = POLL_INTERVAL_MS, keepsData = false }: PollOptions = {},
+): Loading<T> {
+  const url = path && href(path, params);
+  const [state, setState] = useState<Loading<T> & { url?: string }>({});
+  useEffect(() => {
+    if (!url) return;
+    let timer = 0;
+    let latest: AbortController | undefined;
+    const load = async (): Promise<void> => {
+      clearTimeout(timer);
+      latest?.abort();
+      const current = new AbortController();
+      latest = current;
+      if (intervalMs) timer = setTimeout(() => current.abort(), POLL_TIMEOUT_MS);
+      let isDenied = false;
+      try {
+        const data = await get<T>(url, {}, current.signal);
+        if (latest !== current) return;
+        setState({ url, data, loadedMs: Date.now() });
+      } catch (thrown) {
+        if (latest !== current) return;
+        const error = toApiError(thrown);
+        // A retry would be denied too, and add to the audit log.
+        isDenied = error.status === 401 || error.status === 403;
+        const isGone = isDenied || error.status === 404;
+        setState((old) => (old.url === url && !isGone ? { ...old, error } : { url, error }));
+      }
+      clearTimeout(timer);
+      if (intervalMs && !isDenied && !document.hidden) timer = setTimeout(load, intervalMs);
+    };
+    const resume = (): void => {
+      if (intervalMs && !document.hidden) load();
+    };
+    load();
+    addEventListener(CHANGED, load);
+    document.addEventListener('visibilitychange', resume);
+    return () => {
+      clearTimeout(timer);
+      latest?.abort();
+      latest = undefined;
+      removeEventListener(CHANGED, load);
+      document.removeEventListener('visibilitychange', resume);
+    };
+  }, [url, intervalMs]);
+  return state.url === url || keepsData ? state : {};
+}

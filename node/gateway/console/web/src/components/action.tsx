@@ -1,0 +1,167 @@
+// Buttons that make a change after a confirmation dialog, and the fields of their forms.
+
+import type { ComponentChildren, VNode } from 'preact';
+import { useEffect, useId, useRef, useState } from 'preact/hooks';
+import { toApiError } from '../api';
+import { useSession } from '../session';
+import { ErrorText, Name } from './text';
+
+interface DialogProps {
+  title: string;
+  onClose: () => void;
+  children: ComponentChildren;
+}
+
+/** A modal dialog that is open while it is rendered. */
+export function Dialog({ title, onClose, children }: DialogProps): VNode {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const id = useId();
+  useEffect(() => dialog.current?.showModal(), []);
+  return (
+    <dialog ref={dialog} aria-labelledby={id} onClose={onClose}>
+      <h2 id={id}>{title}</h2>
+      {children}
+    </dialog>
+  );
+}
+
+/** Closes the dialog around it. The browser then returns the focus to the button that opened it. */
+export function CloseButton({ label = 'Close' }: { label?: string }): VNode {
+  return (
+    <button type="button" onClick={(event) => event.currentTarget.closest('dialog')?.close()}>
+      {label}
+    </button>
+  );
+}
+
+/** The values of a form's fields, by name. An unchecked checkbox is absent. */
+export type Values = Record<string, string>;
+
+export function valuesOf(form: HTMLFormElement): Values {
+  const entries = [...new FormData(form)].filter(([, value]) => typeof value === 'string');
+  return Object.fromEntries(entries) as Values;
+}
+
+interface ActionProps {
+  /** The text of the button that opens the dialog. */
+  label: string;
+  /** The dialog's title. Default: the label. */
+  title?: string;
+  /** The text of the button that makes the change. Default: the label. */
+  confirm?: string;
+  /** Whether the user has the permission. The node checks it again. */
+  isAllowed?: boolean;
+  isDestructive?: boolean;
+  /** A name that the user must type to confirm. */
+  typeName?: string;
+  /** Makes the change. A returned value is shown in the dialog; otherwise the dialog closes. */
+  onSubmit: (values: Values, form: HTMLFormElement) => Promise<ComponentChildren>;
+  children?: ComponentChildren;
+}
+
+function ActionForm(props: ActionProps): VNode {
+  const { label, confirm = label, isDestructive, typeName, onSubmit, children } = props;
+  const [state, setState] = useState<{
+    isBusy?: boolean;
+    error?: Error;
+    result?: ComponentChildren;
+  }>({});
+  const [typed, setTyped] = useState('');
+  const submit = async (form: HTMLFormElement): Promise<void> => {
+    if (state.isBusy) return;
+    setState({ isBusy: true });
+    try {
+      const result = await onSubmit(valuesOf(form), form);
+      if (result) setState({ result });
+      else form.closest('dialog')?.close();
+    } catch (error) {
+      setState({ error: toApiError(error) });
+    }
+  };
+  if (state.result) {
+    return (
+      <>
+        <div role="status">{state.result}</div>
+        <div class="actions">
+          <CloseButton />
+        </div>
+      </>
+    );
+  }
+  return (
+    <form
+      onSubmit={(event) => {
+        event.preventDefault();
+        submit(event.currentTarget);
+      }}
+    >
+      {children}
+      {typeName !== undefined && (
+        <label class="field">
+          <span>
+            Type <Name name={typeName} /> to confirm
+          </span>
+          <input autocomplete="off" onInput={(event) => setTyped(event.currentTarget.value)} />
+        </label>
+      )}
+      <ErrorText error={state.error} />
+      <div class="actions">
+        <CloseButton label="Cancel" />
+        <button
+          type="submit"
+          class={isDestructive ? 'destructive' : 'primary'}
+          disabled={typeName !== undefined && typed !== typeName}
+          aria-busy={state.isBusy}
+        >
+          {confirm}
+        </button>
+      </div>
+    </form>
+  );
+}
+
+/** A button that opens a form. It is disabled, with the reason, if the change would be refused. */
+export function Action(props: ActionProps): VNode {
+  const { label, title = label, isAllowed = true, isDestructive } = props;
+  const { session } = useSession();
+  const [isOpen, setOpen] = useState(false);
+  const refusal = session?.write_refusal ?? (isAllowed ? undefined : 'permission required');
+  return (
+    <>
+      <button
+        type="button"
+        class={isDestructive ? 'risky' : undefined}
+        disabled={!session || refusal !== undefined}
+        title={refusal}
+        onClick={() => setOpen(true)}
+      >
+        {label}
+      </button>
+      {isOpen && (
+        <Dialog title={title} onClose={() => setOpen(false)}>
+          <ActionForm {...props} />
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+interface FieldProps {
+  label: string;
+  hint?: ComponentChildren;
+  /** One `input`, `select` or `textarea`. Use `defaultValue`: polling would reset a `value`. */
+  children: ComponentChildren;
+}
+
+export function Field({ label, hint, children }: FieldProps): VNode {
+  return (
+    <div class="field">
+      {/* biome-ignore lint/a11y/noLabelWithoutControl: the control is among the children. */}
+      <label>
+        <span>{label}</span>
+        {children}
+      </label>
+      {hint && <small>{hint}</small>}
+    </div>
+  );
+}

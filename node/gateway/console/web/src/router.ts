@@ -1,0 +1,59 @@
+// Navigation without page loads. The URL holds all state that is worth sharing.
+
+import { useEffect, useState } from 'preact/hooks';
+
+/** Query parameters. Those that are null, undefined or empty are left out. */
+export type Params = Record<string, string | number | boolean | null | undefined>;
+
+const NAVIGATED = 'navigated';
+
+/** Returns a URL with query parameters, such as `href('/queue', { name })`. */
+export function href(path: string, params: Params = {}): string {
+  const query = new URLSearchParams();
+  for (const [name, value] of Object.entries(params)) {
+    if (value !== null && value !== undefined && value !== '') query.set(name, String(value));
+  }
+  const text = query.toString();
+  return text ? `${path}?${text}` : path;
+}
+
+/** Returns the current URL with some query parameters changed or removed. */
+export function hrefWith(changes: Params): string {
+  return href(location.pathname, { ...currentQuery(), ...changes });
+}
+
+export function navigate(url: string, { replace = false }: { replace?: boolean } = {}): void {
+  if (replace) history.replaceState(null, '', url);
+  else history.pushState(null, '', url);
+  dispatchEvent(new Event(NAVIGATED));
+}
+
+function currentQuery(): Record<string, string | undefined> {
+  return Object.fromEntries(new URLSearchParams(location.search));
+}
+
+/** Returns the query parameters, and renders the component again when the URL changes. */
+export function useQuery(): Record<string, string | undefined> {
+  const [, setUrl] = useState(location.href);
+  useEffect(() => {
+    const update = (): void => setUrl(location.href);
+    update();
+    for (const event of [NAVIGATED, 'popstate']) addEventListener(event, update);
+    return () => {
+      for (const event of [NAVIGATED, 'popstate']) removeEventListener(event, update);
+    };
+  }, []);
+  return currentQuery();
+}
+
+/** Makes plain clicks on links to the console's pages navigate without a page load. */
+export function interceptLinks(isPage: (path: string) => boolean): void {
+  document.addEventListener('click', (event) => {
+    const link = event.target instanceof Element ? event.target.closest('a') : null;
+    const target = link?.getAttribute('href');
+    const isPlain = !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
+    if (!target || !isPlain || !isPage(target.split('?')[0])) return;
+    event.preventDefault();
+    navigate(target);
+  });
+}

@@ -1,0 +1,228 @@
+// A real cluster and a headless browser for the tests of one file.
+//
+// KONTIKI_BIN is the program. CHROMIUM is the browser; the default is `chromium` on the PATH.
+// CONSOLE_BUNDLE names a directory whose script and style sheet replace those of the program.
+// With CONSOLE_SCREENSHOTS, `check` saves pictures of each page in that directory.
+
+import assert from 'node:assert/strict';
+import { execFileSync, spawn } from 'node:child_process';
+import { randomInt } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { after, before } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import axe from 'axe-core';
+import { chromium } from 'playwright-core';
+
+const { KONTIKI_BIN, CHROMIUM, CONSOLE_BUNDLE, CONSOLE_SCREENSHOTS } = process.env;
+const TIMEOUT_MS = 45_000;
+
+export const PASSWORD = 'correct horse battery';
+
+/** Text that would run a script or add an element if a page treated it as HTML. */
+export const MARKUP = '"><img src=x onerror=alert(1)><script>alert(2)</script>';
+
+/** Repeats `attempt` until it does not throw, and returns its result. */
+export async function eventually(attempt) {
+  const deadline = Date.now() + TIMEOUT_MS;
+  for (;;) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
+      await sleep(200);
+    }
+  }
+}
+
+class Cluster {
+  /** The process ids of the nodes, from node 1. */
+  pids = [];
+  environment = {};
+
+  async start({ nodes = 3, settings = [], hasLogins = false }) {
+    this.directory = mkdtempSync(join(tmpdir(), 'kontiki-console-'));
+    const all = [...settings, ...(hasLogins ? this.#createAdministrator() : [])];
+    // Another program may use one of the ports.
+    for (let attempt = 0; attempt < 5; attempt += 1) {
+      this.basePort = 10_000 + 100 * randomInt(200);
+      if (await this.#run(nodes, all)) return;
+    }
+    assert.fail(`the cluster did not start:\n${this.output}`);
+  }
+
+  #createAdministrator() {
+    const file = join(this.directory, 'administrator');
+    writeFileSync(file, `root:${PASSWORD}\n`, { mode: 0o600 });
+    this.environment = { KONTIKI_USER: 'root', KONTIKI_PASSWORD: PASSWORD };
+    return ['access.enabled=true', `access.administrator_file=${file}`];
+  }
+
+  #run(nodes, settings) {
+    const data = join(this.directory, String(this.basePort));
+    const options = [`--nodes=${nodes}`, `--data-dir=${data}`, `--base-port=${this.basePort}`];
+    this.process = spawn(KONTIKI_BIN, ['dev', ...options, ...settings.map((it) => `--set=${it}`)]);
+    this.exit = once(this.process, 'exit');
+    this.output = '';
+    this.process.stderr.on('data', (text) => {
+      this.output += text;
+    });
+    return new Promise((resolve) => {
+      createInterface(this.process.stdout).on('line', (line) => {
+        const node = line.match(/^\s*(\d+)\s+(\d+)\s/);
+        if (node) this.pids[node[1] - 1] = Number(node[2]);
+        if (line.startsWith('ready')) resolve(true);
+      });
+      this.exit.then(() => resolve(false));
+    });
+  }
+
+  async stop() {
+    this.process.kill();
+    await this.exit;
+    rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  port(protocol, node = 1) {
+    const protocols = [
+      'grpc',
+      'peer',
+      'http',
+      'kafka',
+      'sqs',
+      'amqp',
+      'management',
+      'kurrentdb',
+      'registry',
+    ];
+    return this.basePort + 10 * (node - 1) + protocols.indexOf(protocol);
+  }
+
+  url(path, node = 1) {
+    return `http://127.0.0.1:${this.port('http', node)}${path}`;
+  }
+
+  #command(words) {
+    const env = { ...process.env, ...this.environment };
+    return [[`--bootstrap=127.0.0.1:${this.port('grpc')}`, ...words], { env }];
+  }
+
+  /** Runs a command of the command line, as the administrator, and returns its output. */
+  cli(words, input = '') {
+    const [all, options] = this.#command(words);
+    const limits = { maxBuffer: 64 << 20, timeout: 2 * TIMEOUT_MS };
+    return execFileSync(KONTIKI_BIN, all, {
+      ...options,
+      ...limits,
+      input,
+      encoding: 'utf8',
+      stdio: 'pipe',
+    });
+  }
+
+  json(words, input) {
+    return JSON.parse(this.cli(['--output=json', ...words], input));
+  }
+
+  /** Starts a command, such as a consumer, that runs until the test `t` ends. */
+  background(t, words) {
+    const [all, options] = this.#command(words);
+    const child = spawn(KONTIKI_BIN, all, { ...options, stdio: 'ignore' });
+    t.after(() => child.kill('SIGKILL'));
+    return child;
+  }
+
+  /** Opens a page for the test `t`. A script error, or a request to another host, fails it. */
+  async open(t, path, { user, node = 1 } = {}) {
+    const username = user ?? this.environment.KONTIKI_USER;
+    const httpCredentials = username ? { username, password: PASSWORD } : undefined;
+    const viewport = { width: 1280, height: 800 };
+    const context = await this.browser.newContext({ httpCredentials, viewport, timezoneId: 'UTC' });
+    context.setDefaultTimeout(TIMEOUT_MS);
+    if (CONSOLE_BUNDLE) {
+      await context.route(/\/console\.(js|css)$/, (route) =>
+        route.fulfill({ path: join(CONSOLE_BUNDLE, new URL(route.request().url()).pathname) }),
+      );
+    }
+    const page = await context.newPage();
+    page.errors = [];
+    page.on('pageerror', (error) => page.errors.push(error.stack));
+    page.on('console', (message) => {
+      const isStatus = message.text().startsWith('Failed to load resource');
+      if (message.type() === 'error' && !isStatus) page.errors.push(message.text());
+    });
+    page.on('request', (request) => {
+      if (!request.url().startsWith(this.url('/', node))) page.errors.push(request.url());
+    });
+    t.after(async () => {
+      await context.close();
+      assert.deepEqual(page.errors, []);
+    });
+    await page.goto(this.url(path, node));
+    return page;
+  }
+}
+
+/** Returns a cluster that runs during the tests of the file. `prepare` may fill it with data. */
+export function useCluster(options = {}, prepare = () => {}) {
+  const cluster = new Cluster();
+  before(async () => {
+    const executablePath =
+      CHROMIUM ?? execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim();
+    // The browser resolves no names, so that it cannot contact its vendor.
+    const args = [
+      '--disable-gpu',
+      '--disable-quic',
+      '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
+    ];
+    [cluster.browser] = await Promise.all([
+      chromium.launch({ executablePath, args }),
+      cluster.start(options),
+    ]);
+    await prepare(cluster);
+  });
+  after(() => Promise.all([cluster.browser?.close(), cluster.stop()]));
+  return cluster;
+}
+
+/**
+ * Checks the page as it is now, wide in light colors and 390 px wide in dark colors: no violations
+ * of accessibility rules, no horizontal scrolling, and no elements made from users' text.
+ */
+export async function check(page, name) {
+  await page.locator('h1').waitFor();
+  await page.locator('.loading').first().waitFor({ state: 'detached' });
+  assert.equal(await page.locator('img[src=x], [onerror], body script').count(), 0);
+  if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe.source);
+  for (const [width, colorScheme] of [
+    [390, 'dark'],
+    [1280, 'light'],
+  ]) {
+    await page.setViewportSize({ width, height: 800 });
+    await page.emulateMedia({ colorScheme });
+    // Charts adapt in the frame after a resize.
+    await page.evaluate(
+      () => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done))),
+    );
+    if (CONSOLE_SCREENSHOTS) {
+      await page.screenshot({
+        path: join(CONSOLE_SCREENSHOTS, `${name}-${width}.png`),
+        fullPage: true,
+        caret: 'initial',
+      });
+    }
+    const { violations } = await page.evaluate(() =>
+      window.axe.run({ preload: false, resultTypes: ['violations'] }),
+    );
+    const found = violations.map(
+      ({ id, nodes }) => `${id}: ${nodes[0].html}\n${nodes[0].failureSummary}`,
+    );
+    assert.deepEqual(found, [], `${name} at ${width} px`);
+    const used = await page.evaluate(() => document.documentElement.scrollWidth);
+    assert.ok(used <= width, `${name} needs ${used} px of ${width}`);
+  }
+  assert.deepEqual(page.errors, []);
+}
