@@ -6,6 +6,7 @@
 //! * [`topics`], [`metadata`]: topic administration and cluster metadata
 //! * [`produce`], [`fetch`], [`offsets`], [`records`], [`subscriptions`]: the log
 //! * [`queues`], [`exchanges`], [`requests`]: messaging
+//! * [`inspection`]: searches, summarizes and deletes the messages of a queue
 //! * [`groups`]: consumer groups
 //! * [`transactions`]: units of work and Kafka transactions
 //! * [`tracking`]: finds messages by their ids
@@ -40,6 +41,7 @@ pub use kontiki_cluster as cluster;
 pub use kontiki_events as events;
 pub use kontiki_feeds as feeds;
 pub use kontiki_groups as groups;
+pub use kontiki_inspection as inspection;
 pub use kontiki_log::{ProducerInfo, fetch, offsets, produce, records, subscriptions};
 pub use kontiki_lookups as lookups;
 pub use kontiki_queues as queues;

@@ -176,6 +176,17 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-storage",
         ],
     ),
+    (
+        "kontiki-inspection",
+        &[
+            "kontiki-filter",
+            "kontiki-messages",
+            "kontiki-queues",
+            "kontiki-shards",
+            "kontiki-state",
+            "kontiki-storage",
+        ],
+    ),
     ("kontiki-access", &["kontiki-state", "kontiki-shards", "kontiki-text"]),
     (
         "kontiki-backup",
@@ -190,6 +201,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-events",
             "kontiki-feeds",
             "kontiki-groups",
+            "kontiki-inspection",
             "kontiki-log",
             "kontiki-lookups",
             "kontiki-proto",

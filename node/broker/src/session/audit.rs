@@ -27,7 +27,7 @@ impl Verb {
             | Self::SetConverter | Self::DeleteConverter => Some("subject"),
             Self::ResetOffsets | Self::DeleteGroup => Some("group"),
             Self::CreateQueue | Self::AlterQueue | Self::DeleteQueue | Self::PurgeQueue
-            | Self::Redrive | Self::CancelRedrive => Some("queue"),
+            | Self::DeleteMessages | Self::Redrive | Self::CancelRedrive => Some("queue"),
             Self::CreateExchange
             | Self::AlterExchange
             | Self::DeleteExchange
@@ -68,6 +68,7 @@ impl Verb {
             | Self::JoinGroup | Self::CommitOffsets | Self::FetchOffsets
             | Self::DescribeGroup | Self::ListGroups | Self::DescribeQueue
             | Self::ListQueues | Self::Send | Self::Receive | Self::Settle | Self::Peek
+            | Self::ScanQueue | Self::SummarizeQueue
             | Self::ListRedrives | Self::DescribeExchange | Self::ListExchanges
             | Self::ListBindings | Self::Publish | Self::Request | Self::Reply
             | Self::CommitUnit | Self::PrepareUnit | Self::DescribeTransaction

@@ -9,6 +9,7 @@
 //! | `lookups` | records by key |
 //! | `tracking` | messages by id, and the processing figures of queues |
 //! | `queues` | queues, their messages, requests and replies |
+//! | `inspection` | scans and summaries of queues, and deleting messages by id |
 //! | `replies` | reply addresses that accept many replies |
 //! | `groups` | consumer groups and their offsets |
 //! | `exchanges` | exchanges, bindings and publishing |
@@ -39,6 +40,7 @@ mod exchanges;
 mod feeds;
 mod groups;
 mod hosts;
+mod inspection;
 mod kafka_access;
 mod log;
 mod lookups;

@@ -18,6 +18,7 @@ use crate::counters::Verb;
 use crate::events::request::{Expected, LimitChanges, Poll, Read};
 use crate::exchanges::{AlterExchange, CreateExchange, ExchangeKind, Publish};
 use crate::groups::coordinator::{Committer, CoordinatorRequest, Heartbeat};
+use crate::inspection::QueueScan;
 use crate::produce::{Acks, Data, PartitionRecords, RecordSet};
 use crate::queues::{Receive, Redrive, Send};
 use crate::requests::{Reply, Request};
@@ -90,6 +91,7 @@ async fn change_data(session: &Session) {
         session.create_queue(create("x", &[]));
         session.alter_queue("x", BTreeMap::new(), Vec::new(), false);
         session.purge_queue("x");
+        session.delete_messages("x", vec!["1-0".to_owned()]);
         session.start_redrive(Redrive { queue: x(), ..Redrive::default() });
         session.cancel_redrive("x", 1);
         session.create_exchange(CreateExchange::new("x", ExchangeKind::Fanout));
@@ -166,6 +168,8 @@ async fn read_and_write(session: &Session) {
         session.receive(Receive { queue: x(), ..Receive::default() });
         session.settle("x", Vec::new());
         session.peek("x", 0, 1);
+        session.scan_queue(QueueScan { queue: x(), ..QueueScan::default() });
+        session.summarize_queue(QueueScan { queue: x(), ..QueueScan::default() });
         session.redrives("x");
         session.describe_exchange("x");
         session.publish(Publish { exchange: x(), messages: vec![publication("", "")], timeout });

@@ -15,6 +15,8 @@ use crate::receipt::Ids;
 
 /// Header that names the queue from which a message was first dead-lettered.
 pub const ORIGINAL_QUEUE: &[u8] = b"kontiki.dlq.original-queue";
+/// Header with the reason why a message was last dead-lettered.
+pub const REASON: &[u8] = b"kontiki.dlq.reason";
 /// Headers that are set when a message is first dead-lettered, and kept afterwards.
 const FIRST: [&str; 4] = [
     "kontiki.dlq.original-id",

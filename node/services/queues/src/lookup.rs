@@ -69,7 +69,8 @@ pub fn unknown_queue(name: &str) -> Error {
 }
 
 /// Adds the queue's name to an error; any not-found error becomes an unknown-queue error.
-pub(crate) fn queue_error(name: &str, error: Error) -> Error {
+#[must_use]
+pub fn queue_error(name: &str, error: Error) -> Error {
     if error.kind == Kind::NotFound {
         return unknown_queue(name);
     }

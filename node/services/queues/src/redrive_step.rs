@@ -255,13 +255,15 @@ impl RedriveFilter {
     /// Returns whether a message matches the filter, or an error if the filter fails to evaluate.
     async fn matches(&mut self, queue: &str, message: &Message) -> Result<bool, ()> {
         let Some(filter) = &self.filter else { return Ok(true) };
-        let Evaluation { matches, steps } = evaluate(filter, queue, message);
+        let Evaluation { matches, steps } = evaluate_filter(filter, queue, message);
         self.turn.consume(steps).await;
         matches.map_err(|_| ())
     }
 }
 
-fn evaluate(filter: &Filter, queue: &str, message: &Message) -> Evaluation {
+/// Evaluates the filter of a redrive or scan on a message of `queue`.
+#[must_use]
+pub fn evaluate_filter(filter: &Filter, queue: &str, message: &Message) -> Evaluation {
     let meta = Meta {
         topic: queue,
         partition: 0,

@@ -103,6 +103,8 @@ impl FeatureLevel {
     pub const TTL_AFTER_DELAY: Self = Self(8);
     /// The feature level that introduces the queue setting `retroactive_delay`.
     pub const RETROACTIVE_DELAY: Self = Self(8);
+    /// The feature level that introduces deleting messages by their ids.
+    pub const MESSAGE_DELETION: Self = Self(8);
     /// A new queue can prefer the shards that the declaring node leads.
     pub const PREFERRED_SHARDS: Self = Self(8);
     /// The newest level that this release supports.

@@ -171,6 +171,17 @@ pub enum Command {
         #[n(1)]
         messages: u64,
     },
+    /// Removes available, scheduled and leased messages, and counts them as purged. Requires the
+    /// feature level [`MESSAGE_DELETION`](crate::level::FeatureLevel::MESSAGE_DELETION).
+    #[n(15)]
+    Remove {
+        /// The queue that holds the messages.
+        #[cbor(n(0), with = "crate::codec::id")]
+        queue: PartitionId,
+        /// The messages to remove. Those that are settled, pinned or being moved are skipped.
+        #[cbor(n(1), with = "crate::codec::id")]
+        offsets: Vec<Offset>,
+    },
 }
 
 /// The arguments of [`Command::Park`], which keeps messages for a later retry when their target
@@ -243,6 +254,7 @@ impl Command {
             | Self::BeginPurge { .. }
             | Self::Spill(_)
             | Self::SetDemand { .. }
+            | Self::Remove { .. }
             | Self::Park(_) => None,
         }
     }

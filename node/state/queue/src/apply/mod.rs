@@ -15,6 +15,7 @@ mod overflow;
 mod park;
 mod purge;
 mod redrive;
+mod remove;
 mod settle;
 mod sizes;
 mod spill;
@@ -96,6 +97,10 @@ impl Machine<'_> {
             Command::Spill(enqueue) => spill::apply(self, context, enqueue),
             Command::SetDemand { queue, messages } => {
                 limits::set_demand(self, context, *queue, *messages)
+            }
+            Command::Remove { queue, offsets } => {
+                check_list_len("the number of messages to remove", offsets.len() as u64)?;
+                remove::apply(self, context, *queue, offsets)
             }
             Command::Park(park) => {
                 check_list_len("the number of target queues", park.targets.len() as u64)?;

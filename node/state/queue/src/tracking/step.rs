@@ -38,7 +38,7 @@ pub enum StepKind {
     /// The message was removed without being processed or moved.
     #[n(9)]
     Dropped,
-    /// A purge removed the message.
+    /// A purge removed the message. The reason is `by id` if only chosen messages were removed.
     #[n(10)]
     Purged,
 }

@@ -1,0 +1,46 @@
+//! Searching, summarizing and deleting the messages of a queue.
+
+use kontiki_inspection::{self as inspection, Deleted, QueueScan, ScanPage, SummaryPage};
+use kontiki_shards::Error;
+
+use crate::counters::Verb;
+use crate::session::Session;
+
+impl Session {
+    /// Returns messages that match a filter, without leasing or changing them. One call examines a
+    /// bounded part of the queue: repeat it from `next` until that is `None`.
+    ///
+    /// # Errors
+    /// The queue does not exist, the request is invalid, or the leader does not respond in time.
+    pub async fn scan_queue(&self, scan: QueueScan) -> Result<ScanPage, Error> {
+        let call = self.caller.start(Verb::ScanQueue, &scan.queue)?;
+        let (node, queues) = (&self.services.node, &self.services.queues);
+        call.finish(Box::pin(inspection::scan(node, queues, &scan)).await)
+    }
+
+    /// Counts messages by dead-letter reason and origin. One call examines a bounded part of the
+    /// queue, like [`Session::scan_queue`].
+    ///
+    /// # Errors
+    /// As [`Session::scan_queue`]; the filter must be in CEL.
+    pub async fn summarize_queue(&self, scan: QueueScan) -> Result<SummaryPage, Error> {
+        let call = self.caller.start(Verb::SummarizeQueue, &scan.queue)?;
+        call.finish(Box::pin(inspection::summarize(&self.services.queues, &scan)).await)
+    }
+
+    /// Deletes up to 1,000 messages by their ids, also if they are leased.
+    ///
+    /// # Errors
+    /// The queue does not exist, an id is malformed, the number of ids is out of range, the feature
+    /// level is too low, or the leader does not respond in time.
+    pub async fn delete_messages(&self, queue: &str, ids: Vec<String>) -> Result<Deleted, Error> {
+        let detail = || format!("ids={}", ids.len());
+        let mut call = self.caller.start_with(Verb::DeleteMessages, queue, detail)?;
+        let (node, queues) = (&self.services.node, &self.services.queues);
+        let result = Box::pin(inspection::delete(node, queues, queue, &ids)).await;
+        if let Ok(Deleted { deleted, .. }) = &result {
+            call.set_detail(&format!("ids={} deleted={deleted}", ids.len()));
+        }
+        call.finish(result)
+    }
+}
