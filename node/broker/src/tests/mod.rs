@@ -35,6 +35,7 @@ mod full_disk;
 mod groups;
 mod health;
 mod idle;
+mod inspection;
 mod isolation;
 mod logins;
 mod lookups;

@@ -10,7 +10,7 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::filter::FilterText;
 use tokio::time::Instant;
 
-/// Number of messages in one read from the leader. It takes about a millisecond to decode them.
+/// Number of messages in one read from the leader.
 pub(crate) const PAGE_MESSAGES: u32 = 500;
 /// Maximum number of reads in one call, which also bounds the messages that it examines.
 const PAGES_MAX: u32 = 40;
@@ -75,7 +75,7 @@ impl<'a> Scanner<'a> {
 
     /// Offers each matching message to `accept`, oldest first, until that returns `false` or a
     /// limit is reached. The next call starts at a refused message, so `accept` must take the first
-    /// one. Only one page of `page_messages` is in memory at a time, and the leader limits its size.
+    /// one. Only one page of `page_messages` is in memory at a time; the leader limits its size.
     pub(crate) async fn run(
         mut self,
         page_messages: u32,

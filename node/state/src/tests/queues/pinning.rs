@@ -160,13 +160,14 @@ fn extending_a_pinned_lease_moves_its_deadline_and_keeps_the_pin() {
 }
 
 #[test]
-fn purges_moves_and_lowered_limits_skip_a_pinned_message() {
+fn purges_removals_moves_and_lowered_limits_skip_a_pinned_message() {
     let settings = QueueSettings { purge_scope: PurgeScope::All, ..with_dead_letter() };
     let (mut fixture, _, stage) = pinned(settings.clone(), Action::Acknowledge);
     fixture.send(2);
     fixture.receive(1);
     let purge = Command::Purge { queue: QUEUE, before: Offset(3), limit: 100 };
     assert_eq!(fixture.apply(purge, &[]), Ok(Reply::Purged { removed: 2, more: false }));
+    assert_eq!(fixture.remove(&[0]), 0);
     let divert = Command::Divert { queue: QUEUE, offsets: vec![Offset(0)], target: "b".to_owned() };
     assert_eq!(fixture.apply(divert, &[]), Ok(Reply::Diverted { messages: 0 }));
     fixture.advance(2 * LEASE_MS);

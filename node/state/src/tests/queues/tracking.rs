@@ -38,7 +38,7 @@ impl Fixture {
     }
 
     /// Returns a message's steps as text.
-    fn steps(&mut self, offset: u64) -> String {
+    pub(super) fn steps(&mut self, offset: u64) -> String {
         let show = |step: &Step| {
             let kind = format!("{:?}", step.kind);
             let parts = [&kind, &step.consumer, &step.reason, &step.error, &step.other_queue];
