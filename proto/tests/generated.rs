@@ -5,12 +5,13 @@ use std::path::Path;
 
 use prost::Message as _;
 
-const FILES: [&str; 18] = [
+const FILES: [&str; 19] = [
     "kontiki/v1/backup.proto",
     "kontiki/v1/errors.proto",
     "kontiki/v1/events.proto",
     "kontiki/v1/exchange.proto",
     "kontiki/v1/feeds.proto",
+    "kontiki/v1/inspection.proto",
     "kontiki/v1/lookups.proto",
     "kontiki/v1/log.proto",
     "kontiki/v1/groups.proto",

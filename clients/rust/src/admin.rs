@@ -7,6 +7,7 @@ use v1::cluster_client::ClusterClient;
 use v1::exchanges_client::ExchangesClient;
 use v1::feeds_client::FeedsClient;
 use v1::groups_client::GroupsClient;
+use v1::inspection_client::InspectionClient;
 use v1::pub_sub_client::PubSubClient;
 use v1::queue_client::QueueClient;
 use v1::schemas_client::SchemasClient;
@@ -138,6 +139,13 @@ calls! {
     QueueClient IfNoEffect delete_queue(DeleteQueueRequest) -> DeleteQueueResponse;
     /// Deletes the available and scheduled messages of a queue. Leased messages remain.
     QueueClient IfNoEffect purge_queue(PurgeQueueRequest) -> PurgeQueueResponse;
+    /// Examines the next part of a queue, and returns the messages that match a filter.
+    InspectionClient Always scan_queue(ScanQueueRequest) -> ScanQueueResponse;
+    /// Examines the next part of a queue, and counts its messages by dead-letter reason and origin.
+    InspectionClient Always summarize_queue(SummarizeQueueRequest) -> SummarizeQueueResponse;
+    /// Deletes messages by their ids. It is safe to repeat after UNKNOWN, but then counts the
+    /// messages that are already deleted as skipped.
+    InspectionClient IfNoEffect delete_messages(DeleteMessagesRequest) -> DeleteMessagesResponse;
     /// Starts a background redrive, which moves messages of a queue to another queue or back to
     /// their source queues.
     QueueClient IfNoEffect start_redrive(RedriveRequest) -> StartRedriveResponse;

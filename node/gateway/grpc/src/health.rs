@@ -13,6 +13,7 @@ use kontiki_proto::v1::cluster_server::ClusterServer;
 use kontiki_proto::v1::events_server::EventsServer;
 use kontiki_proto::v1::exchanges_server::ExchangesServer;
 use kontiki_proto::v1::feeds_server::FeedsServer;
+use kontiki_proto::v1::inspection_server::InspectionServer;
 use kontiki_proto::v1::log_server::LogServer;
 use kontiki_proto::v1::lookups_server::LookupsServer;
 use kontiki_proto::v1::pub_sub_server::PubSubServer;
@@ -36,6 +37,7 @@ const NAMES: &[&str] = &[
     <LookupsServer<Service> as NamedService>::NAME,
     <TrackingServer<Service> as NamedService>::NAME,
     <QueueServer<Service> as NamedService>::NAME,
+    <InspectionServer<Service> as NamedService>::NAME,
     <ExchangesServer<Service> as NamedService>::NAME,
     <PubSubServer<Service> as NamedService>::NAME,
     <FeedsServer<Service> as NamedService>::NAME,

@@ -6,6 +6,7 @@
 //! | `lookups` | records by key |
 //! | `tracking` | messages by id |
 //! | `queue` | queues and their messages |
+//! | `inspection` | scans and summaries of queues, and deleting messages by id |
 //! | `exchange` | exchanges, bindings and publishing |
 //! | `pubsub` | topic subscriptions and feeds |
 //! | `groups` | consumer groups |
@@ -42,6 +43,7 @@ mod fields;
 mod filters;
 mod groups;
 mod health;
+mod inspection;
 mod log;
 mod lookups;
 mod metering;

@@ -219,6 +219,7 @@ mod tests {
                 "kontiki.v1.Exchanges",
                 "kontiki.v1.Feeds",
                 "kontiki.v1.Groups",
+                "kontiki.v1.Inspection",
                 "kontiki.v1.Log",
                 "kontiki.v1.Lookups",
                 "kontiki.v1.PubSub",

@@ -11,6 +11,7 @@ use kontiki_proto::v1::events_server::EventsServer;
 use kontiki_proto::v1::exchanges_server::ExchangesServer;
 use kontiki_proto::v1::feeds_server::FeedsServer;
 use kontiki_proto::v1::groups_server::GroupsServer;
+use kontiki_proto::v1::inspection_server::InspectionServer;
 use kontiki_proto::v1::log_server::LogServer;
 use kontiki_proto::v1::lookups_server::LookupsServer;
 use kontiki_proto::v1::pub_sub_server::PubSubServer;
@@ -71,6 +72,7 @@ fn data_routes(layers: &Layers, options: &Options) -> Routes {
         .add_service(service!(layers, LookupsServer, bytes_max))
         .add_service(service!(layers, TrackingServer, options.admin_message_bytes_max))
         .add_service(service!(layers, QueueServer, bytes_max))
+        .add_service(service!(layers, InspectionServer, options.admin_message_bytes_max))
         .add_service(service!(layers, ExchangesServer, bytes_max))
         .add_service(service!(layers, RequestsServer, bytes_max))
         .add_service(service!(layers, TransactionsServer, bytes_max))

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use kontiki_broker::Error;
 use kontiki_broker::options::bounds;
 use kontiki_broker::queues::{
-    Action, DeliveryState, FailureReason, Message, NewMessage, Receive, Send, SendOutcome, Settle,
-    SettlementResult,
+    Action, DeliveryState, FailureReason, Message, NewMessage, PeekPage, Receive, Send,
+    SendOutcome, Settle, SettlementResult,
 };
 use kontiki_proto::v1;
 use kontiki_records::Header;
@@ -111,25 +111,34 @@ impl Service {
     ) -> Result<v1::PeekResponse, Error> {
         let v1::PeekRequest { queue, from, max_messages } = request;
         fields::non_empty("queue", &queue)?;
-        let max = if max_messages == 0 { PEEK_COUNT_DEFAULT } else { max_messages };
-        let peeked = deadline.within("Peek", self.session.peek(&queue, from, max)).await?;
-        let messages = peeked.messages.into_iter().map(|(message, standing)| {
-            let standing = match standing {
-                DeliveryState::Available => v1::peek_response::Standing::Available,
-                DeliveryState::Leased => v1::peek_response::Standing::Leased,
-                DeliveryState::Scheduled => v1::peek_response::Standing::Scheduled,
-                DeliveryState::Moving => v1::peek_response::Standing::Moving,
-            };
-            v1::peek_response::Peeked {
-                message: Some(message_to_wire(message, self.session.clock_skew_ms())),
-                standing: standing.into(),
-            }
-        });
-        Ok(v1::PeekResponse {
-            messages: messages.collect(),
-            next: peeked.next.unwrap_or(0),
-            more: peeked.next.is_some(),
-        })
+        let max = parse_peek_count(max_messages);
+        let page = deadline.within("Peek", self.session.peek(&queue, from, max)).await?;
+        Ok(peeked_to_wire(page, self.session.clock_skew_ms()))
+    }
+}
+
+/// Applies the default to the `max_messages` of a peek or scan.
+pub(crate) fn parse_peek_count(max_messages: u32) -> u32 {
+    if max_messages == 0 { PEEK_COUNT_DEFAULT } else { max_messages }
+}
+
+pub(crate) fn peeked_to_wire(page: PeekPage, skew_ms: i64) -> v1::PeekResponse {
+    let messages = page.messages.into_iter().map(|(message, standing)| {
+        let standing = match standing {
+            DeliveryState::Available => v1::peek_response::Standing::Available,
+            DeliveryState::Leased => v1::peek_response::Standing::Leased,
+            DeliveryState::Scheduled => v1::peek_response::Standing::Scheduled,
+            DeliveryState::Moving => v1::peek_response::Standing::Moving,
+        };
+        v1::peek_response::Peeked {
+            message: Some(message_to_wire(message, skew_ms)),
+            standing: standing.into(),
+        }
+    });
+    v1::PeekResponse {
+        messages: messages.collect(),
+        next: page.next.unwrap_or(0),
+        more: page.next.is_some(),
     }
 }
 

@@ -21,8 +21,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 pub(super) use self::messages::{
-    headers_from_wire, headers_to_wire, message_from_wire, messages_from_wire, send_results,
+    headers_from_wire, headers_to_wire, message_from_wire, messages_from_wire, parse_peek_count,
+    peeked_to_wire, send_results,
 };
+pub(super) use self::redrive::parse_filter_kind;
 pub(super) use self::stream::settlement_from_wire;
 use super::Service;
 use super::conversion::Conversion;

@@ -126,12 +126,7 @@ fn parse_request(request: v1::RedriveRequest) -> Result<Redrive, Error> {
     let v1::RedriveRequest { messages_per_second, max_messages, .. } = request;
     let v1::RedriveRequest { set_headers, remove_headers, .. } = request;
     fields::non_empty("queue", &queue)?;
-    let name = |kind: &v1::RedriveFilterKind| kind.as_str_name();
-    let filter_kind = match fields::parse_enum("filter_kind", filter_kind, name)? {
-        v1::RedriveFilterKind::Cel => Language::Cel,
-        v1::RedriveFilterKind::SnsAttributes => Language::PolicyOnHeaders,
-        v1::RedriveFilterKind::SnsBody => Language::PolicyOnBody,
-    };
+    let filter_kind = parse_filter_kind(filter_kind)?;
     // Sort the headers by name, so that equal requests produce identical Raft commands.
     let set_headers: BTreeMap<_, _> = set_headers.into_iter().collect();
     Ok(Redrive {
@@ -144,6 +139,15 @@ fn parse_request(request: v1::RedriveRequest) -> Result<Redrive, Error> {
         dry_run,
         set_headers: set_headers.into_iter().collect(),
         remove_headers,
+    })
+}
+
+pub(crate) fn parse_filter_kind(filter_kind: i32) -> Result<Language, Error> {
+    let name = |kind: &v1::RedriveFilterKind| kind.as_str_name();
+    Ok(match fields::parse_enum("filter_kind", filter_kind, name)? {
+        v1::RedriveFilterKind::Cel => Language::Cel,
+        v1::RedriveFilterKind::SnsAttributes => Language::PolicyOnHeaders,
+        v1::RedriveFilterKind::SnsBody => Language::PolicyOnBody,
     })
 }
 
