@@ -7,6 +7,7 @@ use std::os::fd::{AsFd as _, BorrowedFd};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use chrono::{DateTime, SecondsFormat};
 use kontiki_text::{escape, escape_json, escape_multiline};
 use serde::Serialize as _;
 use serde_json::{Map, Value};
@@ -122,6 +123,15 @@ pub(super) fn counted(count: impl Into<u64>, noun: &str) -> String {
         1 => format!("1 {noun}"),
         count => format!("{count} {noun}s"),
     }
+}
+
+/// Formats milliseconds since 1970 as an RFC 3339 time in UTC.
+pub(super) fn format_time(ms: i64) -> String {
+    let time = DateTime::from_timestamp_millis(ms).filter(|_| ms > 0);
+    time.map_or_else(
+        || "unknown time".to_owned(),
+        |time| time.to_rfc3339_opts(SecondsFormat::Millis, true),
+    )
 }
 
 /// Formats a duration, rounded down to a single unit.

@@ -1,19 +1,21 @@
 //! `kontiki queue`: manages queues, and sends, receives, settles and peeks at messages.
 
+mod inspect;
 mod list;
+mod print;
 mod processing;
 mod redrive;
 mod settings;
 
 use clap::{Args, Subcommand};
 use kontiki_client::{Admin, Client, v1};
-use kontiki_text::escape;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
+use self::print::{message_json, print_message};
 use self::settings::SETTINGS;
 use super::conversion::ConversionArgs;
 use super::globals::ms;
-use super::message::{body, headers, headers_json};
+use super::message::{body, headers};
 use super::output::{self, counted, line};
 use super::position::timestamp_ms;
 use super::topic::{create_verb, print_result, setting, setting_rows};
@@ -82,19 +84,14 @@ pub enum QueueCommand {
     /// Extend the leases of received messages
     Extend(ExtendArgs),
     /// Show messages without leasing them, oldest first
-    Peek {
-        /// Queue name
-        queue: String,
-        /// Maximum number of messages
-        #[arg(long, default_value_t = 10, value_name = "NUMBER")]
-        max: u32,
-        /// Position to start at, as printed at the end of the previous page ("next" in JSON)
-        #[arg(long, default_value_t = 0, value_name = "NUMBER")]
-        from: u64,
-        /// Flags that ask for converted or decoded bodies.
-        #[command(flatten)]
-        conversion: ConversionArgs,
-    },
+    Peek(inspect::PeekArgs),
+    /// Count a queue's messages by dead-letter reason and origin, without leasing them
+    ///
+    /// With --output json, each group has a filter that selects it in `queue peek` and
+    /// `queue redrive`.
+    Summary(inspect::SummaryArgs),
+    /// Delete messages by their ids, even if they are leased
+    DeleteMessages(inspect::DeleteArgs),
 }
 
 /// Arguments of `queue create`.
@@ -322,10 +319,9 @@ pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), 
                 json,
             )
         }
-        QueueCommand::Peek { queue, max, from, conversion } => {
-            let request = v1::PeekRequest { queue, from, max_messages: max };
-            print_peeked(&conversion.apply(&client).admin().peek(request).await?, json)
-        }
+        QueueCommand::Peek(args) => inspect::peek(&client, args, json).await,
+        QueueCommand::Summary(args) => inspect::summary(&admin, args, json).await,
+        QueueCommand::DeleteMessages(args) => inspect::delete(&admin, args, json).await,
     }
 }
 
@@ -481,43 +477,6 @@ async fn receive(admin: &Admin, args: ReceiveArgs, json: bool) -> Result<(), Com
     Ok(())
 }
 
-fn print_message(message: &v1::IncomingMessage) -> Result<(), CommandError> {
-    if message.receipt.is_empty() {
-        line(&message.message_id)?;
-    } else {
-        line(&format!("{}  receipt {}", message.message_id, message.receipt))?;
-    }
-    let v1::IncomingMessage { deliveries, failures, sent_ms, .. } = message;
-    line(&format!("  sent_ms {sent_ms}, deliveries {deliveries}, failures {failures}"))?;
-    for header in &message.headers {
-        let value = header.value.as_deref().unwrap_or_default();
-        line(&format!("  {}: {}", header.name, escape(value)))?;
-    }
-    line(&format!("  {}", escape(&message.body)))
-}
-
-fn message_json(message: &v1::IncomingMessage) -> Value {
-    let mut object = Map::new();
-    object.insert("message_id".to_owned(), Value::from(message.message_id.clone()));
-    if !message.receipt.is_empty() {
-        object.insert("receipt".to_owned(), Value::from(message.receipt.clone()));
-    }
-    output::put_bytes(&mut object, "key", message.key.as_deref());
-    output::put_bytes(&mut object, "body", Some(&message.body));
-    object.insert("headers".to_owned(), headers_json(&message.headers));
-    for (name, value) in [
-        ("sent_ms", Value::from(message.sent_ms)),
-        ("deliveries", Value::from(message.deliveries)),
-        ("failures", Value::from(message.failures)),
-        ("until_ms", Value::from(message.until_ms)),
-        ("group", Value::from(message.group.clone())),
-        ("priority", Value::from(message.priority)),
-    ] {
-        object.insert(name.to_owned(), value);
-    }
-    Value::from(object)
-}
-
 fn print_settled(response: v1::SettleResponse, json: bool) -> Result<(), CommandError> {
     let mut failed = None;
     let mut rows = Vec::new();
@@ -536,31 +495,4 @@ fn print_settled(response: v1::SettleResponse, json: bool) -> Result<(), Command
         }
     }
     failed.map_or(Ok(()), |error| Err(kontiki_client::Error::from(error).into()))
-}
-
-fn print_peeked(response: &v1::PeekResponse, json: bool) -> Result<(), CommandError> {
-    if json {
-        let messages = response.messages.iter().map(|peeked| {
-            let mut document = peeked.message.as_ref().map_or(Value::Null, message_json);
-            document["standing"] = Value::from(message_state(peeked));
-            document
-        });
-        let next = response.more.then_some(response.next);
-        return output::json(&json!({ "messages": messages.collect::<Value>(), "next": next }));
-    }
-    for peeked in &response.messages {
-        if let Some(message) = &peeked.message {
-            print_message(message)?;
-            line(&format!("  {}", message_state(peeked)))?;
-        }
-    }
-    if response.more {
-        line(&format!("more: --from {}", response.next))?;
-    }
-    Ok(())
-}
-
-fn message_state(peeked: &v1::peek_response::Peeked) -> String {
-    let name = peeked.standing().as_str_name();
-    name.strip_prefix("STANDING_").unwrap_or(name).to_lowercase()
 }

@@ -1,12 +1,11 @@
 //! `kontiki where`: shows what happened to a message, record or event.
 
-use chrono::{DateTime, SecondsFormat};
 use clap::Args;
 use kontiki_client::v1::{self, MessageState, StepKind};
 use serde_json::{Value, json};
 
 use super::globals::strip_bom;
-use super::output::{self, counted, line};
+use super::output::{self, counted, format_time, line};
 use super::{CommandError, Globals};
 
 /// Arguments of `kontiki where`.
@@ -87,14 +86,6 @@ fn state_name(state: MessageState) -> String {
 
 fn kind_name(kind: StepKind) -> String {
     short_name(kind.as_str_name(), "STEP_KIND_")
-}
-
-fn format_time(ms: i64) -> String {
-    let time = DateTime::from_timestamp_millis(ms).filter(|_| ms > 0);
-    time.map_or_else(
-        || "unknown time".to_owned(),
-        |time| time.to_rfc3339_opts(SecondsFormat::Millis, true),
-    )
 }
 
 fn message_lines(message: &v1::TrackedMessage) -> Vec<String> {

@@ -53,6 +53,7 @@ mod groups;
 mod guarantees;
 mod health;
 mod identity;
+mod inspection;
 mod invalid_requests;
 mod limits;
 mod listeners;
