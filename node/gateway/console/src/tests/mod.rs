@@ -4,6 +4,7 @@
 mod console;
 mod node;
 mod probes;
+mod queue;
 
 use std::net::SocketAddr;
 use std::time::Duration;

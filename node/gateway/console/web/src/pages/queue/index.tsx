@@ -1,6 +1,97 @@
+// One queue: its figures and problems, messages, and settings.
+
 import type { VNode } from 'preact';
-import { Page } from '../../components/page';
+import { useState } from 'preact/hooks';
+import { useApi } from '../../api';
+import { Contents, Loaded, Page, Tabs } from '../../components/page';
+import { Figures, type Note, Prose } from '../../components/text';
+import { age, bytes, count, rate } from '../../format';
+import { useQuery } from '../../router';
+import { useSession } from '../../session';
+import { QueueActions, Settings } from './actions';
+import { Messages } from './messages';
+import { length, type Queue } from './model';
+import { Overview } from './overview';
+import { ActiveRedrive } from './redrives';
+import './queue.css';
+
+const PROBLEM_CLASSES: Partial<Record<Note['level'], string>> = {
+  critical: 'error',
+  warning: 'caution',
+};
+
+function QueueFigures({ queue: { stats, flow } }: { queue: Queue }): VNode {
+  return (
+    <Figures
+      figures={[
+        ['Available', count(stats?.available)],
+        ['Leased', count(stats?.leased)],
+        ['Scheduled', count(stats?.scheduled)],
+        ['Oldest', age(stats?.oldest_s)],
+        ['Consumers', count(stats?.consumers)],
+        ['In/s', rate(flow?.records_in)],
+        ['Out/s', rate(flow?.records_out)],
+        ['Stored', bytes(stats?.bytes)],
+      ]}
+    />
+  );
+}
+
+type Tab = [string, () => VNode];
+
+function QueueTabs({ queue, revision }: { queue: Queue; revision: number }): VNode {
+  const { session } = useSession();
+  const { is_dead_letter, stats, can } = queue;
+  // Decided once, so that the page does not switch tabs when the last dead letter is gone.
+  const [hasDeadLetters] = useState(is_dead_letter && can.read && !!stats && length(stats) > 0);
+  const overview: Tab = ['Overview', () => <Overview queue={queue} />];
+  const settings: Tab = ['Settings', () => <Settings queue={queue} />];
+  const messages: Tab = [
+    is_dead_letter ? 'Dead letters' : 'Messages',
+    () =>
+      can.read ? (
+        <Contents>
+          <Messages queue={queue} revision={revision} />
+        </Contents>
+      ) : (
+        <p class="empty">Viewing messages requires permission to read this queue.</p>
+      ),
+  ];
+  return hasDeadLetters && !session?.read_refusal ? (
+    <Tabs tabs={{ messages, overview, settings }} />
+  ) : (
+    <Tabs tabs={{ overview, messages, settings }} />
+  );
+}
 
 export function QueuePage(): VNode {
-  return <Page title="Queue">{null}</Page>;
+  const { name = '' } = useQuery();
+  const state = useApi<Queue>('queue', { name });
+  // Counts the changes after which the messages must be read again.
+  const [revision, setRevision] = useState(0);
+  const onChange = (): void => setRevision((old) => old + 1);
+  return (
+    <Page
+      title={name}
+      kind={state.data?.is_dead_letter ? 'Dead-letter queue' : 'Queue'}
+      actions={state.data && <QueueActions queue={state.data} onChange={onChange} />}
+    >
+      <Loaded state={state}>
+        {(queue) => (
+          <>
+            <div>
+              {queue.problems.map(({ level, text }) => (
+                <p key={text} class={PROBLEM_CLASSES[level] ?? 'card'}>
+                  <Prose text={text} />
+                </p>
+              ))}
+            </div>
+            <QueueFigures queue={queue} />
+            <ActiveRedrive queue={queue} />
+            <QueueTabs queue={queue} revision={revision} />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
 }

@@ -1,6 +1,70 @@
+// The list of queues.
+
 import type { VNode } from 'preact';
 import { Page } from '../../components/page';
+import { type Column, List } from '../../components/table';
+import { Badges, Name, type Note } from '../../components/text';
+import { age, bytes, count, rate } from '../../format';
+import { CreateQueue } from './create';
+
+interface Queue {
+  name: string;
+  notes: Note[];
+  available: number | null;
+  leased: number | null;
+  scheduled: number | null;
+  moving: number | null;
+  oldest_s: number | null;
+  consumers: number | null;
+  bytes: number | null;
+  flow: Record<'records_in' | 'records_out' | 'bytes_in' | 'bytes_out', number> | null;
+}
+
+const figure = (
+  title: string,
+  sort: string,
+  cell: (queue: Queue) => string,
+  hint?: string,
+): Column<Queue> => ({ title, sort, cell, hint, isNumber: true });
+
+const COLUMNS: Column<Queue>[] = [
+  {
+    title: 'Queue',
+    sort: 'name',
+    cell: (queue) => (
+      <>
+        <Name name={queue.name} page="/queue" />
+        <Badges notes={queue.notes} />
+      </>
+    ),
+  },
+  figure('Available', '-available', (it) => count(it.available), 'Can be received now'),
+  figure('Oldest', '-oldest', (it) => age(it.oldest_s), 'Age of the oldest message'),
+  figure('Leased', '-leased', (it) => count(it.leased), 'Delivered and not yet settled'),
+  figure('Scheduled', '-scheduled', (it) => count(it.scheduled), 'Available at a later time'),
+  figure('Moving', '-moving', (it) => count(it.moving), 'In transfer to another queue'),
+  figure('Consumers', 'consumers', (it) => count(it.consumers)),
+  figure('In/s', '-records_in', (it) => rate(it.flow?.records_in), 'Messages stored'),
+  figure('Out/s', '-records_out', (it) => rate(it.flow?.records_out), 'Messages delivered'),
+  figure('Bytes in/s', '-bytes_in', (it) => bytes(it.flow?.bytes_in)),
+  figure('Bytes out/s', '-bytes_out', (it) => bytes(it.flow?.bytes_out)),
+  figure('Stored', '-bytes', (it) => bytes(it.bytes), 'Total size of the stored messages'),
+];
 
 export function QueuesPage(): VNode {
-  return <Page title="Queues">{null}</Page>;
+  return (
+    <Page title="Queues" actions={<CreateQueue />}>
+      <List
+        path="queues"
+        label="Queues"
+        columns={COLUMNS}
+        rowKey={(queue) => queue.name}
+        empty={
+          <>
+            No queues yet. Create one here, or run <code>kontiki queue create jobs</code>.
+          </>
+        }
+      />
+    </Page>
+  );
 }

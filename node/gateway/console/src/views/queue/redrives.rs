@@ -1,0 +1,73 @@
+//! Starts, lists and cancels redrives. A preview is a redrive with `dry_run`.
+
+use kontiki_broker::Error;
+use kontiki_broker::queues::{Redrive, Status, Task};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::request::{ViewRequest, json as to_json};
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct StartInput {
+    name: String,
+    target: String,
+    filter: String,
+    per_second: u32,
+    max: u64,
+    dry_run: bool,
+}
+
+pub(super) async fn start(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let StartInput { name: queue, target, filter, per_second, max, dry_run } = request.input()?;
+    let redrive = Redrive { queue, target, filter, per_second, max, dry_run, ..Redrive::default() };
+    let number = Box::pin(request.session.start_redrive(redrive)).await?;
+    to_json(&json!({ "number": number.to_string() }))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CancelInput {
+    name: String,
+    number: String,
+}
+
+pub(super) async fn cancel(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let CancelInput { name, number } = request.input()?;
+    let invalid = |_| Error::invalid("number", "not an integer", "the number of a redrive");
+    let number = number.parse().map_err(invalid)?;
+    let status = Box::pin(request.session.cancel_redrive(&name, number)).await?;
+    to_json(&json!({ "status": status_name(status) }))
+}
+
+/// The cause of a failure can quote a message, so it is omitted without `shows_contents`.
+pub(super) fn rows(tasks: Vec<Task>, shows_contents: bool) -> Vec<Value> {
+    let row = |task: Task| {
+        json!({
+            "number": task.number.to_string(),
+            "status": status_name(task.status),
+            "is_active": task.status.is_active(),
+            "dry_run": task.dry_run,
+            "target": task.target,
+            "started_ms": task.started_ms,
+            "per_second": task.per_second,
+            "total": task.total,
+            "examined": task.progress.examined,
+            "moved": task.progress.moved,
+            "stranded": task.progress.stranded,
+            "filter_errors": task.progress.filter_errors,
+            "failure": task.failure.filter(|_| shows_contents),
+        })
+    };
+    tasks.into_iter().map(row).collect()
+}
+
+fn status_name(status: Status) -> &'static str {
+    match status {
+        Status::Running => "running",
+        Status::Completed => "completed",
+        Status::Cancelling => "cancelling",
+        Status::Cancelled => "cancelled",
+        Status::Failed => "failed",
+    }
+}

@@ -1,0 +1,65 @@
+// One message in full. The query parameter `id` opens it.
+
+import type { VNode } from 'preact';
+import { useApi } from '../../api';
+import { CloseButton, Dialog } from '../../components/action';
+import { ContentView, type Header, Headers, Preview } from '../../components/message';
+import { Loaded } from '../../components/page';
+import { Facts, Name } from '../../components/text';
+import { count, time } from '../../format';
+import { href, hrefWith, navigate } from '../../router';
+import { type Message, reasonText } from './model';
+
+interface Detail {
+  message: Message;
+  headers: Header[];
+}
+
+function MessageFacts({ message }: { message: Message }): VNode {
+  const { reason, origin, error, state, until_ms, key, group } = message;
+  return (
+    <Facts
+      facts={[
+        ['Reason', reason ? reasonText(reason) : undefined],
+        ['Error', error ? <Name name={error} /> : undefined],
+        ['Origin', origin ? <Name name={origin} page="/queue" /> : undefined],
+        ['State', until_ms ? `${state} until ${time(until_ms)}` : state],
+        ['Stored', time(message.sent_ms)],
+        ['Deliveries', `${count(message.deliveries)} (${count(message.failures)} failed)`],
+        ['Offset', message.offset],
+        ['Key', key ? <Preview content={key} /> : undefined],
+        ['Group', group ? <Name name={group} /> : undefined],
+        ['Priority', message.priority || undefined],
+      ]}
+    />
+  );
+}
+
+export function MessageDialog({ name, id }: { name: string; id: string }): VNode {
+  const state = useApi<Detail>('queue/message', { name, id }, { intervalMs: 0 });
+  const close = (): void => navigate(hrefWith({ id: null }), { replace: true });
+  return (
+    <Dialog title={`Message ${id}`} onClose={close}>
+      <div class="toolbar">
+        <CloseButton />
+        <a href={href('/messages', { id })}>History of this message</a>
+      </div>
+      <Loaded state={state}>
+        {({ message, headers }) => (
+          <>
+            <MessageFacts message={message} />
+            <h3>Body</h3>
+            <ContentView
+              content={message.body}
+              label="Body"
+              download={href('/api/queue/body', { name, id })}
+              fileName={`message-${id}`}
+            />
+            <h3>Headers</h3>
+            <Headers headers={headers} />
+          </>
+        )}
+      </Loaded>
+    </Dialog>
+  );
+}

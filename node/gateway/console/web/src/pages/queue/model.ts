@@ -1,0 +1,97 @@
+// The responses of the routes in `views/queue`.
+
+import type { Content } from '../../components/message';
+import type { Setting } from '../../components/settings';
+import type { Note } from '../../components/text';
+
+export interface Stats {
+  available: number;
+  leased: number;
+  scheduled: number;
+  moving: number;
+  bytes: number;
+  oldest_s: number | null;
+  consumers: number;
+  active_consumer: string | null;
+  created_ms: number;
+  sent: number;
+  delivered: number;
+  acknowledged: number;
+  leases_ended: number;
+  moved: number;
+  dropped: number;
+  /** The mean time from the last delivery to the acknowledgement. */
+  processing_ms: number | null;
+}
+
+export interface Redrive {
+  number: string;
+  status: 'running' | 'completed' | 'cancelling' | 'cancelled' | 'failed';
+  is_active: boolean;
+  dry_run: boolean;
+  /** Null: the original queue of each message. */
+  target: string | null;
+  started_ms: number;
+  per_second: number;
+  total: number;
+  examined: number;
+  moved: number;
+  stranded: number;
+  filter_errors: number;
+  failure: string | null;
+}
+
+export interface Queue {
+  name: string;
+  is_dead_letter: boolean;
+  problems: Note[];
+  /** Null if the queue's leader did not respond, like `redrives`. */
+  stats: Stats | null;
+  flow: { records_in: number; records_out: number } | null;
+  settings: Setting[];
+  /** Newest first. */
+  redrives: Redrive[] | null;
+  can: Record<'read' | 'write' | 'alter' | 'delete', boolean>;
+}
+
+export interface Message {
+  id: string;
+  offset: string;
+  state: 'available' | 'leased' | 'scheduled' | 'moving';
+  sent_ms: number;
+  /** The end of the lease or delay. */
+  until_ms: number | null;
+  deliveries: number;
+  failures: number;
+  priority: number;
+  group: string;
+  key: Content | null;
+  body: Content;
+  reason: string | null;
+  origin: string | null;
+  error: string | null;
+}
+
+/** The messages that an action applies to. */
+export interface Selection {
+  /** A CEL expression; empty selects all. */
+  filter: string;
+  /** Set if the user has selected rows. */
+  ids?: string[];
+}
+
+export const setting = (queue: Queue, name: string): string =>
+  queue.settings.find((it) => it.name === name)?.value ?? '';
+
+export const length = ({ available, leased, scheduled, moving }: Stats): number =>
+  available + leased + scheduled + moving;
+
+const REASONS = new Map([
+  ['', 'Not a dead letter'],
+  ['rejected', 'Rejected'],
+  ['expired', 'Expired'],
+  ['maxlen', 'Queue full'],
+  ['delivery_limit', 'Attempts exhausted'],
+]);
+
+export const reasonText = (reason: string): string => REASONS.get(reason) ?? reason;
