@@ -232,7 +232,7 @@ impl Transactions {
         Err(rejection_error(TransactionRejection::Unknown(id)))
     }
 
-    fn transaction_info(&self, row: Transaction) -> TransactionInfo {
+    pub(crate) fn transaction_info(&self, row: Transaction) -> TransactionInfo {
         let (name, producer, partitions) = match row.origin {
             Origin::Unit { key } => (key.unwrap_or_default(), None, Vec::new()),
             Origin::Kafka { name, producer, partitions, .. } => {
@@ -290,7 +290,7 @@ impl ListTransactions {
 }
 
 /// Returns the transactional id or idempotency key of a transaction; may be empty.
-fn name_of(row: &Transaction) -> &str {
+pub(crate) fn name_of(row: &Transaction) -> &str {
     match &row.origin {
         Origin::Unit { key } => key.as_deref().unwrap_or_default(),
         Origin::Kafka { name, .. } => name,

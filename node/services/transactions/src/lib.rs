@@ -11,12 +11,14 @@
 //! * `events`: decides a unit together with its append of events
 //! * `kafka`: the requests of Kafka's transactional producers
 //! * [`admin`]: list, describe and decide; `query`: reads on shard leaders
+//! * [`inspection`]: the oldest transactions and their holdings, from the shards that respond
 //! * `recovery`: timeouts, abandoned transactions and expiry
 //! * `propose`: proposals to shards; `tasks`: work that outlives its request; `metrics`
 
 pub mod admin;
 mod events;
 mod finish;
+pub mod inspection;
 mod kafka;
 mod keys;
 mod metrics;

@@ -5,7 +5,7 @@ use kontiki_shards::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult};
 use kontiki_shards::wire::{Request, Response};
 use kontiki_state::codec;
-use kontiki_state::transaction::{KeyRow, ProducerRow, Transaction, read};
+use kontiki_state::transaction::{KeyRow, ProducerRow, Target, Transaction, read};
 use kontiki_storage::View;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key::Space;
@@ -35,6 +35,9 @@ pub(crate) enum Query {
     /// A page of the transactional ids after this one.
     #[n(4)]
     Producers(#[n(0)] String),
+    /// The targets of a transaction's part.
+    #[n(5)]
+    Targets(#[n(0)] TransactionId),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -45,6 +48,8 @@ enum Rows {
     Key(#[n(0)] Option<KeyRow>),
     #[n(2)]
     Producers(#[n(0)] Vec<ProducerEntry>),
+    #[n(3)]
+    Targets(#[n(0)] Vec<(Target, u64)>),
 }
 
 /// A transactional id with its latest transaction.
@@ -81,6 +86,7 @@ impl Query {
             Self::Unfinished(after) => {
                 Rows::Transactions(read::unfinished(view, space, *after, PAGE_ROWS)?)
             }
+            Self::Targets(id) => Rows::Targets(read::targets(view, space, *id)?),
             Self::Key(name) => Rows::Key(read::key(view, space, name)?),
             Self::Producer(name) => {
                 Rows::Producers(ProducerEntry::read(view, space, name)?.into_iter().collect())
@@ -133,6 +139,17 @@ impl Transactions {
         Ok(self.read_transactions(id.coordinator(), Query::Transaction(id)).await?.pop())
     }
 
+    /// Reads the targets of a transaction's part from the leader of `shard`.
+    pub(crate) async fn read_targets(
+        &self,
+        shard: ShardId,
+        id: TransactionId,
+    ) -> Result<Vec<(Target, u64)>, Error> {
+        let rows = self.query(shard, Query::Targets(id)).await?;
+        let Rows::Targets(targets) = rows else { return Err(unexpected_reply()) };
+        Ok(targets)
+    }
+
     /// Sends [`Query::Producer`] or [`Query::Producers`] to a shard's leader.
     pub(crate) async fn read_producers(
         &self,
@@ -171,6 +188,7 @@ mod tests {
             (Query::Key(name()), with_name(2)),
             (Query::Producer(name()), with_name(3)),
             (Query::Producers(name()), with_name(4)),
+            (Query::Targets(id), with_id(5)),
         ] {
             assert_eq!(codec::encode(VERSION, &query), frozen);
             assert_eq!(codec::decode(VERSION, &frozen), Ok(query));

@@ -18,6 +18,7 @@ pub use kontiki_state_core::transaction::{Decision, ProducerIdentity, Transactio
 
 pub use self::apply::apply;
 pub use self::command::{Command, Decider, EPOCH_MAX, KeyClaim, Participant, Phase, Step, Write};
+pub use self::part::Target;
 pub use self::reply::{Refusal, Reply, StepReply, WriteResult};
 pub use self::rows::{KeyRow, KeyState, Origin, ProducerRow, State, Totals, Transaction};
 

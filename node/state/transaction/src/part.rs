@@ -40,6 +40,50 @@ impl Part {
     pub(crate) fn is_empty(&self) -> bool {
         self.writes.is_empty() && self.partitions.is_empty() && self.offsets.is_empty()
     }
+
+    /// Returns the targets of the unfinished writes, each with its number of items. A target can
+    /// occur more than once.
+    pub(crate) fn targets(self) -> Vec<(Target, u64)> {
+        let writes = self.writes.into_iter().filter_map(|write| match write {
+            StagedWrite::Produce { append, .. } => {
+                Some((Target::Records(append.partition), u64::from(append.header.record_count)))
+            }
+            StagedWrite::Send { enqueue, .. } => {
+                Some((Target::Messages(enqueue.queue), u64::from(enqueue.header.record_count)))
+            }
+            StagedWrite::Settle(settle) => {
+                Some((Target::Leases(settle.queue), settle.settlements.len() as u64))
+            }
+            StagedWrite::Offsets { group, partitions } => {
+                Some((Target::Offsets(group), partitions.len() as u64))
+            }
+            StagedWrite::Key { .. } | StagedWrite::Position(_) => None,
+        });
+        let open = self.partitions.into_iter().map(|partition| (Target::Open(partition), 1));
+        let offsets = self.offsets.into_iter();
+        let offsets = offsets.map(|(group, each)| (Target::Offsets(group), each.len() as u64));
+        writes.chain(open).chain(offsets).collect()
+    }
+}
+
+/// The target of an unfinished write. Nodes exchange it, so numbers are only ever appended.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub enum Target {
+    /// A topic's partition with staged records.
+    #[n(0)]
+    Records(#[cbor(n(0), with = "crate::codec::id")] PartitionId),
+    /// A queue with staged messages.
+    #[n(1)]
+    Messages(#[cbor(n(0), with = "crate::codec::id")] PartitionId),
+    /// A queue with pinned leases.
+    #[n(2)]
+    Leases(#[cbor(n(0), with = "crate::codec::id")] PartitionId),
+    /// A partition in which a Kafka transaction is open.
+    #[n(3)]
+    Open(#[cbor(n(0), with = "crate::codec::id")] PartitionId),
+    /// A group with pending offsets.
+    #[n(4)]
+    Offsets(#[n(0)] String),
 }
 
 /// A write of a unit of work that has passed its checks.

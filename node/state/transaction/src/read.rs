@@ -5,6 +5,7 @@ use kontiki_storage::key::{Space, transaction as keys};
 use kontiki_storage::{Error, Family, View};
 use minicbor::Decode;
 
+use crate::part::{Part, Target};
 use crate::rows::{self, bucket_of};
 use crate::{KeyRow, ProducerRow, Totals, Transaction, TransactionId};
 
@@ -52,6 +53,20 @@ pub fn unfinished(
             }
         }
     }
+}
+
+/// Returns the targets of a transaction's unfinished writes on this shard, each with its number of
+/// items. A target can occur more than once.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn targets(
+    view: &dyn View,
+    space: Space,
+    id: TransactionId,
+) -> Result<Vec<(Target, u64)>, Error> {
+    let part: Option<Part> = get(view, space, &keys::part(space, id.0))?;
+    Ok(part.map(Part::targets).unwrap_or_default())
 }
 
 /// Returns the row of an idempotency key. The key [may have expired](KeyRow::is_expired).

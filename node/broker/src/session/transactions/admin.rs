@@ -5,6 +5,7 @@ use kontiki_shards::{Error, Kind as ErrorKind};
 use kontiki_transactions::admin::{
     KeyInfo, ListTransactions, TransactionInfo, TransactionalIdInfo,
 };
+use kontiki_transactions::inspection::{HoldingKind, Inspection, Oldest};
 use kontiki_transactions::{Decision, TransactionId};
 
 use crate::counters::Verb;
@@ -85,6 +86,39 @@ impl Session {
         let (mut found, more) = call.finish(listed)?;
         found.iter_mut().for_each(|one| self.hide_topics(&mut one.partitions));
         Ok((found, more))
+    }
+
+    /// Returns the oldest unfinished transactions of the shards that respond quickly.
+    ///
+    /// # Errors
+    /// The cluster's feature level has no transactions.
+    pub async fn oldest_transactions(&self) -> Result<Oldest, Error> {
+        let call = self.caller.start(Verb::ListTransactions, "")?;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Transaction]);
+        let mut oldest =
+            call.finish(Box::pin(self.services.transactions.oldest(&visible)).await)?;
+        oldest.transactions.iter_mut().for_each(|one| self.hide_topics(&mut one.partitions));
+        Ok(oldest)
+    }
+
+    /// Describes a transaction, and its holdings in the objects that the client may describe.
+    ///
+    /// # Errors
+    /// As [`describe_transaction`](Self::describe_transaction).
+    pub async fn inspect_transaction(&self, id: TransactionId) -> Result<Inspection, Error> {
+        let transaction = self.describe_transaction(id).await?;
+        let mut inspection = Box::pin(self.services.transactions.inspect(transaction)).await;
+        let count = inspection.holdings.len();
+        inspection.holdings.retain(|holding| {
+            let kind = match holding.kind {
+                HoldingKind::Records | HoldingKind::Partitions => Kind::Topic,
+                HoldingKind::Messages | HoldingKind::Leases => Kind::Queue,
+                HoldingKind::Offsets => Kind::Group,
+            };
+            self.client().allowed(Right::Describe, kind, &holding.name)
+        });
+        inspection.omitted += count - inspection.holdings.len();
+        Ok(inspection)
     }
 
     /// Describes a Kafka transactional id; `None` if it does not exist.
