@@ -32,6 +32,20 @@ impl Session {
         call.finish(result)
     }
 
+    /// Returns the names of the first 1,000 event stores that the client may describe, sorted.
+    ///
+    /// # Errors
+    /// This node's catalog is not up to date.
+    pub fn list_event_stores(&self) -> Result<Vec<String>, Error> {
+        let call = self.caller.start(Verb::ListTopics, "")?;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
+        let listed = self.services.topics.list("", "", 1_000, |topic| {
+            let is_store = topic.queue.is_none() && topic.settings().event_store;
+            (is_store && visible.allows(&topic.name)).then(|| topic.name.clone())
+        });
+        call.finish(listed.map(|(names, _)| names))
+    }
+
     /// Returns the node that leads a store; `None` if no leader is known.
     ///
     /// # Errors

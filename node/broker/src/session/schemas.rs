@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kontiki_access::{Kind, Right};
 use kontiki_schemas::{
     ConfigChange, Configs, Converter, Definition, Registration, SchemaInfo, SchemaKey, Selector,
-    Subjects, Version,
+    SubjectSummary, Subjects, Version,
 };
 use kontiki_shards::Error;
 
@@ -145,6 +145,17 @@ impl Session {
         let call = self.caller.start(Verb::ListSubjects, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Subject]);
         call.finish(self.services.schemas.subjects(&page, &visible).await)
+    }
+
+    /// Summarizes the subjects that the client may describe, sorted by name. Includes those whose
+    /// versions are all soft-deleted.
+    ///
+    /// # Errors
+    /// The catalog is unavailable.
+    pub async fn summarize_subjects(&self) -> Result<Vec<SubjectSummary>, Error> {
+        let call = self.caller.start(Verb::ListSubjects, "")?;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Subject]);
+        call.finish(self.services.schemas.summaries(&visible).await)
     }
 
     /// Returns the versions of the subjects that the client may read, sorted by subject and number.

@@ -36,7 +36,8 @@ use tokio::sync::Semaphore;
 
 use self::cache::Cache;
 pub use self::request::{
-    ConfigChange, Definition, Registration, SchemaInfo, SchemaKey, Subjects, Version,
+    ConfigChange, Definition, Registration, SchemaInfo, SchemaKey, SubjectSummary, Subjects,
+    Version,
 };
 pub(crate) use self::view::SubjectView;
 

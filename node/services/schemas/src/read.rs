@@ -9,7 +9,8 @@ use kontiki_state::catalog::schemas::{
 };
 
 use crate::compile::unknown_schema;
-use crate::{Definition, SchemaInfo, SchemaKey, Schemas, Subjects, Version};
+use crate::request::format_of;
+use crate::{Definition, SchemaInfo, SchemaKey, Schemas, SubjectSummary, Subjects, Version};
 
 /// Versions with their schemas. Definitions are copied only after the catalog is unlocked.
 pub(crate) type Rows = Vec<(stored::Version, Arc<stored::Schema>)>;
@@ -94,6 +95,29 @@ impl Schemas {
             let all = registry.subjects(&page.prefix, &page.after, page.with_deleted);
             let names = all.map(|(name, _)| name).filter(|name| visible.allows(name));
             names.take(page.limit).cloned().collect()
+        }))
+    }
+
+    /// Summarizes the visible subjects, sorted by name. It copies no schema.
+    ///
+    /// # Errors
+    /// The catalog is unavailable.
+    pub async fn summaries(&self, visible: &NameFilter) -> Result<Vec<SubjectSummary>, Error> {
+        self.catch_up().await?;
+        Ok(self.registry(|registry| {
+            let all = registry.subjects("", "", true).filter(|(name, _)| visible.allows(name));
+            let summaries = all.filter_map(|(name, subject)| {
+                let latest = subject.latest(true)?;
+                Some(SubjectSummary {
+                    subject: name.clone(),
+                    versions: subject.versions(false).count(),
+                    latest: latest.number,
+                    format: format_of(registry.schema(latest.id)?.definition.format),
+                    created_ms: latest.created_ms,
+                    compatibility: registry.configs(name).compatibility,
+                })
+            });
+            summaries.collect()
         }))
     }
 

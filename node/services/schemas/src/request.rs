@@ -121,6 +121,23 @@ pub struct SchemaInfo {
     pub versions: Vec<Version>,
 }
 
+/// A subject without its schemas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SubjectSummary {
+    /// The subject's name.
+    pub subject: String,
+    /// The number of live versions.
+    pub versions: usize,
+    /// The number of the latest live version, or else of the latest soft-deleted one.
+    pub latest: u32,
+    /// The format of that version.
+    pub format: Format,
+    /// The registration time of that version, in milliseconds since the Unix epoch.
+    pub created_ms: i64,
+    /// The compatibility level in effect.
+    pub compatibility: Compatibility,
+}
+
 /// Identifies a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SchemaKey {
