@@ -2,9 +2,12 @@
 //! (`console`).
 
 mod console;
+mod events;
 mod node;
 mod probes;
 mod queue;
+mod schemas;
+mod transactions;
 
 use std::net::SocketAddr;
 use std::time::Duration;

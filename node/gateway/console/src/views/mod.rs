@@ -3,6 +3,7 @@
 
 mod access;
 mod connections;
+mod deadline;
 mod events;
 mod exchanges;
 mod groups;

@@ -1,5 +1,18 @@
-//! The events page.
+//! Event stores and their streams.
+//!
+//! * `store`: lists stores, and reads from one without creating it
+//! * `scan`: pages of a store's or a stream's events; `stream`: a stream's state, and downloads
 
-use crate::request::Route;
+mod scan;
+mod store;
+mod stream;
 
-pub(super) const ROUTES: &[Route] = &[];
+use crate::request::{Route, route};
+
+pub(super) const ROUTES: &[Route] = &[
+    route!(Status "events/stores" => sync store::list),
+    route!(Read "events" => scan::newest),
+    route!(Read "stream" => stream::describe),
+    route!(Read "stream/events" => scan::timeline),
+    route!(Read "stream/download" => stream::download),
+];

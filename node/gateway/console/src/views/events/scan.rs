@@ -1,0 +1,130 @@
+//! One step of a scan of events. The cursor is a position in a store, or a revision in a stream.
+
+use kontiki_broker::events::request::{EventFilter, Page, Read, Source, TagItem, TextMatch};
+use kontiki_broker::{Error, Session};
+use serde::{Deserialize, Serialize};
+
+use super::store;
+use crate::content::{Content, Decoder, PREVIEW_BYTES};
+use crate::request::{ViewRequest, json};
+
+/// The number of events in a step.
+const EVENTS_MAX: u32 = 50;
+/// The size of the previews of data and of metadata in a timeline.
+const TIMELINE_BYTES: usize = 8 << 10;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct StoreParams {
+    store: String,
+    /// The beginning of stream names.
+    prefix: String,
+    #[serde(rename = "type")]
+    event_type: String,
+    tag: String,
+    cursor: Option<u64>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct StreamParams {
+    store: String,
+    name: String,
+    order: Order,
+    cursor: Option<u64>,
+}
+
+#[derive(Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Order {
+    #[default]
+    Oldest,
+    Newest,
+}
+
+#[derive(Serialize)]
+struct Row {
+    stream: String,
+    revision: String,
+    position: String,
+    id: String,
+    #[serde(rename = "type")]
+    event_type: String,
+    time_ms: i64,
+    tags: Vec<String>,
+    data: Content,
+    metadata: Content,
+}
+
+#[derive(Serialize)]
+struct Step {
+    rows: Vec<Row>,
+    scanned: u64,
+    remaining: u64,
+    next: Option<String>,
+}
+
+/// Returns a store's events that pass the filters, newest first.
+pub(super) async fn newest(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let StoreParams { store, prefix, event_type, tag, cursor } = request.params()?;
+    let given = |text: String| if text.is_empty() { Vec::new() } else { vec![text] };
+    let source = if tag.is_empty() {
+        Source::All
+    } else {
+        Source::Tags(vec![TagItem { tags: vec![tag], types: Vec::new() }])
+    };
+    let filter = EventFilter {
+        stream: TextMatch { prefixes: given(prefix), ..TextMatch::default() },
+        event_type: TextMatch { values: given(event_type), ..TextMatch::default() },
+        include_system: false,
+    };
+    let read = Read { source, filter, is_backward: true, start: cursor, ..Read::default() };
+    step(request.session, &store, read, PREVIEW_BYTES).await
+}
+
+/// Returns a stream's visible events.
+pub(super) async fn timeline(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let StreamParams { store, name, order, cursor } = request.params()?;
+    let (source, is_backward) = (Source::Stream(name), order == Order::Newest);
+    let read = Read { source, is_backward, start: cursor, ..Read::default() };
+    step(request.session, &store, read, TIMELINE_BYTES).await
+}
+
+async fn step(session: &Session, store: &str, read: Read, limit: usize) -> Result<String, Error> {
+    let (start, is_backward) = (read.start, read.is_backward);
+    let page = store::read(session, store, Read { limit: EVENTS_MAX, ..read }).await?;
+    let (scanned, remaining) = progress(&page, start, is_backward);
+    let (mut decoder, mut rows) = (Decoder::new(session), Vec::new());
+    for event in page.events {
+        let content = event.content;
+        let data = decoder.content(&content.data, limit).await;
+        rows.push(Row {
+            stream: content.stream,
+            revision: event.revision.to_string(),
+            position: event.position.to_string(),
+            id: content.id,
+            event_type: content.event_type,
+            time_ms: event.time_ms,
+            tags: content.tags,
+            data,
+            metadata: Content::of(&content.metadata, limit),
+        });
+    }
+    json(&Step { rows, scanned, remaining, next: page.next.map(|next| next.to_string()) })
+}
+
+/// Returns the number of cursors that a page has passed, and the number that are left.
+fn progress(page: &Page, start: Option<u64>, is_backward: bool) -> (u64, u64) {
+    let all = page.stream.map_or(1..page.head + 1, |stream| stream.first_visible()..stream.count);
+    let total = all.end.saturating_sub(all.start);
+    let left = |cursor: u64| {
+        let left = if is_backward {
+            cursor.saturating_add(1).saturating_sub(all.start)
+        } else {
+            all.end.saturating_sub(cursor)
+        };
+        left.min(total)
+    };
+    let remaining = page.next.map_or(0, left);
+    (start.map_or(total, left).saturating_sub(remaining), remaining)
+}

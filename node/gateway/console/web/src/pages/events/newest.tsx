@@ -1,0 +1,79 @@
+// The newest events of a store, and the filters that narrow them.
+
+import type { VNode } from 'preact';
+import { useEffect, useRef } from 'preact/hooks';
+import { Field, valuesOf } from '../../components/action';
+import { Preview } from '../../components/message';
+import { Section } from '../../components/page';
+import { ScanProgress, useScan } from '../../components/scan';
+import { type Column, Table } from '../../components/table';
+import { Name } from '../../components/text';
+import { time } from '../../format';
+import { href, hrefWith, navigate, useQuery } from '../../router';
+import type { StoredEvent } from './event';
+import { Tags } from './tags';
+
+function columns(store: string): Column<StoredEvent>[] {
+  return [
+    {
+      title: 'Stream',
+      cell: ({ stream }) => (
+        <a href={href('/stream', { store, name: stream })}>
+          <Name name={stream} />
+        </a>
+      ),
+    },
+    { title: 'Revision', isNumber: true, cell: (event) => event.revision },
+    { title: 'Type', cell: (event) => <Name name={event.type} /> },
+    { title: 'Time', cell: (event) => time(event.time_ms) },
+    { title: 'Tags', cell: (event) => <Tags store={store} tags={event.tags} /> },
+    { title: 'Data', cell: (event) => <Preview content={event.data} /> },
+  ];
+}
+
+export function NewestEvents({ store }: { store: string }): VNode {
+  const { prefix = '', type = '', tag = '' } = useQuery();
+  const params = { store, prefix, type, tag };
+  const scan = useScan<StoredEvent>('events', params);
+  const isFiltered = Boolean(prefix || type || tag);
+  const form = useRef<HTMLFormElement>(null);
+  // Links and the browser's history also change the filters.
+  useEffect(() => form.current?.reset(), [prefix, type, tag]);
+  return (
+    <Section title="Newest events">
+      <form
+        ref={form}
+        class="toolbar"
+        onSubmit={(event) => {
+          event.preventDefault();
+          navigate(hrefWith(valuesOf(event.currentTarget)));
+        }}
+      >
+        <Field label="Stream starts with">
+          <input name="prefix" defaultValue={prefix} placeholder="order-" />
+        </Field>
+        <Field label="Type">
+          <input name="type" defaultValue={type} />
+        </Field>
+        <Field label="Tag">
+          <input name="tag" defaultValue={tag} />
+        </Field>
+        <button type="submit">Filter</button>
+        {isFiltered && <a href={href('/events', { store })}>Clear filters</a>}
+      </form>
+      {(scan.rows.length > 0 || scan.next === null) && (
+        <Table
+          label="Events"
+          columns={columns(store)}
+          rows={scan.rows}
+          rowKey={(event) => event.position}
+          empty={isFiltered ? 'No event matches.' : 'This store has no events.'}
+        />
+      )}
+      <ScanProgress scan={scan} />
+      {!tag && scan.rows.length > 0 && (
+        <p class="hint">Deleted and truncated events are listed until the store removes them.</p>
+      )}
+    </Section>
+  );
+}
