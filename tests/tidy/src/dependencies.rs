@@ -208,6 +208,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-queues",
             "kontiki-raft",
             "kontiki-records",
+            "kontiki-routing",
             "kontiki-schemas",
             "kontiki-shards",
             "kontiki-state",

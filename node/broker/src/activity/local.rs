@@ -1,13 +1,17 @@
-//! The statistics that this node reports for the console: its client traffic, and the partitions of
-//! the shards that it leads.
+//! The statistics that this node reports for the console: its client traffic, and the partitions
+//! and consumer groups of the shards that it leads.
 
 use std::sync::Arc;
 
+use kontiki_groups::stored::StoredPositions;
 use kontiki_proto::node::ActivityPart;
-use kontiki_proto::node::activity_part::{Partition, Queue, Subscription, Traffic};
+use kontiki_proto::node::activity_part::{
+    Group, GroupTopic, Partition, Queue, Subscription, Traffic,
+};
 use kontiki_raft::Shard;
 use kontiki_shards::wire::QueueCounts;
 use kontiki_state::partition::read as rows;
+use kontiki_state::queue::read as queue_rows;
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::mpsc;
@@ -74,8 +78,46 @@ async fn send_report(services: &Services, parts: &mpsc::Sender<ActivityPart>) ->
             after = last;
             tokio::task::yield_now().await;
         }
+        send_groups(services, &shard, parts).await?;
     }
     Ok(())
+}
+
+async fn send_groups(
+    services: &Services,
+    shard: &Shard,
+    parts: &mpsc::Sender<ActivityPart>,
+) -> SendResult {
+    let mut after = String::new();
+    loop {
+        let started = Instant::now();
+        let page = match services.groups.stored_positions(shard, &after) {
+            Ok(page) => page,
+            Err(error) => {
+                tracing::debug!(shard = %shard.id(), %error, "failed to read groups");
+                return Ok(());
+            }
+        };
+        let Some(last) = page.last() else {
+            let (group_shards, busy_us) = (vec![shard.id().0], self::busy_us(started));
+            return parts.send(ActivityPart { group_shards, busy_us, ..Default::default() }).await;
+        };
+        after.clone_from(&last.group);
+        let groups = page.into_iter().map(group_report).collect();
+        let busy_us = self::busy_us(started);
+        parts.send(ActivityPart { groups, busy_us, ..Default::default() }).await?;
+        tokio::task::yield_now().await;
+    }
+}
+
+fn group_report(stored: StoredPositions) -> Group {
+    let StoredPositions { group, members, is_rebalancing, positions } = stored;
+    let topics = positions.chunk_by(|one, next| one.topic == next.topic).map(|same| GroupTopic {
+        topic: same[0].topic.clone(),
+        partitions: same.iter().map(|one| one.partition).collect(),
+        offsets: same.iter().map(|one| one.committed.as_ref().map_or(0, |it| it.offset)).collect(),
+    });
+    Group { group, members, is_rebalancing, topics: topics.collect() }
 }
 
 fn traffic(services: &Services) -> Vec<Traffic> {
@@ -110,18 +152,23 @@ fn read_page(
     let last = found.last().map(|(id, _)| *id).filter(|_| found.len() == PAGE_SIZE);
     let mut partitions = Vec::with_capacity(found.len());
     for (id, state) in found.iter().filter(|(_, state)| state.is_live()) {
-        let queue = match state.kind.queue() {
+        let mut queue = match state.kind.queue() {
             Some(_) => services.queues.count(shard, *id, state)?.map(queue_report),
             None => None,
         };
+        if let Some(queue) = queue.as_mut().filter(|queue| queue.moving > 0) {
+            let (view, space) = shard.view();
+            queue.parked = queue_rows::queue(view.as_ref(), space, *id)?.map_or(0, |it| it.parked);
+        }
+        let end_offset = Some(state.log_end_offset.0);
         let (topic, records, bytes) = (state.topic.0, state.records(), state.bytes);
-        partitions.push(Partition { topic, records, bytes, queue });
+        partitions.push(Partition { topic, records, bytes, queue, id: id.0, end_offset });
     }
     Ok((partitions, last))
 }
 
 fn queue_report(counts: QueueCounts) -> Queue {
-    let [stored, delivered, ..] = counts.totals;
+    let [stored, delivered, _, _, _, moved, ..] = counts.totals;
     let consumers = counts.consumers.as_ref();
     Queue {
         available: counts.available,
@@ -133,5 +180,7 @@ fn queue_report(counts: QueueCounts) -> Queue {
         delivered,
         consumers: consumers.map_or(0, |known| known.count),
         breaker: consumers.map_or(0, |known| known.breaker.into()),
+        moved: Some(moved),
+        parked: 0,
     }
 }

@@ -1,22 +1,30 @@
-//! Cluster-wide statistics for the console: throughput, queue depths and subscription lag.
+//! Cluster-wide statistics for the console: throughput, queue depths and lag.
 //!
+//! * `dead_letters`: recognizes dead-letter queues and retry queues
+//! * `targets`: finds the queues that a queue's dead letters can reach
+//! * `groups`: the lag of consumer groups
 //! * `local`: one node's report
 //! * `sample`: the reports of all nodes at one point in time
 //! * `sampler`: takes samples, but only while clients request statistics
 //!
-//! Memory: about 300 bytes per topic, queue and subscription while sampling runs.
+//! Memory: about 300 bytes per topic, queue, subscription and group, and 24 bytes per committed
+//! offset, while sampling runs.
 
+mod dead_letters;
+mod groups;
 mod local;
 mod sample;
 mod sampler;
+mod targets;
 
-use std::collections::HashSet;
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
 
 use kontiki_queues::BreakerState;
 use kontiki_shards::NameFilter;
 use kontiki_state::catalog::{Catalog, Topic};
 
+pub use self::groups::{GroupActivity, TopicLag};
 pub(crate) use self::local::stream_report;
 use self::sample::Sample;
 pub(crate) use self::sampler::Sampler;
@@ -57,12 +65,24 @@ pub struct TopicActivity {
 pub struct QueueActivity {
     /// Queue name.
     pub queue: String,
-    /// Whether this is the dead-letter queue of another queue.
+    /// Whether this queue collects the dead letters of another queue or of an SNS subscription.
     pub is_dead_letter: bool,
+    /// Whether this queue only holds messages until they expire and return to a work queue.
+    pub is_retry: bool,
     /// Message and consumer counts; `None` unless the queue's leader reported.
     pub stats: Option<QueueStats>,
     /// Throughput; `None` until the counters have been read twice.
     pub flow: Option<Throughput>,
+}
+
+impl QueueActivity {
+    /// Returns the number of dead letters: all messages of a dead-letter queue, and otherwise
+    /// those that cannot reach their destination.
+    #[must_use]
+    pub fn dead_letters(&self) -> Option<u64> {
+        let QueueStats { available, leased, scheduled, moving, stuck, .. } = self.stats?;
+        Some(if self.is_dead_letter { available + leased + scheduled + moving } else { stuck })
+    }
 }
 
 /// Message and consumer counts of a queue.
@@ -76,6 +96,8 @@ pub struct QueueStats {
     pub scheduled: u64,
     /// Messages being transferred to another queue.
     pub moving: u64,
+    /// The part of `moving` that is parked, or has made no progress since the previous sample.
+    pub stuck: u64,
     /// Bytes of the stored batches.
     pub bytes: u64,
     /// When the oldest message was stored, in milliseconds since 1970.
@@ -98,9 +120,11 @@ pub struct SubscriptionActivity {
     pub lag: Option<(u64, Option<i64>)>,
     /// The node that the subscription's consumer is connected to.
     pub attached: Option<u32>,
+    /// Whether the cluster copies the records to a queue, so that no consumer connects.
+    pub is_feed: bool,
 }
 
-/// Statistics of all topics, queues and durable subscriptions in the cluster.
+/// Statistics of all topics, queues, durable subscriptions and consumer groups in the cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Activity {
     /// Topics sorted by name, excluding queues.
@@ -109,20 +133,26 @@ pub struct Activity {
     pub queues: Vec<QueueActivity>,
     /// Durable subscriptions sorted by name.
     pub subscriptions: Vec<SubscriptionActivity>,
+    /// Consumer groups sorted by name.
+    pub groups: Vec<GroupActivity>,
+    /// Whether the leaders of all shards reported their groups.
+    pub has_all_groups: bool,
     /// Nodes that did not report. If there are any, some statistics are missing or too low.
     pub unresponsive: Vec<u32>,
     /// The time at which the statistics were collected, in milliseconds since 1970.
     pub time_ms: i64,
 }
 
-/// Cluster statistics, limited to the topics, queues and subscriptions that a client is allowed to
-/// see.
+/// Cluster statistics, limited to the objects that a client is allowed to see.
 #[derive(Debug, Clone)]
 pub struct VisibleActivity {
     pub(crate) all: Arc<Activity>,
     pub(crate) topics: NameFilter,
     pub(crate) queues: NameFilter,
     pub(crate) subscriptions: NameFilter,
+    pub(crate) groups: NameFilter,
+    /// The visible groups that read hidden topics, without those topics. Computed on first use.
+    pub(crate) redacted: OnceLock<HashMap<String, GroupActivity>>,
 }
 
 impl VisibleActivity {
@@ -141,6 +171,23 @@ impl VisibleActivity {
     pub fn subscriptions(&self) -> impl Iterator<Item = &SubscriptionActivity> {
         let all = self.all.subscriptions.iter();
         all.filter(|subscription| self.subscriptions.allows(&subscription.subscription))
+    }
+
+    /// Returns the consumer groups that the client is allowed to see, sorted by name. Their topics
+    /// and lag cover only the topics that it is allowed to see.
+    pub fn groups(&self) -> impl Iterator<Item = &GroupActivity> {
+        let visible = self.all.groups.iter().filter(|one| self.groups.allows(&one.group));
+        let redacted = self.redacted.get_or_init(|| {
+            let changed = visible.clone().filter_map(|one| one.redact(&self.topics));
+            changed.map(|one| (one.group.clone(), one)).collect()
+        });
+        visible.map(move |one| redacted.get(&one.group).unwrap_or(one))
+    }
+
+    /// Whether the leaders of all shards reported their groups. If not, some may be missing.
+    #[must_use]
+    pub fn has_all_groups(&self) -> bool {
+        self.all.has_all_groups
     }
 
     /// Returns the nodes that did not report their statistics.
@@ -163,7 +210,7 @@ impl Activity {
         let (time_ms, unresponsive) = (services.node.time_ms(), now.unresponsive.clone());
         let mut activity = Self { time_ms, unresponsive, ..Self::default() };
         let flows = now.flows(before);
-        let mut dead_letters: HashSet<String> = HashSet::new();
+        let mut settings_by_queue = Vec::new();
         let mut add = |topic: &Topic| {
             let flow = before.map(|_| flows.get(&topic.topic.0).copied().unwrap_or_default());
             let name = topic.name.clone();
@@ -173,10 +220,17 @@ impl Activity {
                 activity.topics.push(TopicActivity { topic: name, partitions, stored, flow });
                 return;
             };
-            dead_letters.extend(settings.dead_letter.clone());
-            let (stats, is_dead_letter) = (now.queue_stats(topic.topic.0), false);
+            settings_by_queue.push((topic.topic, Arc::clone(settings)));
+            let stats = now.queue_stats(topic.topic.0, before);
+            let (is_dead_letter, is_retry) = (false, false);
             let flow = flow.filter(|_| stats.is_some());
-            activity.queues.push(QueueActivity { queue: name, is_dead_letter, stats, flow });
+            activity.queues.push(QueueActivity {
+                queue: name,
+                is_dead_letter,
+                is_retry,
+                stats,
+                flow,
+            });
         };
         let mut after = String::new();
         loop {
@@ -187,15 +241,18 @@ impl Activity {
             let Some(last) = last else { break };
             after = last;
         }
-        for queue in &mut activity.queues {
-            queue.is_dead_letter = dead_letters.contains(&queue.queue);
-        }
+        dead_letters::classify(&services.node, &mut activity.queues, &settings_by_queue);
+        activity.groups = groups::from_sample(&services.node, now, &flows);
+        let shards = services.node.catalog.read(|it| it.cluster().map(|one| one.shard_count));
+        activity.has_all_groups =
+            shards.is_some_and(|count| (1..=count).all(|shard| now.has_groups_of(shard)));
         activity.subscriptions = services.node.catalog.read(|catalog| {
             let all = catalog.subscriptions_after("").map(|row| SubscriptionActivity {
                 subscription: row.name.clone(),
                 pattern: row.pattern.clone(),
                 lag: now.lag(row.id.0),
                 attached: now.attached(&row.name),
+                is_feed: row.feed.is_some(),
             });
             all.collect()
         });

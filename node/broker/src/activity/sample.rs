@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_proto::node::activity_part::{Partition, Queue};
+use kontiki_proto::node::activity_part::{Group, Partition, Queue};
 use kontiki_proto::node::{ActivityPart, ActivityRequest};
 use kontiki_queues::BreakerState;
 use kontiki_state::catalog::NodeState;
@@ -32,6 +32,11 @@ struct NodeReport {
     /// Lag in records and the timestamp of the oldest unacknowledged record, by subscription.
     lag: HashMap<u64, (u64, i64)>,
     attached: Vec<String>,
+    /// Log start offset and high watermark, by partition id.
+    ranges: HashMap<u64, (u64, u64)>,
+    groups: Vec<Group>,
+    /// Shards whose groups are all in `groups`.
+    group_shards: Vec<u32>,
     busy: Duration,
 }
 
@@ -52,7 +57,10 @@ impl NodeReport {
             let counts = [one.records_in, one.bytes_in, one.records_out, one.bytes_out];
             self.traffic.insert(one.topic, counts);
         }
-        for Partition { topic, records, bytes, queue } in part.partitions {
+        for Partition { topic, records, bytes, queue, id, end_offset } in part.partitions {
+            if let Some(end) = end_offset {
+                self.ranges.insert(id, (end.saturating_sub(records), end));
+            }
             if let Some(queue) = queue {
                 self.queues.insert(topic, (queue, bytes));
                 continue;
@@ -63,6 +71,8 @@ impl NodeReport {
         let lag = part.subscriptions.into_iter();
         self.lag.extend(lag.map(|one| (one.subscription, (one.records, one.oldest_ms))));
         self.attached.extend(part.attached);
+        self.groups.extend(part.groups);
+        self.group_shards.extend(part.group_shards);
         self.busy += Duration::from_micros(part.busy_us.into());
     }
 }
@@ -149,14 +159,18 @@ impl Sample {
         all.max_by_key(|(queue, _)| queue.stored + queue.delivered)
     }
 
-    /// Returns a queue's message and consumer counts.
-    pub(super) fn queue_stats(&self, queue: u64) -> Option<QueueStats> {
+    /// Returns a queue's message and consumer counts. Transfers are stuck if none has completed
+    /// since the sample `before`.
+    pub(super) fn queue_stats(&self, queue: u64, before: Option<&Self>) -> Option<QueueStats> {
+        let earlier = before.and_then(|before| before.queue(queue));
         let (queue, bytes) = self.queue(queue)?;
+        let is_stalled = earlier.is_some_and(|(it, _)| it.moving > 0 && it.moved == queue.moved);
         Some(QueueStats {
             available: queue.available,
             leased: queue.leased,
             scheduled: queue.scheduled,
             moving: queue.moving,
+            stuck: if is_stalled { queue.moving } else { queue.parked },
             bytes: *bytes,
             oldest_ms: (queue.oldest_ms > 0).then_some(queue.oldest_ms),
             consumers: queue.consumers,
@@ -172,6 +186,24 @@ impl Sample {
             let here = Some(*oldest_ms).filter(|oldest| *oldest > 0);
             Some((before + records, oldest.into_iter().chain(here).min()))
         })
+    }
+
+    /// Returns a partition's log start offset and high watermark. After a leader change, two nodes
+    /// may report on it.
+    pub(super) fn range(&self, partition: u64) -> Option<(u64, u64)> {
+        self.reports.values().filter_map(|report| report.ranges.get(&partition)).max().copied()
+    }
+
+    /// Returns the reported consumer groups, sorted by name and without duplicates.
+    pub(super) fn groups(&self) -> impl Iterator<Item = &Group> {
+        let all = self.reports.values().flat_map(|report| &report.groups);
+        let by_name: BTreeMap<&str, &Group> = all.map(|one| (one.group.as_str(), one)).collect();
+        by_name.into_values()
+    }
+
+    /// Whether a node reported all consumer groups of a shard.
+    pub(super) fn has_groups_of(&self, shard: u32) -> bool {
+        self.reports.values().any(|report| report.group_shards.contains(&shard))
     }
 
     /// The node that the consumer of a subscription is connected to.

@@ -46,8 +46,9 @@ fn queue_rates_survive_a_leader_change() {
     let now = sample(start + Duration::from_secs(10), now);
     let flow = now.flows(Some(&before))[&TOPIC];
     assert_eq!((flow.records_in, flow.records_out), (2.0, 1.0));
-    assert_eq!(now.queue_stats(TOPIC).map(|content| content.available), Some(20), "newest report");
-    assert_eq!(now.queue_stats(8), None);
+    let available = now.queue_stats(TOPIC, None).map(|content| content.available);
+    assert_eq!(available, Some(20), "newest report");
+    assert_eq!(now.queue_stats(8, None), None);
 }
 
 #[test]
@@ -60,4 +61,27 @@ fn topic_totals_require_reports_for_all_partitions() {
     let now = sample(Instant::now(), vec![(1, stored(5)), (2, stored(7))]);
     assert_eq!((now.stored(TOPIC, 2), now.stored(TOPIC, 3)), (Some((12, 200)), None));
     assert_eq!((now.lag(3), now.lag(4)), (Some((12, Some(5_005))), None));
+}
+
+#[test]
+fn transfers_are_stuck_if_they_are_parked_or_make_no_progress() {
+    let with = |moving, parked, moved| {
+        let queue = Queue { moving, parked, moved: Some(moved), ..Queue::default() };
+        let queues = HashMap::from([(TOPIC, (queue, 0))]);
+        sample(Instant::now(), vec![(1, NodeReport { queues, ..NodeReport::default() })])
+    };
+    let stuck = |before, now: Sample| now.queue_stats(TOPIC, Some(&before)).unwrap().stuck;
+    assert_eq!(stuck(with(3, 0, 10), with(5, 0, 10)), 5);
+    assert_eq!(stuck(with(0, 0, 10), with(5, 0, 10)), 0, "the transfers have just begun");
+    assert_eq!(stuck(with(3, 0, 10), with(5, 0, 11)), 0);
+    assert_eq!(stuck(with(3, 2, 10), with(5, 2, 11)), 2);
+}
+
+#[test]
+fn a_report_of_an_earlier_release_leaves_offsets_and_groups_unknown() {
+    let partition = Partition { topic: TOPIC, records: 5, ..Partition::default() };
+    let mut report = NodeReport::default();
+    report.add(ActivityPart { partitions: vec![partition], ..ActivityPart::default() });
+    let now = sample(Instant::now(), vec![(1, report)]);
+    assert_eq!((now.range(0), now.has_groups_of(1)), (None, false));
 }

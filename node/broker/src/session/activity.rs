@@ -1,7 +1,7 @@
 //! Statistics that the console polls. Objects that the client may not see are omitted instead of
 //! causing a denial, so an open page does not fill the audit log.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kontiki_access::{Kind, Right, Scope};
 use kontiki_cluster::ClusterDescription;
@@ -24,8 +24,8 @@ impl Session {
         Ok(allowed.then(|| self.cluster.latest()))
     }
 
-    /// Returns cluster-wide throughput, queue depths and subscription lag, a few seconds old. While
-    /// clients poll this, sampling costs each node 1% of a core.
+    /// Returns cluster-wide throughput, queue depths and lag, a few seconds old. While clients poll
+    /// this, sampling costs each node 1% of a core.
     ///
     /// # Errors
     /// The client exceeds its request rate limit.
@@ -35,6 +35,8 @@ impl Session {
         let visible = |kinds| self.caller.visible(Right::Describe, kinds);
         let (topics, queues) = (visible(&[Kind::Topic]), visible(&[Kind::Queue]));
         let subscriptions = visible(&[Kind::Subscription]);
-        Ok(VisibleActivity { all: self.services.activity().await, topics, queues, subscriptions })
+        let (groups, redacted) = (visible(&[Kind::Group]), OnceLock::new());
+        let all = self.services.activity().await;
+        Ok(VisibleActivity { all, topics, queues, subscriptions, groups, redacted })
     }
 }

@@ -13,6 +13,7 @@
 //! * `topics`: topic metadata for coordinators
 //! * `error`: client-facing errors
 //! * `lags`: lag metrics; `recent`: the groups without members that those metrics cover
+//! * [`stored`]: reads all groups of a shard for the console's statistics
 //! * `maintenance`: expires unused groups; `metrics`: counters
 
 pub mod admin;
@@ -28,6 +29,7 @@ pub mod offsets;
 mod recent;
 mod request;
 mod serve;
+pub mod stored;
 mod task;
 mod topics;
 mod transactional;

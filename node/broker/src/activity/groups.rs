@@ -1,0 +1,108 @@
+//! The lag of consumer groups, computed from the committed offsets and the high watermarks in a
+//! sample. Unlike the lag metrics, it covers every group and needs no request per partition.
+
+use std::collections::HashMap;
+
+use kontiki_proto::node::activity_part::{Group, GroupTopic};
+use kontiki_shards::{NameFilter, Node};
+use kontiki_state::catalog::Catalog;
+
+use super::Throughput;
+use super::sample::Sample;
+
+/// Statistics of a consumer group.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct GroupActivity {
+    /// Group name.
+    pub group: String,
+    /// Number of members.
+    pub members: u32,
+    /// Whether the members' partitions are being reassigned.
+    pub is_rebalancing: bool,
+    /// Unread records in all of `topics`; `None` if there is no topic, or one has unknown lag.
+    pub lag: Option<u64>,
+    /// The topics in which the group has committed or to which it subscribes, sorted by name.
+    pub topics: Vec<TopicLag>,
+    /// Whether `topics` and `lag` omit topics that the client may not see.
+    pub has_hidden_topics: bool,
+}
+
+/// A group's lag in one topic.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct TopicLag {
+    /// Topic name.
+    pub topic: String,
+    /// Unread records; `None` unless the leaders of all partitions reported. In a partition without
+    /// a committed offset, all records are unread.
+    pub lag: Option<u64>,
+    /// Records produced to the topic per second; 0 until the counters have been read twice.
+    pub records_in: f64,
+}
+
+impl GroupActivity {
+    /// Returns `empty`, `rebalancing` or `stable`.
+    #[must_use]
+    pub fn state(&self) -> &'static str {
+        match (self.members, self.is_rebalancing) {
+            (0, _) => "empty",
+            (_, true) => "rebalancing",
+            (_, false) => "stable",
+        }
+    }
+
+    /// Returns the group without the topics that `visible` hides; `None` if it hides none.
+    pub(super) fn redact(&self, visible: &NameFilter) -> Option<Self> {
+        if self.topics.iter().all(|one| visible.allows(&one.topic)) {
+            return None;
+        }
+        let mut group = Self { has_hidden_topics: true, ..self.clone() };
+        group.topics.retain(|one| visible.allows(&one.topic));
+        group.lag = total(&group.topics);
+        Some(group)
+    }
+}
+
+fn total(topics: &[TopicLag]) -> Option<u64> {
+    if topics.is_empty() { None } else { topics.iter().map(|one| one.lag).sum() }
+}
+
+/// Returns the groups in a sample, sorted by name. `flows` is the throughput by topic id.
+pub(super) fn from_sample(
+    node: &Node,
+    sample: &Sample,
+    flows: &HashMap<u64, Throughput>,
+) -> Vec<GroupActivity> {
+    let activity = |report: &Group| {
+        let topics: Vec<TopicLag> = node.catalog.read(|catalog| {
+            report.topics.iter().filter_map(|one| topic_lag(catalog, sample, flows, one)).collect()
+        });
+        GroupActivity {
+            group: report.group.clone(),
+            members: report.members,
+            is_rebalancing: report.is_rebalancing,
+            lag: total(&topics),
+            topics,
+            has_hidden_topics: false,
+        }
+    };
+    sample.groups().map(activity).collect()
+}
+
+/// Returns `None` if the topic was deleted after the report.
+fn topic_lag(
+    catalog: &Catalog,
+    sample: &Sample,
+    flows: &HashMap<u64, Throughput>,
+    report: &GroupTopic,
+) -> Option<TopicLag> {
+    let topic = catalog.topic_named(&report.topic)?;
+    let unread = |(number, offset): (&u32, &u64)| {
+        let (start, end) = sample.range(topic.partitions.get(*number as usize)?.partition.0)?;
+        Some(end.saturating_sub(start.max(*offset)))
+    };
+    Some(TopicLag {
+        topic: report.topic.clone(),
+        lag: report.partitions.iter().zip(&report.offsets).map(unread).sum(),
+        records_in: flows.get(&topic.topic.0).map_or(0.0, |flow| flow.records_in),
+    })
+}

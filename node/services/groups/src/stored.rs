@@ -1,0 +1,63 @@
+//! Reads the groups of a shard from the local replica, for statistics. It sends no request and
+//! starts no coordinator, and the result may be slightly out of date.
+
+use kontiki_coordinator::{Coordinator, GroupState, Limits};
+use kontiki_raft::Shard;
+use kontiki_state::group::read;
+use kontiki_storage::Error;
+
+use crate::Groups;
+use crate::offsets::Position;
+
+/// Maximum number of groups in a page.
+const PAGE_GROUPS_MAX: usize = 200;
+/// A page ends with the group that brings it to this many positions.
+const PAGE_POSITIONS_MAX: usize = 10_000;
+
+/// A group's membership and positions, as last stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredPositions {
+    /// Group name.
+    pub group: String,
+    /// Number of members.
+    pub members: u32,
+    /// Whether the members' partitions are being reassigned.
+    pub is_rebalancing: bool,
+    /// The partitions that [`Groups::lag`] covers, sorted by topic and partition.
+    pub positions: Vec<Position>,
+}
+
+impl Groups {
+    /// Returns a page of a shard's groups that follow `after`. Only the last page is empty.
+    ///
+    /// # Errors
+    /// Fails on a storage error.
+    pub fn stored_positions(
+        &self,
+        shard: &Shard,
+        after: &str,
+    ) -> Result<Vec<StoredPositions>, Error> {
+        let (view, space) = shard.view();
+        let (mut page, mut count) = (Vec::new(), 0);
+        for (group, head) in read::groups(view.as_ref(), space, after, PAGE_GROUPS_MAX)? {
+            let committed = read::all_committed(view.as_ref(), space, &group)?;
+            let (mut positions, mut is_rebalancing) = (self.with_topic_names(committed), false);
+            if head.members > 0
+                && let Some((_, members)) = read::group(view.as_ref(), space, &group)?
+                && let Ok(stored) = Coordinator::load(Limits::default(), head.epoch, &members, 0)
+            {
+                let description = stored.describe();
+                is_rebalancing =
+                    !matches!(description.state, GroupState::Stable | GroupState::Empty);
+                self.add_uncommitted(&description, &mut positions);
+            }
+            positions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+            count += positions.len();
+            page.push(StoredPositions { group, members: head.members, is_rebalancing, positions });
+            if count >= PAGE_POSITIONS_MAX {
+                break;
+            }
+        }
+        Ok(page)
+    }
+}
