@@ -3,9 +3,13 @@
 use kontiki_state::settings::Overrides;
 
 use super::cluster::three_nodes;
+use super::exchanges::{bind, bound, exchange};
+use super::groups::offset;
 use super::node::{TestNode, node, record};
 use crate::Options;
-use crate::activity::VisibleActivity;
+use crate::activity::{QueueActivity, VisibleActivity};
+use crate::exchanges::{BindingSpec, BindingTarget, CreateExchange, ExchangeKind};
+use crate::groups::offsets::Offset;
 
 impl TestNode {
     /// Polls the activity statistics until they satisfy a condition.
@@ -38,7 +42,7 @@ async fn every_node_reports_the_queues_of_the_whole_cluster() {
     }
     for node in cluster.nodes.values() {
         let all_known = |activity: &VisibleActivity| {
-            let known = |queue: &crate::activity::QueueActivity| queue.stats.is_some();
+            let known = |queue: &QueueActivity| queue.stats.is_some();
             activity.queues().count() == 6 && activity.queues().all(known)
         };
         let activity = node.wait_activity("all queues are reported", all_known).await;
@@ -81,4 +85,96 @@ async fn throughput_is_reported_only_while_there_is_traffic() {
         flow.is_some_and(|flow| flow.records_in == 0.0)
     };
     node.wait_activity("throughput drops to zero", is_idle).await;
+}
+
+#[tokio::test]
+async fn group_lag_is_summed_across_nodes_over_the_visible_topics() {
+    let cluster = three_nodes(Options::default()).await;
+    let first = &cluster.nodes[&1];
+    first.create("orders", 4, Overrides::default()).await;
+    first.create("secrets", 1, Overrides::default()).await;
+    let mut offsets = vec![Offset { topic: "secrets".to_owned(), ..offset(0, 0) }];
+    first.produce("secrets", 0, vec![record(b"x")]).await.expect("write succeeds");
+    for partition in 0..4 {
+        first.produce("orders", partition, vec![record(b"x"); 3]).await.expect("write succeeds");
+        offsets.push(offset(partition, 1));
+    }
+    for group in ["audit", "billing"] {
+        first.session.reset_offsets(group, offsets.clone()).await.expect("the group is empty");
+    }
+    let is_reported = |activity: &VisibleActivity| {
+        activity.has_all_groups() && activity.groups().map(|one| one.lag).eq([Some(9); 2])
+    };
+    for node in cluster.nodes.values() {
+        node.wait_activity("both groups are reported", is_reported).await;
+    }
+
+    let mut activity = first.wait_activity("both groups are reported", is_reported).await;
+    activity.groups = kontiki_shards::NameFilter::matching(|name| name == "billing");
+    activity.topics = kontiki_shards::NameFilter::matching(|name| name == "orders");
+    activity.redacted.take();
+    let seen = activity.groups().map(|one| (one.group.as_str(), one.lag, one.topics.len()));
+    assert_eq!(seen.collect::<Vec<_>>(), [("billing", Some(8), 1)]);
+}
+
+/// Returns the names of the dead-letter queues, and those of the retry queues.
+async fn purposes(node: &TestNode) -> [Vec<String>; 2] {
+    let activity = node.session.activity().await.expect("the session is permitted");
+    let names = |is_wanted: fn(&QueueActivity) -> bool| -> Vec<String> {
+        activity.queues().filter(|one| is_wanted(one)).map(|one| one.queue.clone()).collect()
+    };
+    [names(|one| one.is_dead_letter), names(|one| one.is_retry)]
+}
+
+#[tokio::test]
+async fn dead_letter_queues_are_found_behind_exchanges() {
+    let node = node().await;
+    for queue in ["by-alternate", "by-chain", "by-default", "by-name", "by-pattern", "unrelated"] {
+        node.create_queue(queue, &[]).await;
+    }
+    exchange(&node, "all", ExchangeKind::Fanout).await;
+    exchange(&node, "rest", ExchangeKind::Fanout).await;
+    exchange(&node, "direct", ExchangeKind::Direct).await;
+    let alternate = Some("rest".to_owned());
+    let topic = CreateExchange { alternate, ..CreateExchange::new("topic", ExchangeKind::Topic) };
+    node.session.create_exchange(topic).await.expect("create succeeds");
+    for (source, queue, key) in [
+        ("all", "by-chain", ""),
+        ("rest", "by-alternate", ""),
+        ("direct", "by-name", "d"),
+        ("direct", "unrelated", "other"),
+        ("topic", "by-pattern", "dead.*"),
+        ("topic", "unrelated", "dead.*.eu"),
+    ] {
+        bind(&node, source, queue, key).await;
+    }
+    let to = BindingTarget::Exchange("all".to_owned());
+    node.session.bind(BindingSpec { to, ..bound("topic", "", "#.jobs") }).await.expect("binds");
+    for (queue, exchange, key) in [
+        ("a", "topic", "dead.jobs"),
+        ("b", "topic", "unmatched"),
+        ("c", "vhost:/:", "by-default"),
+        ("d", "direct", ""),
+    ] {
+        let settings = [("dead_letter_exchange", exchange), ("dead_letter_routing_key", key)];
+        node.create_queue(queue, &settings).await;
+    }
+    let [dead_letter, _] = purposes(&node).await;
+    assert_eq!(dead_letter, ["by-alternate", "by-chain", "by-default", "by-name", "by-pattern"]);
+}
+
+#[tokio::test]
+async fn a_retry_loop_has_no_dead_letter_queue() {
+    let node = node().await;
+    exchange(&node, "later", ExchangeKind::Fanout).await;
+    exchange(&node, "now", ExchangeKind::Fanout).await;
+    let ttl = ("time_to_live_ms", "5000");
+    node.create_queue("work", &[("dead_letter_exchange", "later")]).await;
+    node.create_queue("retry", &[("dead_letter_exchange", "now"), ttl]).await;
+    bind(&node, "later", "retry", "").await;
+    bind(&node, "now", "work", "").await;
+    // A time to live alone does not make a retry queue.
+    node.create_queue("expired", &[]).await;
+    node.create_queue("offers", &[("dead_letter", "expired"), ttl]).await;
+    assert_eq!(purposes(&node).await, [["expired"], ["retry"]]);
 }

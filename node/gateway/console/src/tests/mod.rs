@@ -3,6 +3,7 @@
 
 mod console;
 mod events;
+mod groups;
 mod node;
 mod probes;
 mod queue;

@@ -2,6 +2,7 @@
 //! the browser's clock does not matter. Unknown values are null, never 0.
 
 mod access;
+mod attention;
 mod connections;
 mod deadline;
 mod events;

@@ -7,12 +7,13 @@ use kontiki_broker::activity::{QueueActivity, VisibleActivity};
 use kontiki_broker::cluster::{ClusterDescription, NodeDescription, Problem};
 use serde::Serialize;
 
-use super::{Badge, Rates, level, queues, seconds, subscriptions, sum};
+use super::attention::{self, Finding};
+use super::{Badge, Rates, groups, level, queues, seconds, subscriptions, sum};
 use crate::request::{Route, ViewRequest, route};
 
 pub(super) const ROUTES: &[Route] = &[route!(Status "overview" => view)];
 
-/// Number of queues, and of subscriptions, listed on the overview.
+/// Number of queues, of groups and of subscriptions listed on the overview.
 const TOP_COUNT: usize = 5;
 
 /// Clock offsets below this are not reported.
@@ -29,6 +30,12 @@ struct Overview {
     longest: Vec<queues::Row>,
     /// The subscriptions with the highest lag.
     behind: Vec<subscriptions::Row>,
+    groups: usize,
+    /// The groups with the highest lag.
+    lagging_groups: Vec<groups::Row>,
+    attention: Vec<Finding>,
+    /// Whether all statistics are known, so that an empty `attention` can be trusted.
+    is_complete: bool,
     silent: Vec<u32>,
 }
 
@@ -81,6 +88,8 @@ struct Queues {
     available: Option<u64>,
     leased: Option<u64>,
     scheduled: Option<u64>,
+    moving: Option<u64>,
+    /// All messages in dead-letter queues, and those that are stuck on their way to one.
     dead_letters: Option<u64>,
 }
 
@@ -94,6 +103,8 @@ async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let records = |behind: Option<(u64, Option<i64>)>| behind.map_or(0, |behind| behind.0);
     let mut behind: Vec<_> = activity.subscriptions().filter(|one| records(one.lag) > 0).collect();
     behind.sort_by_key(|one| Reverse(records(one.lag)));
+    let mut lagging: Vec<_> = activity.groups().filter(|one| one.lag > Some(0)).collect();
+    lagging.sort_by_key(|one| Reverse(one.lag));
     let overview = Overview {
         cluster: description.as_deref().map(|description| cluster(description, request)),
         topics: Topics {
@@ -104,6 +115,10 @@ async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
         subscriptions: activity.subscriptions().count(),
         longest: longest.iter().take(TOP_COUNT).map(|queue| queues::row(queue, now_ms)).collect(),
         behind: behind.iter().take(TOP_COUNT).map(|one| subscriptions::row(one, now_ms)).collect(),
+        groups: activity.groups().count(),
+        lagging_groups: lagging.into_iter().take(TOP_COUNT).map(groups::row).collect(),
+        attention: attention::findings(&activity),
+        is_complete: attention::is_complete(&activity),
         silent: activity.unresponsive().to_vec(),
     };
     request.render(description.as_deref(), overview)
@@ -118,12 +133,12 @@ fn queue_totals(activity: &VisibleActivity) -> Queues {
     for queue in activity.queues() {
         all.count += 1;
         let Some(content) = &queue.stats else { continue };
-        let dead = if queue.is_dead_letter { content.available } else { 0 };
         for (sum, more) in [
             (&mut all.available, content.available),
             (&mut all.leased, content.leased),
             (&mut all.scheduled, content.scheduled),
-            (&mut all.dead_letters, dead),
+            (&mut all.moving, content.moving),
+            (&mut all.dead_letters, queue.dead_letters().unwrap_or(0)),
         ] {
             *sum = Some(sum.unwrap_or(0) + more);
         }

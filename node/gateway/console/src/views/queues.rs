@@ -15,19 +15,23 @@ pub(super) const ROUTES: &[Route] = &[route!(Status "queues" => view)];
 pub(super) struct Row {
     name: String,
     notes: Vec<Badge>,
+    is_dead_letter: bool,
     available: Option<u64>,
     leased: Option<u64>,
     scheduled: Option<u64>,
+    /// Messages in transfer to another queue, including parked ones.
+    moving: Option<u64>,
     oldest_s: Option<u64>,
     consumers: Option<u32>,
     bytes: Option<u64>,
     flow: Option<Rates>,
 }
 
-const COLUMNS: [Column<QueueActivity>; 10] = [
+const COLUMNS: [Column<QueueActivity>; 11] = [
     ("available", |queue| sort_key(queue.stats.map(|it| it.available as f64))),
     ("leased", |queue| sort_key(queue.stats.map(|it| it.leased as f64))),
     ("scheduled", |queue| sort_key(queue.stats.map(|it| it.scheduled as f64))),
+    ("moving", |queue| sort_key(queue.stats.map(|it| it.moving as f64))),
     // Negated, so that an earlier timestamp sorts as a greater age.
     ("oldest", |queue| sort_key(queue.stats.and_then(|it| it.oldest_ms).map(|at| -(at as f64)))),
     ("consumers", |queue| sort_key(queue.stats.map(|it| it.consumers))),
@@ -52,10 +56,12 @@ pub(super) fn row(queue: &QueueActivity, now_ms: i64) -> Row {
     let oldest_ms = content.and_then(|content| content.oldest_ms);
     Row {
         name: queue.queue.clone(),
-        notes: content.and_then(|content| badge(queue, content)).into_iter().collect(),
+        notes: content.map(|content| badges(queue, content)).unwrap_or_default(),
+        is_dead_letter: queue.is_dead_letter,
         available: content.map(|content| content.available),
         leased: content.map(|content| content.leased),
         scheduled: content.map(|content| content.scheduled),
+        moving: content.map(|content| content.moving),
         oldest_s: oldest_ms.map(|oldest| seconds(oldest, now_ms)),
         consumers: content.map(|content| content.consumers),
         bytes: content.map(|content| content.bytes),
@@ -63,18 +69,25 @@ pub(super) fn row(queue: &QueueActivity, now_ms: i64) -> Row {
     }
 }
 
-/// Returns a badge that explains why the queue's messages are not being consumed.
-fn badge(queue: &QueueActivity, content: &QueueStats) -> Option<Badge> {
-    match content.breaker {
-        BreakerState::Open => return Some(Badge::new("warning", "breaker open")),
-        BreakerState::HalfOpen => return Some(Badge::new("warning", "breaker half-open")),
-        BreakerState::Off | BreakerState::Closed => {}
-    }
-    let has_backlog = content.available > 0;
-    match (queue.is_dead_letter, content.consumers) {
-        (true, _) if has_backlog => Some(Badge::new("warning", "dead letters")),
-        (true, _) => None,
-        (false, 0) if has_backlog => Some(Badge::new("warning", "no consumer")),
-        (false, _) => None,
-    }
+/// Returns the badges that explain why the queue's messages are not being consumed.
+fn badges(queue: &QueueActivity, content: &QueueStats) -> Vec<Badge> {
+    let has_dead_letters = queue.is_dead_letter && queue.dead_letters() > Some(0);
+    let all = [
+        (content.breaker == BreakerState::Open, "warning", "breaker open"),
+        (content.breaker == BreakerState::HalfOpen, "warning", "breaker half-open"),
+        (has_dead_letters, "warning", "dead letters"),
+        (is_unconsumed(queue), "warning", "no consumer"),
+        (content.stuck > 0, "warning", "transfer stuck"),
+        (content.stuck == 0 && content.moving > 0, "notice", "in transfer"),
+        (queue.is_retry, "plain", "retry queue"),
+    ];
+    all.into_iter().filter(|it| it.0).map(|(_, level, text)| Badge::new(level, text)).collect()
+}
+
+/// Whether a work queue has available messages, and nothing receives them.
+pub(super) fn is_unconsumed(queue: &QueueActivity) -> bool {
+    // A client that polls without waiting receives messages, but may not count as a consumer.
+    let is_polled = queue.flow.is_some_and(|flow| flow.records_out > 0.0);
+    let is_waiting = queue.stats.is_some_and(|it| it.available > 0 && it.consumers == 0);
+    is_waiting && !(is_polled || queue.is_dead_letter || queue.is_retry)
 }

@@ -10,6 +10,9 @@ use crate::request::{Route, ViewRequest, route};
 
 pub(super) const ROUTES: &[Route] = &[route!(Status "subscriptions" => view)];
 
+/// A subscription is behind once its oldest unacknowledged record is this old.
+const BEHIND_S_MIN: u64 = 60;
+
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
     name: String,
@@ -19,6 +22,7 @@ pub(super) struct Row {
     oldest_s: Option<u64>,
     /// The node that the subscription's consumer is connected to.
     attached: Option<u32>,
+    is_feed: bool,
 }
 
 const COLUMNS: [Column<SubscriptionActivity>; 3] = [
@@ -39,13 +43,22 @@ async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
 /// Builds a subscription's table row for the subscriptions page and the overview page.
 pub(super) fn row(one: &SubscriptionActivity, now_ms: i64) -> Row {
     let behind = one.lag.map(|behind| behind.0);
-    let is_unconsumed = one.attached.is_none() && behind.is_some_and(|records| records > 0);
     Row {
         name: one.subscription.clone(),
-        notes: is_unconsumed.then(|| Badge::new("warning", "no consumer")).into_iter().collect(),
+        notes: problem(one, now_ms).map(|text| Badge::new("warning", text)).into_iter().collect(),
         pattern: one.pattern.clone(),
         behind,
         oldest_s: one.lag.and_then(|behind| behind.1).map(|oldest| seconds(oldest, now_ms)),
         attached: one.attached,
+        is_feed: one.is_feed,
     }
+}
+
+/// Returns the reason why a subscription needs attention.
+pub(super) fn problem(one: &SubscriptionActivity, now_ms: i64) -> Option<&'static str> {
+    let (_, oldest_ms) = one.lag.filter(|(records, _)| *records > 0)?;
+    if one.attached.is_none() && !one.is_feed {
+        return Some("no consumer");
+    }
+    (seconds(oldest_ms?, now_ms) >= BEHIND_S_MIN).then_some("behind")
 }

@@ -1,5 +1,16 @@
-//! The groups page.
+//! Consumer groups: the list, one group's members and lag, and changes to its offsets.
 
-use crate::request::Route;
+mod detail;
+mod list;
+mod reset;
 
-pub(super) const ROUTES: &[Route] = &[];
+pub(super) use self::list::{Row, is_behind, row};
+use crate::request::{Route, route};
+
+pub(super) const ROUTES: &[Route] = &[
+    route!(Status "groups" => list::view),
+    route!(Status "group" => detail::view),
+    route!(Full "group/preview-reset" => reset::preview),
+    route!(Full "group/reset" => reset::apply),
+    route!(Full "group/delete" => reset::delete),
+];

@@ -1,6 +1,96 @@
+// The first page: whether the cluster is healthy, what is blocked or behind, and what to do.
+
 import type { VNode } from 'preact';
-import { Page } from '../../components/page';
+import { useApi } from '../../api';
+import { HistoryCharts } from '../../components/chart';
+import { Loaded, Page, Section } from '../../components/page';
+import { Figures, Unresponsive } from '../../components/text';
+import { count, rate } from '../../format';
+import { useSession } from '../../session';
+import { Attention } from './attention';
+import { type BacklogLists, Backlogs } from './backlogs';
+import { type Cluster, Nodes, Problems } from './cluster';
+import './overview.css';
+
+interface Totals {
+  count: number;
+  flow: { records_in: number; records_out: number } | null;
+}
+
+interface Overview extends BacklogLists {
+  cluster: Cluster | null;
+  topics: Totals;
+  queues: Totals & Record<'available' | 'leased' | 'scheduled' | 'dead_letters', number | null>;
+  groups: number;
+  is_complete: boolean;
+  silent: number[];
+}
+
+/** Says that all is well only if current and complete figures show it. */
+function Verdict({ overview, isFresh }: { overview: Overview; isFresh: boolean }): VNode | null {
+  const { cluster, attention, silent, is_complete } = overview;
+  if (silent.length > 0) return <Unresponsive nodes={silent} />;
+  if (!is_complete) {
+    return <p class="caution">Some figures have not been reported, so problems may be missing.</p>;
+  }
+  if (!isFresh || attention.length > 0 || cluster?.problems.length) return null;
+  return (
+    <p class="overview-healthy">
+      {cluster
+        ? `Nothing needs attention. All ${count(cluster.shards)} shards have a leader and all ` +
+          'their replicas.'
+        : 'None of the queues, groups and subscriptions that you may see needs attention.'}
+    </p>
+  );
+}
+
+function Summary({ overview: { topics, queues, groups } }: { overview: Overview }): VNode {
+  // Without any topic or queue, a missing sum is 0, not unknown.
+  const of = (totals: Totals, sum?: number | null): number | null | undefined =>
+    totals.count === 0 ? 0 : sum;
+  return (
+    <Section title="Activity">
+      <Figures
+        figures={[
+          ['Topics', count(topics.count)],
+          ['Produced/s', rate(of(topics, topics.flow?.records_in))],
+          ['Read/s', rate(of(topics, topics.flow?.records_out))],
+          ['Groups', count(groups)],
+        ]}
+      />
+      <Figures
+        figures={[
+          ['Queues', count(queues.count)],
+          ['Sent/s', rate(of(queues, queues.flow?.records_in))],
+          ['Delivered/s', rate(of(queues, queues.flow?.records_out))],
+          ['Available', count(of(queues, queues.available))],
+          ['Leased', count(of(queues, queues.leased))],
+          ['Scheduled', count(of(queues, queues.scheduled))],
+          ['Dead letters', count(of(queues, queues.dead_letters))],
+        ]}
+      />
+    </Section>
+  );
+}
 
 export function OverviewPage(): VNode {
-  return <Page title="Overview">{null}</Page>;
+  const state = useApi<Overview>('overview');
+  const { isStale } = useSession();
+  return (
+    <Page title="Overview">
+      <Loaded state={state}>
+        {(overview) => (
+          <>
+            <Verdict overview={overview} isFresh={!state.error && !isStale} />
+            {overview.cluster && <Problems cluster={overview.cluster} />}
+            <Attention findings={overview.attention} />
+            <Summary overview={overview} />
+            {overview.cluster && <HistoryCharts kind="cluster" isCompact />}
+            <Backlogs lists={overview} />
+            <Nodes cluster={overview.cluster} />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
 }

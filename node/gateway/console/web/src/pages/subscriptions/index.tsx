@@ -1,6 +1,89 @@
+// Durable subscriptions and their lag.
+
 import type { VNode } from 'preact';
-import { Page } from '../../components/page';
+import { HistoryCharts } from '../../components/chart';
+import { Page, Section } from '../../components/page';
+import { type Column, List } from '../../components/table';
+import { Badges, Name, type Note } from '../../components/text';
+import { age, count } from '../../format';
+import { href, useQuery } from '../../router';
+
+export interface Subscription {
+  name: string;
+  notes: Note[];
+  pattern: string;
+  behind: number | null;
+  oldest_s: number | null;
+  attached: number | null;
+  is_feed: boolean;
+}
+
+/** Returns the URL that shows a subscription with its charts. */
+export const subscriptionHref = (name: string): string =>
+  href('/subscriptions', { search: name, name });
+
+const COLUMNS: Column<Subscription>[] = [
+  {
+    title: 'Subscription',
+    sort: 'name',
+    cell: ({ name, notes }) => (
+      <>
+        <a href={subscriptionHref(name)}>
+          <Name name={name} />
+        </a>
+        <Badges notes={notes} />
+      </>
+    ),
+  },
+  { title: 'Topics', hint: 'Topic name pattern', cell: (row) => <Name name={row.pattern} /> },
+  {
+    title: 'Lag',
+    sort: '-behind',
+    hint: 'Records not yet acknowledged',
+    isNumber: true,
+    cell: (row) => count(row.behind),
+  },
+  {
+    title: 'Oldest',
+    sort: '-oldest',
+    hint: 'Age of the oldest unacknowledged record',
+    isNumber: true,
+    cell: (row) => age(row.oldest_s),
+  },
+  {
+    title: 'Consumer',
+    sort: '-attached',
+    cell: ({ is_feed, attached }) => {
+      if (is_feed) return 'feed to a queue';
+      return attached === null ? 'none' : `on node ${attached}`;
+    },
+  },
+];
 
 export function SubscriptionsPage(): VNode {
-  return <Page title="Subscriptions">{null}</Page>;
+  const { name } = useQuery();
+  return (
+    <Page title="Subscriptions">
+      <p class="hint">
+        Durable subscriptions only. Unnamed ones end with their connection; list them with{' '}
+        <code>kontiki subscription list</code>.
+      </p>
+      <List
+        path="subscriptions"
+        label="Subscriptions"
+        columns={COLUMNS}
+        rowKey={(row) => row.name}
+        empty={
+          <>
+            No durable subscriptions. Create one with <code>kontiki subscription create</code>.
+          </>
+        }
+      />
+      {name && (
+        <Section title={`History of ${name}`}>
+          <HistoryCharts kind="subscription" name={name} />
+        </Section>
+      )}
+    </Page>
+  );
 }

@@ -1,0 +1,117 @@
+// A group's partitions and members.
+
+import type { VNode } from 'preact';
+import { type Column, Search, Table } from '../../components/table';
+import { Name } from '../../components/text';
+import { age, count, plural, UNKNOWN } from '../../format';
+import { hrefWith } from '../../router';
+import type { Group, Member, Partition } from './types';
+
+const PARTITION_COLUMNS: Column<Partition>[] = [
+  {
+    title: 'Partition',
+    sort: 'name',
+    cell: ({ topic, partition }) => (
+      <>
+        <Name name={topic} page="/topic" /> / {partition}
+      </>
+    ),
+  },
+  { title: 'Lag', sort: '-lag', isNumber: true, cell: (row) => count(row.lag) },
+  {
+    title: 'Oldest',
+    sort: '-oldest',
+    hint: 'Age of the oldest unread record',
+    isNumber: true,
+    cell: (row) => age(row.oldest_s),
+  },
+  {
+    title: 'Committed',
+    hint: 'Next offset to read. Without one, all records count as lag.',
+    isNumber: true,
+    cell: (row) => row.committed ?? 'none',
+  },
+  { title: 'End', hint: 'High watermark', isNumber: true, cell: (row) => row.end ?? UNKNOWN },
+  { title: 'Owner', cell: ({ owner }) => (owner === null ? 'none' : <Name name={owner} />) },
+];
+
+export function Partitions({ group }: { group: Group }): VNode {
+  const { rows, total, page, pages } = group.partitions;
+  const link = (to: number, text: string): VNode =>
+    to >= 1 && to <= pages ? <a href={hrefWith({ page: to })}>{text}</a> : <span>{text}</span>;
+  return (
+    <>
+      <Search label="Search topics" />
+      {group.is_truncated && (
+        <p class="caution">
+          Only the first {count(total)} partitions are shown. For all, run{' '}
+          <code>kontiki group describe</code>.
+        </p>
+      )}
+      {rows.some((row) => row.lag === null) && (
+        <p class="caution">The lag is unknown, because a partition's leader did not respond.</p>
+      )}
+      <Table
+        label="Lag by partition"
+        columns={PARTITION_COLUMNS}
+        rows={rows}
+        rowKey={(row) => `${row.topic}/${row.partition}`}
+        empty={
+          total > 0 ? 'Nothing matches.' : 'The group has no offsets in topics that you may see.'
+        }
+      />
+      {pages > 1 && (
+        <nav class="pager" aria-label="Pages of the list">
+          {link(page - 1, 'Previous')}
+          <span>
+            Page {count(page)} of {count(pages)}
+          </span>
+          {link(page + 1, 'Next')}
+        </nav>
+      )}
+    </>
+  );
+}
+
+function Assignment({ member }: { member: Member }): VNode {
+  return (
+    <>
+      {member.assignment.map(([topic, partitions]) => (
+        <div key={topic}>
+          <Name name={topic} page="/topic" />: {partitions}
+        </div>
+      ))}
+      {member.more_topics > 0 && `and ${plural(member.more_topics, 'more topic')}`}
+      {member.assignment.length === 0 && 'none'}
+    </>
+  );
+}
+
+const MEMBER_COLUMNS: Column<Member>[] = [
+  { title: 'Member', cell: (member) => <Name name={member.id} /> },
+  {
+    title: 'Client id',
+    cell: ({ client, instance }) => <Name name={instance ? `${client} (${instance})` : client} />,
+  },
+  { title: 'Host', cell: (member) => member.host },
+  { title: 'Assigned partitions', cell: (member) => <Assignment member={member} /> },
+];
+
+export function Members({ group: { members, member_count } }: { group: Group }): VNode {
+  return (
+    <>
+      <Table
+        label="Members"
+        columns={MEMBER_COLUMNS}
+        rows={members}
+        rowKey={(member) => member.id}
+        empty="No members: no consumer is running in this group."
+      />
+      {member_count > members.length && (
+        <p class="hint">
+          Showing {count(members.length)} of {count(member_count)} members.
+        </p>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,34 @@
+// The response of `/api/group`.
+
+import type { ListPage } from '../../components/table';
+
+export interface Member {
+  id: string;
+  client: string;
+  instance: string | null;
+  host: string;
+  assignment: [topic: string, partitions: string][];
+  more_topics: number;
+}
+
+export interface Partition {
+  topic: string;
+  partition: number;
+  committed: string | null;
+  end: string | null;
+  lag: number | null;
+  oldest_s: number | null;
+  owner: string | null;
+}
+
+export interface Group {
+  state: string;
+  assignor: string;
+  member_count: number;
+  members: Member[];
+  lag: number | null;
+  oldest_s: number | null;
+  partitions: ListPage<Partition>;
+  is_truncated: boolean;
+  can: { reset: boolean; delete: boolean };
+}

@@ -1,0 +1,85 @@
+// The cluster's problems with advice, and its nodes.
+
+import type { VNode } from 'preact';
+import { Section } from '../../components/page';
+import { type Column, Table } from '../../components/table';
+import { Badges, type Note, Prose } from '../../components/text';
+import { age, bytes, count, UNKNOWN } from '../../format';
+
+interface Disk {
+  free: number;
+  total: number;
+  low: boolean;
+}
+
+interface ClusterNode {
+  name: number;
+  notes: Note[];
+  client_address: string;
+  version: string;
+  leaders: number;
+  replicas: number;
+  disk: Disk | null;
+}
+
+export interface Cluster {
+  problems: { level: Note['level']; text: string; advice: string; for_s: number }[];
+  nodes: ClusterNode[];
+  shards: number;
+}
+
+export function Problems({ cluster: { problems } }: { cluster: Cluster }): VNode | null {
+  if (problems.length === 0) return null;
+  return (
+    <Section title="Cluster problems">
+      <ol class="overview-problems">
+        {problems.map(({ level, text, advice, for_s }) => (
+          <li key={text} class={level}>
+            <h3>
+              <Prose text={text} />
+            </h3>
+            <p>
+              <Prose text={advice} />
+            </p>
+            <small class="muted">
+              {level}, for {age(for_s)}
+            </small>
+          </li>
+        ))}
+      </ol>
+    </Section>
+  );
+}
+
+function DiskUse({ disk: { free, total, low } }: { disk: Disk }): VNode {
+  return (
+    <>
+      <meter aria-label="Used disk space" max={total} value={total - free} />
+      {bytes(free)} free {low && <Badges notes={[{ level: 'critical', text: 'low' }]} />}
+    </>
+  );
+}
+
+const COLUMNS: Column<ClusterNode>[] = [
+  { title: 'Node', cell: (node) => node.name },
+  { title: 'State', cell: (node) => <Badges notes={node.notes} /> },
+  { title: 'Client address', cell: (node) => node.client_address },
+  { title: 'Version', cell: (node) => node.version || UNKNOWN },
+  { title: 'Shards led', isNumber: true, cell: (node) => count(node.leaders) },
+  { title: 'Replicas', isNumber: true, cell: (node) => count(node.replicas) },
+  { title: 'Disk', cell: ({ disk }) => (disk ? <DiskUse disk={disk} /> : UNKNOWN) },
+];
+
+export function Nodes({ cluster }: { cluster: Cluster | null }): VNode {
+  return (
+    <Section title="Nodes">
+      <Table
+        label="Nodes"
+        columns={COLUMNS}
+        rows={cluster?.nodes ?? []}
+        rowKey={(node) => node.name}
+        empty="Viewing nodes and their problems requires permission to describe the cluster."
+      />
+    </Section>
+  );
+}
