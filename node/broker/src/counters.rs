@@ -113,6 +113,7 @@ verbs! {
     Bind "bind" [Read Exchange],
     Unbind "unbind" [Read Exchange],
     ListBindings "list_bindings" [],
+    PreviewRoute "preview_route" [Describe Exchange],
     Publish "publish" [Write Exchange],
     Request "request" [Write Queue],
     Reply "reply" [],

@@ -7,6 +7,7 @@
 //! * [`produce`], [`fetch`], [`offsets`], [`records`], [`subscriptions`]: the log
 //! * [`queues`], [`exchanges`], [`requests`]: messaging
 //! * [`inspection`]: searches, summarizes and deletes the messages of a queue
+//! * [`topology`]: the graph of exchanges and bindings
 //! * [`groups`]: consumer groups
 //! * [`transactions`]: units of work and Kafka transactions
 //! * [`tracking`]: finds messages by their ids
@@ -30,6 +31,7 @@ mod services;
 mod session;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod topology;
 
 #[cfg(test)]
 mod tests;

@@ -50,6 +50,6 @@ pub use binding::{Binding, Candidate, Destination, GateId, QueueId, Verdict};
 pub use error::Error;
 pub use exchange::{Declaration, Kind};
 pub use headers::Headers;
-pub use output::RouteOutput;
+pub use output::{Hop, RouteOutput};
 pub use pattern::{Pattern, Syntax};
 pub use table::Table;

@@ -1,6 +1,6 @@
 //! The result of routing a message, and the buffers that routing reuses.
 
-use crate::binding::QueueId;
+use crate::binding::{Destination, QueueId};
 use crate::headers::HeaderScratch;
 use crate::trie::TrieScratch;
 use crate::visited::VisitedSet;
@@ -21,6 +21,15 @@ impl RouteOutput {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates an empty result that also records the path of each message, for
+    /// [`Table::hops`](crate::Table::hops).
+    #[must_use]
+    pub fn traced() -> Self {
+        let mut output = Self::default();
+        output.traversal.hops = Some(Vec::new());
+        output
     }
 
     /// Sets the seed that exchanges of the random type use to route the next message. An
@@ -44,6 +53,25 @@ impl RouteOutput {
     }
 }
 
+/// One step of a message's path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Hop<'a> {
+    /// The exchange that the message leaves.
+    pub source: &'a str,
+    /// The queue or exchange that it reaches.
+    pub destination: Destination<'a>,
+    /// Whether no binding matched, so that the destination is the alternate exchange.
+    pub is_alternate: bool,
+}
+
+/// A [`Hop`] with the IDs of the routing table.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StoredHop {
+    pub(crate) source: u32,
+    pub(crate) target: u32,
+    pub(crate) is_alternate: bool,
+}
+
 /// The state of the traversal of exchanges for one message.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Traversal {
@@ -52,6 +80,8 @@ pub(crate) struct Traversal {
     pub(crate) queues: Vec<QueueId>,
     /// IDs of exchanges that were reached but whose bindings are not yet evaluated.
     pub(crate) pending: Vec<u32>,
+    /// The path so far; `None` if it is not recorded.
+    pub(crate) hops: Option<Vec<StoredHop>>,
 }
 
 /// Buffers that are reused while a message is matched against an exchange's bindings.

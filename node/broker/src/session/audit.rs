@@ -71,6 +71,7 @@ impl Verb {
             | Self::ScanQueue | Self::SummarizeQueue
             | Self::ListRedrives | Self::DescribeExchange | Self::ListExchanges
             | Self::ListBindings | Self::Publish | Self::Request | Self::Reply
+            | Self::PreviewRoute
             | Self::CommitUnit | Self::PrepareUnit | Self::DescribeTransaction
             | Self::ListTransactions | Self::InitTransactions | Self::AddToTransaction
             | Self::CommitTransactionalOffsets | Self::EndTransaction

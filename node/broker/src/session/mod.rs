@@ -13,6 +13,7 @@
 //! | `replies` | reply addresses that accept many replies |
 //! | `groups` | consumer groups and their offsets |
 //! | `exchanges` | exchanges, bindings and publishing |
+//! | `topology` | the graph of exchanges, and the path that a message would take |
 //! | `transactions` | units of work and Kafka transactions |
 //! | `events` | event stores and their streams |
 //! | `conversion` | converted and decoded values for readers |
@@ -52,6 +53,7 @@ mod schemas;
 mod spans;
 mod suspended;
 mod topics;
+mod topology;
 mod tracking;
 mod transactions;
 

@@ -269,6 +269,7 @@ async fn every_denial_is_logged_once_in_every_protocol() {
         // All calls together exceed the number of denials that are logged per second.
         tokio::time::sleep(Duration::from_secs(1)).await;
         Box::pin(use_schemas(&session)).await;
+        assert!(Box::pin(session.preview_route("x", publication("", ""))).await.is_err());
         assert!(session.add_node(NodeId(9), "").await.is_err());
         let entries = file.take(&broker);
         let is_checked = |verb: Verb| {

@@ -1,11 +1,13 @@
 //! Routes messages. Routing does not modify the table and does not allocate after warm-up.
 
+use std::collections::BTreeMap;
+
 use super::{Node, Table};
 use crate::Error;
-use crate::binding::{Candidate, Verdict};
+use crate::binding::{Candidate, Destination, Verdict};
 use crate::headers::Headers;
 use crate::limits::KEY_BYTES_MAX;
-use crate::output::{RouteOutput, Traversal};
+use crate::output::{Hop, RouteOutput, StoredHop, Traversal};
 
 impl Table {
     /// Finds the destination queues of a message, without duplicates, and returns whether there are
@@ -61,6 +63,9 @@ impl Table {
     ) -> Result<bool, Error> {
         let RouteOutput { traversal, scratch } = output;
         traversal.queues.clear();
+        if let Some(hops) = &mut traversal.hops {
+            hops.clear();
+        }
         let first = self.find_exchange(exchange)?;
         for key in keys {
             Error::check_length("routing key", key, KEY_BYTES_MAX)?;
@@ -83,17 +88,46 @@ impl Table {
                 };
                 has_match |= verdict != Verdict::Rejected;
                 if verdict == Verdict::Accepted {
-                    self.visit_target(target, traversal);
+                    self.follow(StoredHop { source: id, target, is_alternate: false }, traversal);
                 }
             });
             if !has_match
                 && let Some(name) = &exchange.declaration.alternate
                 && let Some(alternate) = self.names.get(name)
             {
-                self.visit_target(self.exchanges.get(*alternate).target, traversal);
+                let target = self.exchanges.get(*alternate).target;
+                self.follow(StoredHop { source: id, target, is_alternate: true }, traversal);
             }
         }
         Ok(!traversal.queues.is_empty())
+    }
+
+    /// Returns the path of the message that was last routed with a [traced](RouteOutput::traced)
+    /// `output`: one hop for each matching binding and key, and for each alternate exchange. The
+    /// table must not have changed since.
+    #[must_use]
+    pub fn hops(&self, output: &RouteOutput) -> Vec<Hop<'_>> {
+        let names: BTreeMap<u32, &str> =
+            self.names.iter().map(|(name, id)| (*id, &**name)).collect();
+        let mut hops = Vec::new();
+        for hop in output.traversal.hops.iter().flatten() {
+            let destination = match self.targets.get(hop.target).node {
+                Node::Queue(queue) => Destination::Queue(queue),
+                Node::Exchange(exchange) => Destination::Exchange(names[&exchange]),
+                Node::Gate { gate, exchange } => Destination::Gate(gate, names[&exchange]),
+            };
+            let source = names[&hop.source];
+            hops.push(Hop { source, destination, is_alternate: hop.is_alternate });
+        }
+        hops
+    }
+
+    #[inline]
+    fn follow(&self, hop: StoredHop, traversal: &mut Traversal) {
+        if let Some(hops) = &mut traversal.hops {
+            hops.push(hop);
+        }
+        self.visit_target(hop.target, traversal);
     }
 
     fn visit_target(&self, target: u32, traversal: &mut Traversal) {

@@ -3,7 +3,8 @@
 
 use super::{bind, table};
 use crate::{
-    Binding, Candidate, Declaration, Error, GateId, Kind, QueueId, RouteOutput, Table, Verdict,
+    Binding, Candidate, Declaration, Destination, Error, GateId, Kind, QueueId, RouteOutput, Table,
+    Verdict,
 };
 
 fn exchanges(all: &[(&str, Kind)]) -> Table {
@@ -148,4 +149,22 @@ fn gates_are_removed_with_their_bindings_and_exchanges() {
     assert!(table.unbind(&Binding::to_gate("c", GateId(1), "a", "")));
     assert_eq!(table.remove_queue(QueueId(1)), 1);
     table.assert_no_bindings();
+}
+
+#[test]
+fn traced_output_has_the_path_of_the_last_message() {
+    let mut table = exchanges(&[("a", Kind::Direct), ("b", Kind::Fanout), ("late", Kind::Fanout)]);
+    table.set_alternate("a", Some("late")).unwrap();
+    gate(&mut table, "a", 1, "b", "k");
+    assert!(table.bind(&Binding::to_exchange("b", "a", "")).unwrap());
+    bind(&mut table, "late", 9, "");
+    let mut output = RouteOutput::traced();
+    let mut path = |key: &str| -> Vec<_> {
+        table.route("a", key, &(), &mut output).unwrap();
+        table.hops(&output).iter().map(|it| (it.source, it.destination, it.is_alternate)).collect()
+    };
+    let (to_b, to_a) = (Destination::Gate(GateId(1), "b"), Destination::Exchange("a"));
+    assert_eq!(path("k"), [("a", to_b, false), ("b", to_a, false)]);
+    let (to_late, to_queue) = (Destination::Exchange("late"), Destination::Queue(QueueId(9)));
+    assert_eq!(path("other"), [("a", to_late, true), ("late", to_queue, false)]);
 }

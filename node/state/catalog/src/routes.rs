@@ -67,6 +67,8 @@ pub struct Routes {
     bindings: BTreeMap<BindingId, Arc<Binding>>,
     by_route: BTreeSet<ByRoute>,
     incoming: BTreeMap<Destination, BTreeSet<BindingId>>,
+    /// The number of bindings of each exchange that has any.
+    outgoing: BTreeMap<String, u64>,
     /// Suspended bindings (their queue was deleted) that can be reactivated because a queue of that
     /// name exists again. Keyed by source exchange.
     resumable: BTreeSet<(String, BindingId)>,
@@ -104,6 +106,11 @@ impl Routes {
     /// Returns the number of bindings.
     pub fn bindings_count(&self) -> usize {
         self.bindings.len()
+    }
+
+    /// Returns the number of bindings of the exchange `source`.
+    pub fn count_from(&self, source: &str) -> u64 {
+        self.outgoing.get(source).copied().unwrap_or(0)
     }
 
     /// Returns the number of bindings that are [kept](Destination::Suspended) although their queue
@@ -163,7 +170,9 @@ impl Routes {
         ids.filter_map(|id| self.bindings.get(id))
     }
 
-    fn bindings_starting_at(&self, first: Route) -> impl Iterator<Item = &Arc<Binding>> {
+    /// Returns the bindings of the source of `first`, from that route on. Those to queues come
+    /// first, then those to exchanges, then the suspended ones.
+    pub fn bindings_starting_at(&self, first: Route) -> impl Iterator<Item = &Arc<Binding>> {
         let source = first.source.clone();
         let rest = self.by_route.range::<Route, _>((Included(first), Unbounded));
         rest.map(|binding| &binding.0).take_while(move |binding| binding.route.source == source)
@@ -238,6 +247,7 @@ impl Routes {
         to.insert(binding.id);
         let is_new = self.by_route.insert(ByRoute(Arc::clone(&binding)));
         assert!(is_new, "duplicate binding");
+        *self.outgoing.entry(binding.route.source.clone()).or_default() += 1;
         self.bindings.insert(binding.id, binding);
     }
 
@@ -249,6 +259,12 @@ impl Routes {
             let key = (binding.route.source.clone(), id);
             self.resumable.remove(&key);
             self.dead_lettering.remove(&key);
+        }
+        let source = &binding.route.source;
+        let count = self.outgoing.get_mut(source).expect("every binding is counted");
+        *count -= 1;
+        if *count == 0 {
+            self.outgoing.remove(source);
         }
         let destination = &binding.route.destination;
         let to = self

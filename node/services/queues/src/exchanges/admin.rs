@@ -126,7 +126,7 @@ impl Queues {
         self.node.catalog.read(|catalog| {
             let routes = catalog.routes();
             let exchange = catalog.exchange(name).ok_or_else(|| unknown_exchange(name))?;
-            let bindings_from = routes.bindings_from(name).count() as u64;
+            let bindings_from = routes.count_from(name);
             Ok(Description { exchange, bindings_from })
         })
     }

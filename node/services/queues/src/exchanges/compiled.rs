@@ -19,6 +19,7 @@ use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::TopicId;
 
 use crate::exchanges::errors::unknown_exchange;
+use crate::exchanges::preview::{Hop, RouteTrace};
 
 /// The routing table knows nothing of filters, so a binding with a filter is entered with a fake
 /// queue id: the binding's id with this bit set. Real queue ids never have this bit.
@@ -59,6 +60,8 @@ struct Scratch {
     /// Filter results by binding id.
     verdicts: HashMap<u64, Verdict>,
     pending: Vec<(u64, Option<Filter>)>,
+    /// The message's path; `None` if it is not recorded.
+    hops: Option<Vec<Hop>>,
 }
 
 /// The parts of a message that bindings and their filters can match on.
@@ -132,6 +135,21 @@ impl CompiledRoutes {
         found
     }
 
+    /// Routes like [`route`](Self::route), and returns the path. It uses buffers of its own, so it
+    /// does not affect the random choices for other messages.
+    pub(super) async fn trace(
+        &self,
+        exchange: &str,
+        keys: &[&str],
+        content: Content<'_>,
+    ) -> Result<RouteTrace, Error> {
+        let (routed, mut turn) = (RouteOutput::traced(), YieldBudget::default());
+        let mut scratch = Scratch { routed, hops: Some(Vec::new()), ..Scratch::default() };
+        let found = self.route_with(exchange, keys, content, &mut scratch, &mut turn).await?;
+        let hops = scratch.hops.unwrap_or_default();
+        Ok(RouteTrace { hops, filter_errors: found.filter_errors })
+    }
+
     fn scratches(&self) -> std::sync::MutexGuard<'_, Vec<Scratch>> {
         self.scratches.lock().expect("nothing panics under this lock")
     }
@@ -174,7 +192,7 @@ impl CompiledRoutes {
         content: Content<'_>,
         scratch: &mut Scratch,
     ) -> Result<Option<Vec<TopicId>>, Error> {
-        let Scratch { routed, draw, verdicts, pending } = scratch;
+        let Scratch { routed, draw, verdicts, pending, hops } = scratch;
         routed.set_random_seed(*draw);
         pending.clear();
         let routing = self.routing.read().expect("no routing table update panics");
@@ -198,6 +216,16 @@ impl CompiledRoutes {
             Some(binding) => routing.filters.get(&binding)?.queue,
             None => Some(TopicId(queue.0)),
         };
+        if let Some(hops) = hops {
+            let resolve = |hop: kontiki_routing::Hop<'_>| {
+                let to = match hop.destination {
+                    End::Queue(id) => Destination::Queue(queue(&id)?),
+                    End::Exchange(name) | End::Gate(_, name) => Destination::Exchange(name.into()),
+                };
+                Some(Hop { source: hop.source.to_owned(), to, is_alternate: hop.is_alternate })
+            };
+            *hops = routing.table.hops(routed).into_iter().filter_map(resolve).collect();
+        }
         Ok(Some(routed.queues().iter().filter_map(queue).collect()))
     }
 }

@@ -8,6 +8,7 @@
 //! * `publish`: routes messages and sends them to their queues; `keys`: routing, CC and BCC keys
 //! * `router`: adds the routing headers to a published message and finds its destinations
 //! * `route`: default, built-in and declared exchanges; `streams`: topics as destinations
+//! * `preview`: the path that a message would take
 //! * `publisher`: pipelines one client's publishes in order
 //! * `subscribers`: SNS subscriptions that are blocked or have a dead-letter queue
 //! * `compiled`: the routing table and the binding filters
@@ -19,6 +20,7 @@ mod check;
 pub(crate) mod compiled;
 mod errors;
 pub(crate) mod keys;
+mod preview;
 mod publish;
 mod publisher;
 mod route;
@@ -34,6 +36,7 @@ pub use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 pub use self::admin::Description;
 pub use self::bindings::{BindingInfo, BindingQuery, BindingSpec, BindingTarget};
+pub use self::preview::{Hop, RouteTrace};
 pub use self::publish::{Publication, Publish, PublishOutcome};
 pub use self::publisher::Publisher;
 pub use self::router::PublishRouter;

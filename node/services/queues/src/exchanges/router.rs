@@ -100,7 +100,7 @@ impl PublishRouter<'_> {
 }
 
 /// Adds the exchange, routing key and CC headers to a message.
-fn add_routing_headers(publication: &mut Publication, exchange: &str) {
+pub(super) fn add_routing_headers(publication: &mut Publication, exchange: &str) {
     let Publication { routing_key, cc, message, .. } = publication;
     let mut own = |name: &'static str, text: &str| {
         message.headers.push(Header::new(name, text.to_owned()));

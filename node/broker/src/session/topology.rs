@@ -1,0 +1,69 @@
+//! The graph of exchanges, and the path that a message would take. Objects that the client may not
+//! describe are omitted.
+
+use std::sync::Arc;
+
+use kontiki_access::{Kind, Right};
+use kontiki_queues::exchanges::{Description, Publication};
+use kontiki_shards::Error;
+
+use crate::counters::Verb;
+use crate::headers;
+use crate::session::Session;
+use crate::topology::{Graph, Path};
+
+impl Session {
+    /// Returns all exchanges with their numbers of bindings, sorted by name.
+    ///
+    /// # Errors
+    /// The client exceeds its request rate limit.
+    pub fn exchange_descriptions(&self) -> Result<Vec<Description>, Error> {
+        let call = self.caller.start(Verb::ListExchanges, "")?;
+        let mut all: Vec<Description> = self.services.node.catalog.read(|catalog| {
+            let routes = catalog.routes();
+            let described = routes.exchanges().map(|exchange| Description {
+                exchange: Arc::clone(exchange),
+                bindings_from: routes.count_from(&exchange.name),
+            });
+            described.collect()
+        });
+        all.retain(|it| self.client().allowed(Right::Describe, Kind::Exchange, &it.exchange.name));
+        call.finish(Ok(all))
+    }
+
+    /// Returns the exchanges and bindings around an exchange. `search` selects among its own
+    /// sources and bindings, by name or key.
+    ///
+    /// # Errors
+    /// The exchange does not exist, or the client may not describe it.
+    pub async fn exchange_graph(&self, name: &str, search: &str) -> Result<Graph, Error> {
+        let call = self.caller.start(Verb::DescribeExchange, name)?;
+        let found = async {
+            let exchange = self.services.queues.exchange_info(name)?;
+            Ok(Graph::around(&self.services.node, self.client(), exchange, search).await)
+        };
+        let result = Box::pin(found).await;
+        call.finish(result)
+    }
+
+    /// Returns the path that a published message would take, without publishing it. It does not
+    /// check whether the destinations would accept the message.
+    ///
+    /// # Errors
+    /// The exchange does not exist, a key or header is invalid, or the catalog is unavailable.
+    pub async fn preview_route(
+        &self,
+        exchange: &str,
+        mut publication: Publication,
+    ) -> Result<Path, Error> {
+        let call = self.caller.start(Verb::PreviewRoute, exchange)?;
+        let protocol = self.caller.protocol;
+        let call = call.ensure(headers::sanitize_message(protocol, &mut publication.message))?;
+        let found = async move {
+            let trace = self.services.queues.trace_route(exchange, publication).await?;
+            Ok(Path::of(&self.services.node, self.client(), exchange, &trace).await)
+        };
+        let result = Box::pin(found).await;
+        call.finish(result)
+    }
+}
