@@ -4,6 +4,8 @@
 mod console;
 mod events;
 mod groups;
+mod exchanges;
+mod messages;
 mod node;
 mod probes;
 mod queue;

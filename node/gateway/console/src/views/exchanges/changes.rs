@@ -1,0 +1,173 @@
+//! Creates and deletes exchanges and bindings, and publishes a message.
+
+use std::time::Duration;
+
+use kontiki_broker::Error;
+use kontiki_broker::exchanges::{
+    Argument, BindingQuery, BindingSpec, CreateExchange, ExchangeKind, FilterText, Labels,
+    Language, PatternSyntax, Publication, Publish,
+};
+use kontiki_broker::queues::NewMessage;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::path::pairs;
+use super::rows::Target;
+use crate::content::{NewContent, Parts};
+use crate::request::ViewRequest;
+
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
+/// The number of message ids that the response to a publish lists.
+const IDS_MAX: usize = 20;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum NewKind {
+    Direct,
+    Topic,
+    Fanout,
+    Headers,
+    ConsistentHash,
+    ModulusHash,
+    Random,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewExchange {
+    name: String,
+    kind: NewKind,
+    hash_header: Option<String>,
+    alternate: Option<String>,
+    #[serde(default)]
+    internal: bool,
+    #[serde(default)]
+    auto_delete: bool,
+    #[serde(default)]
+    delayed: bool,
+}
+
+pub(super) async fn create(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let NewExchange { name, kind, hash_header, alternate, internal, auto_delete, delayed } =
+        request.input()?;
+    let kind = match (kind, hash_header) {
+        (NewKind::ConsistentHash, header) => ExchangeKind::ConsistentHash { header },
+        (_, Some(_)) => {
+            return Err(Error::invalid("hash_header", "set", "it only with consistent-hash"));
+        }
+        (NewKind::Direct, None) => ExchangeKind::Direct,
+        (NewKind::Topic, None) => ExchangeKind::Topic,
+        (NewKind::Fanout, None) => ExchangeKind::Fanout,
+        (NewKind::Headers, None) => ExchangeKind::Headers,
+        (NewKind::ModulusHash, None) => ExchangeKind::ModulusHash,
+        (NewKind::Random, None) => ExchangeKind::Random,
+    };
+    let labels = Labels::new();
+    let create = CreateExchange { name, kind, alternate, internal, auto_delete, delayed, labels };
+    let created = Box::pin(request.session.create_exchange(create)).await?;
+    Ok(json!({ "created": created }).to_string())
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Deletion {
+    name: String,
+}
+
+pub(super) async fn delete(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let Deletion { name } = request.input()?;
+    let unbound = Box::pin(request.session.delete_exchange(&name, false)).await?;
+    Ok(json!({ "unbound": unbound }).to_string())
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum FilterKind {
+    #[default]
+    Cel,
+    PolicyOnHeaders,
+    PolicyOnBody,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewBinding {
+    source: String,
+    to: Target,
+    #[serde(default)]
+    key: String,
+    #[serde(default)]
+    is_nats: bool,
+    /// One `name=value` per line.
+    #[serde(default)]
+    arguments: String,
+    filter: Option<String>,
+    #[serde(default)]
+    filter_kind: FilterKind,
+}
+
+pub(super) async fn bind(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let NewBinding { source, to, key, is_nats, arguments, filter, filter_kind } =
+        request.input()?;
+    let language = match filter_kind {
+        FilterKind::Cel => Language::Cel,
+        FilterKind::PolicyOnHeaders => Language::PolicyOnHeaders,
+        FilterKind::PolicyOnBody => Language::PolicyOnBody,
+    };
+    let argument = |(name, value): (String, String)| Argument { name, value: Some(value.into()) };
+    let binding = BindingSpec {
+        source,
+        to: to.into(),
+        key,
+        syntax: if is_nats { PatternSyntax::Nats } else { PatternSyntax::Amqp },
+        arguments: pairs("an argument", &arguments)?.into_iter().map(argument).collect(),
+        filter: filter.map(|text| FilterText { language, text }),
+        labels: Labels::new(),
+    };
+    let created = Box::pin(request.session.bind(binding)).await?;
+    Ok(json!({ "created": created }).to_string())
+}
+
+/// A page has only a shortened text of a binding's arguments, so it names the binding by its id.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Unbinding {
+    source: String,
+    id: String,
+}
+
+pub(super) async fn unbind(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let Unbinding { source, id } = request.input()?;
+    let id: u64 = id.parse().map_err(|_| Error::invalid("id", "not a number", "a binding's id"))?;
+    // Otherwise a binding that the user may not see would be reported as already removed.
+    request.session.exchange_info(&source)?;
+    let query = BindingQuery { after: id.saturating_sub(1), limit: 1, ..BindingQuery::default() };
+    let (found, _) = request.session.list_bindings(&query)?;
+    let removed = match found.into_iter().find(|it| it.id == id && it.spec.source == source) {
+        Some(binding) => Box::pin(request.session.unbind(binding.spec)).await?,
+        None => false,
+    };
+    Ok(json!({ "removed": removed }).to_string())
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewPublication {
+    name: String,
+    #[serde(default)]
+    routing_key: String,
+    message: NewContent,
+}
+
+pub(super) async fn publish(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let NewPublication { name, routing_key, message } = request.input()?;
+    let Parts { key, value, headers } = message.into_parts()?;
+    let message =
+        NewMessage { key, body: value.unwrap_or_default(), headers, ..NewMessage::default() };
+    let messages = vec![Publication { routing_key, message, ..Publication::default() }];
+    let publish = Publish { exchange: name, messages, timeout: PUBLISH_TIMEOUT };
+    let mut results = Box::pin(request.session.publish(publish)).await?;
+    let copies = results.pop().transpose()?.unwrap_or_default().copies;
+    let ids: Vec<&str> = copies.iter().take(IDS_MAX).map(|it| it.message_id.as_str()).collect();
+    Ok(json!({ "copies": copies.len(), "ids": ids }).to_string())
+}

@@ -1,0 +1,105 @@
+// The data of the page, and the links that the diagram draws from it.
+
+export interface Exchange {
+  name: string;
+  kind: string;
+  alternate: string | null;
+  options: string[];
+  /** The number of all its bindings, including those that the page does not have. */
+  bindings: number;
+}
+
+export interface Target {
+  kind: 'queue' | 'topic' | 'exchange';
+  name: string;
+}
+
+export interface Binding {
+  id: string;
+  source: string;
+  to: Target;
+  key: string;
+  is_nats: boolean;
+  arguments: string;
+  filter: string | null;
+  is_suspended: boolean;
+  can_unbind: boolean;
+}
+
+export interface Graph {
+  exchanges: Exchange[];
+  bindings: Binding[];
+  has_more_sources: boolean;
+  is_search_incomplete: boolean;
+  can: { bind: boolean; publish: boolean; delete: boolean };
+}
+
+export interface Step {
+  source: string;
+  to: Target;
+  is_alternate: boolean;
+}
+
+/** The path that a message would take. */
+export interface Path {
+  steps: Step[];
+  destinations: number;
+  has_hidden: boolean;
+  filter_errors: number | null;
+}
+
+/** All bindings from one exchange to one destination, or the route to an alternate exchange. */
+export interface Link extends Step {
+  labels: string[];
+  isTaken: boolean;
+}
+
+/** The destinations that each type of exchange selects. */
+export const KINDS: Record<string, string> = {
+  direct: 'the bindings whose key equals the routing key',
+  topic: 'the bindings whose pattern matches the routing key',
+  fanout: 'all bindings',
+  headers: 'the bindings whose arguments match the headers',
+  'consistent-hash': 'one binding, chosen by consistent hashing',
+  'modulus-hash': 'one binding, chosen by the hash of the routing key',
+  random: 'one binding, chosen at random',
+};
+
+/** Returns the type without its parameter, such as the header that is hashed. */
+export const baseKind = (exchange: Exchange): string => exchange.kind.split(' ')[0];
+
+export const findExchange = (graph: Graph, name: string): Exchange | undefined =>
+  graph.exchanges.find((exchange) => exchange.name === name);
+
+export const targetId = ({ kind, name }: Target): string => `${kind} ${name}`;
+
+export const stepId = (step: Step): string =>
+  JSON.stringify([step.source, targetId(step.to), step.is_alternate]);
+
+function labelsOf(binding: Binding): string[] {
+  const { key, filter, is_suspended } = binding;
+  const labels = [key, binding.arguments, filter && `if ${filter}`, is_suspended && 'suspended'];
+  return labels.filter((label): label is string => Boolean(label));
+}
+
+/** Returns the links of the graph, and those of the path that the graph omits. */
+export function linksOf(graph: Graph, path?: Path): Link[] {
+  const links = new Map<string, Link>();
+  const linkOf = (step: Step): Link => {
+    const link = links.get(stepId(step)) ?? { ...step, labels: [], isTaken: false };
+    links.set(stepId(step), link);
+    return link;
+  };
+  for (const binding of graph.bindings) {
+    const { source, to } = binding;
+    linkOf({ source, to, is_alternate: false }).labels.push(...labelsOf(binding));
+  }
+  for (const { name, alternate } of graph.exchanges) {
+    if (alternate === null || !findExchange(graph, alternate)) continue;
+    linkOf({ source: name, to: { kind: 'exchange', name: alternate }, is_alternate: true });
+  }
+  // These come first, so that the path is visible without scrolling.
+  const omitted = (path?.steps ?? []).filter((step) => !links.has(stepId(step))).map(linkOf);
+  for (const step of path?.steps ?? []) linkOf(step).isTaken = true;
+  return [...new Set([...omitted, ...links.values()])];
+}
