@@ -11,6 +11,7 @@ mod probes;
 mod queue;
 mod schemas;
 mod transactions;
+mod writes;
 
 use std::net::SocketAddr;
 use std::time::Duration;
