@@ -15,10 +15,12 @@
 //! | `request` | API requests and routes |
 //! | `views` | the data and actions of each page, as JSON under `/api/` |
 //! | `list` | server-side search, sorting and pagination |
+//! | `content` | previews of keys, values and headers |
 //!
 //! The pages are Preact components in `web/src/pages`.
 
 mod assets;
+mod content;
 mod endpoint;
 mod errors;
 mod guard;
