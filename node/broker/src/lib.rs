@@ -4,7 +4,7 @@
 //! protocols. The services that handle the requests are separate crates, re-exported here:
 //!
 //! * [`topics`], [`metadata`]: topic administration and cluster metadata
-//! * [`produce`], [`fetch`], [`offsets`], [`records`], [`subscriptions`]: the log
+//! * [`produce`], [`fetch`], [`offsets`], [`records`], [`subscriptions`], [`browse`]: the log
 //! * [`queues`], [`exchanges`], [`requests`]: messaging
 //! * [`inspection`]: searches, summarizes and deletes the messages of a queue
 //! * [`topology`]: the graph of exchanges and bindings
@@ -45,6 +45,7 @@ pub use kontiki_feeds as feeds;
 pub use kontiki_groups as groups;
 pub use kontiki_inspection as inspection;
 pub use kontiki_log::{ProducerInfo, fetch, offsets, produce, records, subscriptions};
+pub use kontiki_log::{ProducerInfo, browse, fetch, offsets, produce, records, subscriptions};
 pub use kontiki_lookups as lookups;
 pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, requests};

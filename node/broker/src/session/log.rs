@@ -4,6 +4,7 @@ use std::pin::pin;
 
 use kontiki_access::{Kind, Right};
 use kontiki_log::ProducerInfo;
+use kontiki_log::browse::{Browse, BrowsePage};
 use kontiki_log::fetch::{self, FetchPartition, FetchedPartition, ReaderControl, ReaderOutput};
 use kontiki_log::offsets::{FoundOffset, Query};
 use kontiki_log::produce::{self, ProduceAck, Resumption, Semantics};
@@ -107,6 +108,29 @@ impl Session {
         };
         self.caller.count(Verb::Fetch, failure);
         fetched
+    }
+
+    /// Returns the next part of a scan of a topic. It commits nothing, and does not count as the
+    /// topic's traffic.
+    ///
+    /// # Errors
+    /// The permission is missing, the request is invalid, or the topic is unknown or unavailable.
+    pub async fn browse_topic(&self, browse: &Browse) -> Result<BrowsePage, Error> {
+        let call = self.caller.start(Verb::Fetch, &browse.topic)?;
+        call.finish(Box::pin(self.services.log.browse(browse)).await)
+    }
+
+    /// Returns the sorted names of the durable subscriptions that select a topic, except those that
+    /// the client may not describe.
+    ///
+    /// # Errors
+    /// The client may not describe the topic.
+    pub fn topic_subscriptions(&self, topic: &str) -> Result<Vec<String>, Error> {
+        let call = self.caller.start(Verb::DescribeTopic, topic)?;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Subscription]);
+        let mut names = self.services.log.subscriptions_of(topic);
+        names.retain(|name| visible.allows(name));
+        call.finish(Ok(names))
     }
 
     /// Opens a streaming reader with credit-based flow control.

@@ -8,6 +8,7 @@ use kontiki_storage::id::TopicId;
 use kontiki_topics::metadata::{Metadata, TopicSelector};
 use kontiki_topics::settings::{KafkaConfigs, Setting};
 use kontiki_topics::{NewTopic, TopicDescription, TopicSummary, TopicVisibility};
+use tokio::time::Instant;
 
 use crate::counters::Verb;
 use crate::session::{Session, audit};
@@ -136,11 +137,25 @@ impl Session {
     /// # Errors
     /// The topic does not exist, or the catalog is unavailable.
     pub async fn describe_topic(&self, topic: &str) -> Result<TopicDescription, Error> {
+        self.describe_topic_until(topic, self.services.node.default_deadline()).await
+    }
+
+    /// Like [`describe_topic`](Self::describe_topic). Sizes that have not arrived by `deadline` are
+    /// unknown.
+    ///
+    /// # Errors
+    /// As [`describe_topic`](Self::describe_topic).
+    pub async fn describe_topic_until(
+        &self,
+        topic: &str,
+        deadline: Instant,
+    ) -> Result<TopicDescription, Error> {
         let call = self.caller.start(Verb::DescribeTopic, topic)?;
-        let result = self.services.topics.describe_topic(topic).await.map(|described| {
-            let settings = self.visible_settings(topic, described.settings);
-            TopicDescription { settings, ..described }
-        });
+        let result =
+            self.services.topics.describe_topic_until(topic, deadline).await.map(|described| {
+                let settings = self.visible_settings(topic, described.settings);
+                TopicDescription { settings, ..described }
+            });
         call.finish(result)
     }
 

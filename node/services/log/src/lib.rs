@@ -2,12 +2,14 @@
 //!
 //! * [`produce`], [`fetch`], [`offsets`], [`records`]: the data path
 //! * [`subscriptions`]: filtered records of all topics that match a pattern
+//! * [`browse`]: bounded scans of a topic, for operators
 //! * `producers`: ids for idempotent producers; `producer_state`: their state in a partition
 //! * `isolation`: hides open and aborted transactions from readers
 //! * `compaction`: removes overwritten records from compacted topics
 //! * `traffic`: record and byte counters per topic
 //! * `serve`: handles these requests on the shard leader
 
+pub mod browse;
 mod compaction;
 pub mod fetch;
 mod isolation;

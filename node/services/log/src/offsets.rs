@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Routing, wire};
 use kontiki_storage::id::{PartitionId, ShardId};
+use tokio::time::Instant;
 
 use crate::Log;
 
@@ -88,6 +89,15 @@ impl Log {
         queries: Vec<Query>,
         routing: Routing,
     ) -> Result<Vec<Result<FoundOffset, Error>>, Error> {
+        self.list_offsets_until(queries, routing, self.node.default_deadline()).await
+    }
+
+    pub(crate) async fn list_offsets_until(
+        &self,
+        queries: Vec<Query>,
+        routing: Routing,
+        deadline: Instant,
+    ) -> Result<Vec<Result<FoundOffset, Error>>, Error> {
         let count = queries.len();
         if count == 0 || count > bounds::PARTITIONS_MAX {
             let expected = format!("1 to {}", bounds::PARTITIONS_MAX);
@@ -104,7 +114,6 @@ impl Log {
                 Err(error) => outcomes[at] = Some(Err(error)),
             }
         }
-        let deadline = self.node.default_deadline();
         let requests = shards.into_iter().map(|(shard, indexed_partitions)| {
             let requests =
                 indexed_partitions.iter().map(|(at, id)| (*id, queries[*at].at.into())).collect();

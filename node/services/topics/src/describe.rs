@@ -20,8 +20,20 @@ impl Topics {
     /// # Errors
     /// No topic or queue has this name.
     pub async fn describe_topic(&self, topic: &str) -> Result<TopicDescription, Error> {
+        self.describe_topic_until(topic, self.node.default_deadline()).await
+    }
+
+    /// Like [`describe_topic`](Self::describe_topic). Sizes that have not arrived by `deadline` are
+    /// unknown.
+    ///
+    /// # Errors
+    /// No topic or queue has this name.
+    pub async fn describe_topic_until(
+        &self,
+        topic: &str,
+        deadline: Instant,
+    ) -> Result<TopicDescription, Error> {
         let node = &self.node;
-        let deadline = node.default_deadline();
         let inspect = |topic: &kontiki_state::catalog::Topic| {
             let settings = match &topic.queue {
                 Some(queue) => queue_settings::show_all(&topic.settings(), queue),

@@ -24,7 +24,7 @@ use crate::serve::PartitionBatches;
 /// Once one shard has responded to a fetch, the other shards get this much more time.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) async fn fetch(
+pub(crate) async fn fetch(
     log: &Arc<Log>,
     request: &Request,
 ) -> Result<Vec<Result<FetchedRecords, Error>>, Error> {

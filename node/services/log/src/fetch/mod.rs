@@ -1,6 +1,6 @@
 //! Fetches records from the leader of each partition, with long polling.
 
-mod fan_out;
+pub(crate) mod fan_out;
 mod limits;
 mod reader;
 

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use kontiki_records::{Batch, Compression, Producer};
+use kontiki_records::{Batch, Producer};
+pub use kontiki_records::{Compression, partition_for_key};
 use kontiki_shards::headers::reserved;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{

@@ -2,7 +2,7 @@
 
 mod offsets;
 mod records;
-mod select;
+pub(crate) mod select;
 
 use bytes::Bytes;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};

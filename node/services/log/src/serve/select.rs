@@ -345,7 +345,7 @@ impl kontiki_filter::Headers for RecordHeaders<'_> {
     }
 }
 
-fn evaluate(filter: &Filter, record: &RecordRef<'_>, meta: Meta<'_>) -> Evaluation {
+pub(crate) fn evaluate(filter: &Filter, record: &RecordRef<'_>, meta: Meta<'_>) -> Evaluation {
     let offset = u64::try_from(record.offset).unwrap_or(0);
     let meta = Meta { offset, timestamp_ms: record.timestamp, ..meta };
     let headers = RecordHeaders(record);

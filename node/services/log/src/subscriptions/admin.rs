@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::commit::{self, ByShard};
 use super::cursors::Cursors;
-use super::{OpenSubscription, compile_new_pattern, feeds, filters, start};
+use super::{OpenSubscription, compile_new_pattern, compile_pattern, feeds, filters, start};
 use crate::Log;
 
 /// Timeout for asking another node which subscriptions it is serving.
@@ -90,6 +90,24 @@ pub struct SubscriptionPage {
 }
 
 impl Log {
+    /// Returns the sorted names of the durable subscriptions whose pattern selects a topic.
+    #[must_use]
+    pub fn subscriptions_of(&self, topic: &str) -> Vec<String> {
+        // The patterns are compiled after the catalog's lock is released.
+        let all: Vec<_> = self.node.catalog.read(|catalog| {
+            let rows = catalog.subscriptions_after("").map(|row| {
+                let is_exact = row.feed.as_ref().is_some_and(|feed| feed.is_exact);
+                (row.name.clone(), row.pattern.clone(), (!is_exact).then_some(row.syntax))
+            });
+            rows.collect()
+        });
+        let matching = all.into_iter().filter(|(_, pattern, syntax)| match syntax {
+            Some(syntax) => compile_pattern(pattern, *syntax).is_ok_and(|it| it.matches(topic)),
+            None => pattern == topic,
+        });
+        matching.map(|(name, ..)| name).collect()
+    }
+
     /// Creates a durable subscription. Its start offsets are committed before this returns.
     ///
     /// # Errors

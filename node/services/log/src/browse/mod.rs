@@ -1,0 +1,146 @@
+//! Scans of a topic for operators: backward from the newest record, forward, or live.
+//!
+//! A scan consists of bounded parts, and the node keeps nothing between them. It ends at the
+//! offsets that the partitions had when it started to read them. It commits no offset, and its
+//! reads do not count as the topic's traffic.
+//!
+//! * `request`: the request and its result; `cursor`: the state between parts
+//! * `step`: one part in each direction; `read`: fetches and selects records
+
+mod cursor;
+mod read;
+mod request;
+mod step;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_shards::{Error, Routing};
+use tokio::time::Instant;
+
+pub use self::cursor::PARTITIONS_MAX;
+use self::cursor::{Cursor, Range, WINDOW_FIRST};
+use self::read::Reader;
+pub use self::request::{Browse, BrowsePage, FoundRecord, Origin};
+use self::step::Step;
+use crate::Log;
+use crate::offsets::{FoundOffset, OffsetSpec, Query};
+
+/// Maximum number of records in one part.
+pub const RECORDS_MAX: usize = 100;
+/// A partition whose leader does not report its offsets in this time is unavailable.
+const OFFSETS_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Log {
+    /// Returns the next part of a scan.
+    ///
+    /// # Errors
+    /// The request is invalid, the topic or partition does not exist, or no partition is available.
+    pub async fn browse(self: &Arc<Self>, browse: &Browse) -> Result<BrowsePage, Error> {
+        if !(1..=RECORDS_MAX).contains(&browse.max) {
+            return Err(Error::invalid("max", browse.max, &format!("1 to {RECORDS_MAX}")));
+        }
+        let filter = browse.filter.as_ref().map(|text| self.filters.get_or_compile(text));
+        let reader = Reader::new(browse, filter.transpose()?);
+        let mut cursor = Cursor::parse(&browse.cursor)?;
+        let (first, end) = self.browsed_partitions(browse)?;
+        let is_starting = cursor.ranges.is_empty();
+        if is_starting {
+            start(&mut cursor, browse.origin, first, end);
+        }
+        let missing = self.clamp(browse, &mut cursor.ranges, is_starting).await?;
+        let before = cursor.remaining();
+        let (step, ranges) = (Step { log: self, browse, reader }, &mut cursor.ranges);
+        let mut page = match browse.origin {
+            Origin::Oldest | Origin::Offset(_) | Origin::Time(_) => step.forward(ranges).await?,
+            Origin::Newest => step.backward(ranges).await?,
+            Origin::Live => step.live(ranges).await?,
+        };
+        page.scanned = before - cursor.remaining();
+        page.unavailable = cursor.unavailable.saturating_add(missing);
+        if browse.origin == Origin::Live {
+            return Ok(BrowsePage { next: Some(cursor.encode()), ..page });
+        }
+        cursor.unavailable = page.unavailable;
+        cursor.ranges.retain(|range| range.length() > 0);
+        let has_started_all = cursor.next_partition >= end;
+        page.remaining = has_started_all.then(|| cursor.remaining());
+        page.next = (!has_started_all || !cursor.ranges.is_empty()).then(|| cursor.encode());
+        Ok(page)
+    }
+
+    /// Returns the first partition of a scan, and the one after its last.
+    fn browsed_partitions(&self, browse: &Browse) -> Result<(u32, u32), Error> {
+        let name = &browse.topic;
+        let count = self.node.catalog.read(|catalog| {
+            let topic = catalog.topic_named(name)?;
+            topic.queue.is_none().then_some(topic.partitions.len())
+        });
+        let count = count.ok_or_else(|| Error::unknown_topic(name))?;
+        match browse.partition {
+            Some(one) if one as usize >= count => Err(Error::unknown_partition(name, one, count)),
+            Some(one) => Ok((one, one + 1)),
+            None => Ok((0, u32::try_from(count).expect("partition numbers are u32"))),
+        }
+    }
+
+    /// Limits the ranges to the offsets that can be read now, because retention may have removed
+    /// some. Empties the ranges of unavailable partitions, and returns their number.
+    async fn clamp(
+        &self,
+        browse: &Browse,
+        ranges: &mut [Range],
+        is_starting: bool,
+    ) -> Result<u32, Error> {
+        if ranges.is_empty() {
+            return Ok(0);
+        }
+        let low = match browse.origin {
+            Origin::Time(time_ms) if is_starting => OffsetSpec::Timestamp(time_ms),
+            Origin::Newest
+            | Origin::Oldest
+            | Origin::Offset(_)
+            | Origin::Time(_)
+            | Origin::Live => OffsetSpec::Earliest,
+        };
+        let high = if browse.is_uncommitted { OffsetSpec::Latest } else { OffsetSpec::LastStable };
+        let mut queries = Vec::with_capacity(2 * ranges.len());
+        for &Range { partition, .. } in &*ranges {
+            queries.extend([low, high].map(|at| Query {
+                topic: browse.topic.clone(),
+                partition,
+                at,
+            }));
+        }
+        let deadline = Instant::now() + OFFSETS_TIMEOUT;
+        let found = Box::pin(self.list_offsets_until(queries, Routing::Forward, deadline)).await?;
+        if let Some(Err(error)) = found.first().filter(|_| found.iter().all(Result::is_err)) {
+            return Err(error.clone());
+        }
+        let offset = |found: &FoundOffset| found.offset.map(|(offset, _)| offset);
+        let mut missing = 0;
+        for (range, pair) in ranges.iter_mut().zip(found.chunks(2)) {
+            let [Ok(low), Ok(high)] = pair else {
+                (range.to, missing) = (range.from, missing + 1);
+                continue;
+            };
+            let end = offset(high).unwrap_or(0);
+            range.to = if browse.origin == Origin::Live { end } else { range.to.min(end) };
+            range.from = range.from.max(offset(low).unwrap_or(end)).min(range.to);
+        }
+        Ok(missing)
+    }
+}
+
+/// Adds the next of the partitions `first..end` to a cursor. Their ranges have no end yet.
+fn start(cursor: &mut Cursor, origin: Origin, first: u32, end: u32) {
+    let from = match origin {
+        Origin::Newest | Origin::Oldest | Origin::Time(_) => 0,
+        Origin::Offset(offset) => offset,
+        Origin::Live => u64::MAX,
+    };
+    let first = cursor.next_partition.max(first);
+    cursor.next_partition = first.saturating_add(PARTITIONS_MAX).min(end);
+    let range = |partition| Range { partition, from, to: u64::MAX, window: WINDOW_FIRST };
+    cursor.ranges = (first..cursor.next_partition).map(range).collect();
+}

@@ -1,0 +1,209 @@
+//! Reads offset ranges of several partitions and keeps the matching records, within a budget of
+//! time and bytes.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_filter::{Filter, Meta};
+use kontiki_records::{Batch, Decompressor, Header, RecordRef};
+use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_shards::filters::YieldBudget;
+use kontiki_shards::{Error, Routing};
+use tokio::time::Instant;
+
+use super::request::{Browse, FoundRecord, Origin};
+use crate::Log;
+use crate::fetch::{FetchPartition, FetchedRecords, Isolation, Request, fan_out};
+use crate::serve::select::evaluate;
+
+/// Maximum time of one part, from the first response.
+const TIME_MAX: Duration = Duration::from_millis(200);
+/// A part stops after this many decompressed bytes. Its records may keep all of them in memory.
+const BYTES_MAX: usize = 64 << 20;
+/// The bytes that one fetch requests from a partition.
+const PARTITION_BYTES: u32 = 256 << 10;
+/// Fixed cost of examining one record, in filter evaluation steps.
+const RECORD_STEPS: u64 = 8;
+
+/// The offsets `next..to` that one part reads in a partition, and the matches before `next`.
+#[derive(Debug)]
+pub(super) struct Window {
+    pub(super) partition: u32,
+    pub(super) next: u64,
+    pub(super) to: u64,
+    pub(super) found: VecDeque<FoundRecord>,
+    /// The number of matches that newer ones have displaced.
+    pub(super) displaced: u64,
+}
+
+impl Window {
+    pub(super) fn new(partition: u32, from: u64, to: u64) -> Self {
+        Self { partition, next: from, to, found: VecDeque::new(), displaced: 0 }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.next >= self.to
+    }
+}
+
+pub(super) struct Reader<'a> {
+    browse: &'a Browse,
+    filter: Option<Filter>,
+    started: Option<Instant>,
+    bytes: usize,
+    turn: YieldBudget,
+    decompressor: Decompressor,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(browse: &'a Browse, filter: Option<Filter>) -> Self {
+        let (turn, decompressor) = (YieldBudget::default(), Decompressor::default());
+        Self { browse, filter, started: None, bytes: 0, turn, decompressor }
+    }
+
+    /// Whether the part has used at least the `divisor`th part of its budget.
+    pub(super) fn has_used(&self, divisor: u32) -> bool {
+        self.bytes >= BYTES_MAX / divisor as usize
+            || self.started.is_some_and(|started| started.elapsed() >= TIME_MAX / divisor)
+    }
+
+    /// Forward scans need the first matches of a window, and the others the last.
+    fn needs_more(&self, window: &Window) -> bool {
+        let keeps_last = matches!(self.browse.origin, Origin::Newest | Origin::Live);
+        !window.is_complete() && (keeps_last || window.found.len() < self.browse.max)
+    }
+
+    /// Reads until the windows need no more or the budget is spent. At least one window advances.
+    pub(super) async fn fill(
+        &mut self,
+        log: &Arc<Log>,
+        windows: &mut [Window],
+    ) -> Result<(), Error> {
+        loop {
+            let mut open: Vec<_> = windows.iter_mut().filter(|it| self.needs_more(it)).collect();
+            if open.is_empty() {
+                return Ok(());
+            }
+            // `Log::fetch` would count the records as consumed.
+            let request = self.request(&open);
+            let outcomes = Box::pin(fan_out::fetch(log, &request)).await?;
+            self.started.get_or_insert_with(Instant::now);
+            let mut has_advanced = false;
+            for (window, outcome) in open.iter_mut().zip(outcomes) {
+                let before = window.next;
+                self.examine(window, outcome?).await?;
+                has_advanced |= window.next > before;
+                if has_advanced && self.has_used(1) {
+                    return Ok(());
+                }
+            }
+            if !has_advanced {
+                // A fetch returns a batch if any partition has one, so these offsets are gaps.
+                for window in open {
+                    window.next = window.to;
+                }
+            }
+        }
+    }
+
+    fn request(&self, windows: &[&mut Window]) -> Request {
+        let partitions = windows.iter().map(|window| FetchPartition {
+            topic: self.browse.topic.clone(),
+            partition: window.partition,
+            offset: window.next,
+            max_bytes: PARTITION_BYTES,
+        });
+        let is_uncommitted = self.browse.is_uncommitted;
+        Request {
+            partitions: partitions.collect(),
+            min_bytes: 0,
+            max_bytes: 0,
+            max_wait: Duration::ZERO,
+            routing: Routing::Forward,
+            isolation: if is_uncommitted { Isolation::Uncommitted } else { Isolation::Filtered },
+        }
+    }
+
+    async fn examine(&mut self, window: &mut Window, fetched: FetchedRecords) -> Result<(), Error> {
+        for bytes in fetched.batches {
+            let batch = Batch::from_verified(bytes, &STORED_LIMITS)?;
+            if batch.header().control {
+                continue;
+            }
+            let bytes = batch.decompressed(&STORED_LIMITS, &mut self.decompressor)?;
+            self.bytes += bytes.len();
+            let mut records = batch.record_refs(&bytes, &STORED_LIMITS);
+            records.skip_to(window.next.cast_signed());
+            for record in records {
+                let record = record?;
+                let offset = record.offset.cast_unsigned();
+                if offset >= window.to {
+                    window.next = window.to;
+                    return Ok(());
+                }
+                let steps = self.select(window, &record, &bytes);
+                window.next = offset + 1;
+                let has_yielded = self.turn.consume(RECORD_STEPS + steps).await;
+                if !self.needs_more(window) || (has_yielded && self.is_late()) {
+                    return Ok(());
+                }
+            }
+            window.next =
+                batch.header().next_offset().cast_unsigned().clamp(window.next, window.to);
+            if self.has_used(1) {
+                return Ok(());
+            }
+        }
+        window.next = fetched.next_offset.clamp(window.next, window.to);
+        Ok(())
+    }
+
+    fn is_late(&self) -> bool {
+        self.started.is_some_and(|started| started.elapsed() >= TIME_MAX)
+    }
+
+    /// Keeps a record of the batch `bytes` if it matches. Returns the cost of the filter.
+    fn select(&self, window: &mut Window, record: &RecordRef<'_>, bytes: &Bytes) -> u64 {
+        let Browse { topic, key, max, .. } = self.browse;
+        if key.is_some() && key.as_deref() != record.key {
+            return 0;
+        }
+        let meta = Meta { topic, partition: window.partition, ..Meta::default() };
+        let evaluation = self.filter.as_ref().map(|filter| evaluate(filter, record, meta));
+        if evaluation.as_ref().is_none_or(|it| matches!(it.matches, Ok(true))) {
+            let share = |part: Option<&[u8]>| part.map(|part| bytes.slice_ref(part));
+            let headers = record.headers.iter();
+            let headers = headers
+                .map(|(name, value)| Header { name: bytes.slice_ref(name), value: share(value) });
+            window.found.push_back(FoundRecord {
+                partition: window.partition,
+                offset: record.offset.cast_unsigned(),
+                timestamp_ms: record.timestamp,
+                key: share(record.key),
+                value: share(record.value),
+                headers: headers.collect(),
+            });
+            // The extra match marks the place where the next part of a backward scan continues.
+            if window.found.len() > max + 1 {
+                window.found.pop_front();
+                window.displaced += 1;
+            }
+        }
+        evaluation.map_or(0, |it| it.steps)
+    }
+}
+
+/// Removes at most `max` records from the front or the back of the windows, merged by timestamp.
+pub(super) fn merge(windows: &mut [Window], max: usize, is_backward: bool) -> Vec<FoundRecord> {
+    let next = || {
+        let found = windows.iter_mut().map(|it| &mut it.found).filter(|it| !it.is_empty());
+        if is_backward {
+            found.max_by_key(|it| it.back().map(|record| record.timestamp_ms))?.pop_back()
+        } else {
+            found.min_by_key(|it| it.front().map(|record| record.timestamp_ms))?.pop_front()
+        }
+    };
+    std::iter::from_fn(next).take(max).collect()
+}
