@@ -12,6 +12,7 @@ mod queue;
 mod schemas;
 mod transactions;
 mod writes;
+mod topic;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,0 +1,56 @@
+// The table of records that a scan has found.
+
+import type { ComponentChildren, VNode } from 'preact';
+import { Preview } from '../../components/message';
+import { type Column, Table } from '../../components/table';
+import { bytes, plural, time } from '../../format';
+import { hrefWith } from '../../router';
+import { offsetText, type TopicRecord } from './topic';
+
+const address = (record: TopicRecord): string => `${record.partition}-${record.offset}`;
+
+const COLUMNS: Column<TopicRecord>[] = [
+  {
+    title: 'Offset',
+    cell: (record) => (
+      <a
+        href={hrefWith({ record: address(record) })}
+        aria-label={`Offset ${offsetText(record.offset)} in partition ${record.partition}`}
+      >
+        {offsetText(record.offset)}
+      </a>
+    ),
+  },
+  { title: 'Partition', cell: (record) => record.partition },
+  { title: 'Time', cell: (record) => time(record.time_ms) },
+  {
+    title: 'Key',
+    cell: (record) => (
+      <span class="topic-key">
+        <Preview content={record.key} absent="none" />
+      </span>
+    ),
+  },
+  { title: 'Value', cell: (record) => <Preview content={record.value} /> },
+  { title: 'Size', isNumber: true, cell: (record) => bytes(record.value?.bytes ?? 0) },
+];
+
+interface RecordTableProps {
+  rows: TopicRecord[];
+  /** The number of partitions that the scan lacks. */
+  unavailable?: number;
+  empty: ComponentChildren;
+}
+
+export function RecordTable({ rows, unavailable = 0, empty }: RecordTableProps): VNode {
+  return (
+    <>
+      {unavailable > 0 && (
+        <p class="caution">
+          This list is incomplete: no response for {plural(unavailable, 'partition')}.
+        </p>
+      )}
+      <Table label="Records" columns={COLUMNS} rows={rows} rowKey={address} empty={empty} />
+    </>
+  );
+}

@@ -1,0 +1,52 @@
+// The responses of the topic's routes.
+
+import type { Content, Header } from '../../components/message';
+import type { ScanPart } from '../../components/scan';
+import type { Setting } from '../../components/settings';
+
+export interface Flow {
+  records_in: number;
+  records_out: number;
+  bytes_in: number;
+  bytes_out: number;
+}
+
+export interface Topic {
+  partitions: number;
+  /** The number of partitions whose leaders did not respond. */
+  unavailable: number;
+  records: number | null;
+  bytes: number | null;
+  flow: Flow | null;
+  silent: number[];
+  settings: Setting[];
+  can: Record<'read' | 'write' | 'add_partitions' | 'alter' | 'delete', boolean>;
+}
+
+export interface TopicProps {
+  name: string;
+  topic: Topic;
+}
+
+export interface TopicRecord {
+  partition: number;
+  offset: string;
+  time_ms: number;
+  key: Content | null;
+  /** Null is a tombstone. */
+  value: Content | null;
+  headers?: Header[];
+}
+
+export interface RecordsPart extends ScanPart<TopicRecord> {
+  /** The number of records that a live scan has left out. */
+  skipped: number;
+  /** The number of partitions that the scan lacks. */
+  unavailable: number;
+}
+
+/** Reading the sizes of thousands of partitions is costly. */
+export const SIZES_INTERVAL_MS = 5_000;
+
+/** Formats an offset, which may exceed the integers that a number can hold. */
+export const offsetText = (offset: string): string => BigInt(offset).toLocaleString('en');
