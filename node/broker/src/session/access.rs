@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use kontiki_access::{NewUser, QuotaChange, Role, Rule, RuleRow, User, UserChange, format_rule};
+use kontiki_access::{
+    Decision, Kind, NewUser, QuotaChange, Right, Role, Rule, RuleRow, User, UserAccess, UserChange,
+    format_rule,
+};
 use kontiki_shards::Error;
 use kontiki_shards::options::bounds;
 
@@ -102,6 +105,39 @@ impl Session {
         let limit = bounds::LIST.size(limit);
         let result = limit.map(|limit| self.caller.auth.users(after, limit as usize));
         call.finish(result)
+    }
+
+    /// Returns the names in this node's administrator file, sorted.
+    ///
+    /// # Errors
+    /// The client lacks permission to list users.
+    pub fn list_file_administrators(&self) -> Result<Vec<String>, Error> {
+        let call = self.caller.start(Verb::ListUsers, "")?;
+        call.finish(Ok(self.caller.auth.file_administrators()))
+    }
+
+    /// Returns the roles, rules and virtual host permissions of a user, who need not be stored.
+    ///
+    /// # Errors
+    /// The client lacks permission to list rules.
+    pub fn describe_user(&self, name: &str) -> Result<UserAccess, Error> {
+        let call = self.caller.start(Verb::ListRules, "")?;
+        call.finish(Ok(self.caller.auth.user_access(name)))
+    }
+
+    /// Returns whether `user` has `right` on a resource, and why.
+    ///
+    /// # Errors
+    /// The client lacks permission to list rules.
+    pub fn explain_right(
+        &self,
+        user: &str,
+        right: Right,
+        kind: Kind,
+        name: &str,
+    ) -> Result<Decision, Error> {
+        let call = self.caller.start(Verb::ListRules, "")?;
+        call.finish(Ok(self.caller.auth.explain(user, right, kind, name)))
     }
 
     /// Creates an access key for a user. Returns its id and secret.

@@ -119,6 +119,11 @@ impl Secrets {
         self.administrators.get(name).map(|known| &known.keys)
     }
 
+    /// Returns the names in the administrator file, sorted.
+    pub(crate) fn administrator_names(&self) -> impl Iterator<Item = &String> {
+        self.administrators.keys()
+    }
+
     /// Whether the administrator file lists `name`.
     pub(crate) fn is_administrator(&self, name: &str) -> bool {
         self.administrators.contains_key(name)

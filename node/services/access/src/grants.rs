@@ -42,6 +42,15 @@ pub fn readable_topics(access: &Access, user: &str, roles: &[String]) -> NameFil
     NameFilter::matching(move |topic| grants.allow(Right::Read, Kind::Topic, topic))
 }
 
+/// Whether a rule applies to a user with these roles.
+pub(crate) fn applies_to(rule: &Rule, name: &str, roles: &[String]) -> bool {
+    match &rule.subject {
+        RuleSubject::User(user) => user == name,
+        RuleSubject::Role(role) => roles.contains(role),
+        RuleSubject::AllUsers => true,
+    }
+}
+
 /// Whether `prefix` is an incomplete `vhost:`, such as `v`. A rule with such a prefix must not
 /// match the resources of virtual hosts, whose names all start with `vhost:`.
 fn is_partial_vhost_prefix(prefix: &str) -> bool {
@@ -105,11 +114,7 @@ impl Grants {
         }
         let mut own_acls = Vec::new();
         for row in access.rules() {
-            let applies = match &row.rule.subject {
-                RuleSubject::User(user) => user == name,
-                RuleSubject::Role(role) => has(role),
-                RuleSubject::AllUsers => true,
-            };
+            let applies = applies_to(&row.rule, name, roles);
             if applies && row.acl.is_some() {
                 own_acls.extend(row.acls());
             } else if applies {

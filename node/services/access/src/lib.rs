@@ -12,7 +12,7 @@
 //! * `permissions`, `pattern`, `pcre`: RabbitMQ-style permissions and their regular expressions
 //! * `usage`: enforces per-user quotas on connections, requests and bytes
 //! * `audit`: the log of administrative changes and denied requests
-//! * `admin`: manages users, roles and rules
+//! * `admin`: manages users, roles and rules; `explain`: finds the reason for a decision
 //! * `kafka_admin`: manages Kafka's ACLs, SCRAM credentials and client quotas
 //! * `acls`: the meaning of ACLs; `rate_limit`: enforces client quotas
 
@@ -22,6 +22,7 @@ mod audit;
 mod authenticator;
 mod client;
 mod credential;
+mod explain;
 mod failures;
 mod files;
 mod grants;
@@ -39,8 +40,8 @@ mod tokens;
 mod usage;
 
 pub use kontiki_state::catalog::access::{
-    AclOperation, Kind, Quota, QuotaChange, ResourceNames, Right, Rights, Role, Rule, RuleRow,
-    RuleSubject, ScramHash, User,
+    ADMINISTRATOR, AclOperation, Kind, Quota, QuotaChange, ROLES, ResourceNames, Right, Rights,
+    Role, Rule, RuleRow, RuleSubject, ScramHash, USERS_MAX, User,
 };
 pub use kontiki_state::catalog::client_quota::{
     ClientQuota, EntityName, QuotaEntity, RateChange, Traffic,
@@ -52,6 +53,7 @@ pub use self::admin::{NewUser, PASSWORD_BYTES_MIN, UserChange};
 pub use self::audit::{AUDIT_TARGET, AuditEvent};
 pub use self::authenticator::{AuthenticatedClient, Authenticator, Credentials};
 pub use self::client::{Client, Principal};
+pub use self::explain::{Basis, Decision, UserAccess};
 pub use self::grants::readable_topics;
 pub use self::kafka_admin::{ANONYMOUS, SaltedPassword, ScramChange, ScramUser};
 pub use self::options::Options;
