@@ -29,6 +29,7 @@ use prometheus_client::registry::Registry;
 use tonic::service::interceptor::InterceptedService;
 
 use crate::activity::Sampler;
+use crate::connections::ConnectionRegistry;
 use crate::counters::{RequestCollector, RequestCounters};
 use crate::gateways::Responder;
 use crate::peer::PeerService;
@@ -182,6 +183,7 @@ impl Broker {
         let sampler = Sampler::default();
         let services = Arc::new(Services {
             node,
+            connections: OnceLock::new(),
             topics,
             log,
             queues,
@@ -207,6 +209,12 @@ impl Broker {
     #[must_use]
     pub fn session(&self, listener: Listener, client: Client) -> Session {
         Session::new(self, Arc::clone(&self.counters), listener, client)
+    }
+
+    /// Sets the registry of this node's client connections. It is created before the broker,
+    /// because the HTTP listener starts first. Only the first call has an effect.
+    pub fn set_connections(&self, registry: ConnectionRegistry) {
+        self.services.connections.get_or_init(|| registry);
     }
 
     /// Returns the authenticator for clients.

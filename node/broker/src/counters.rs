@@ -149,6 +149,8 @@ verbs! {
     BeginRestore "begin_restore" [Alter Cluster],
     RestorePart "restore_part" [Alter Cluster],
     FinishRestore "finish_restore" [Alter Cluster],
+    ListConnections "list_connections" [],
+    CloseConnection "close_connection" [Alter Cluster],
     WhoAmI "who_am_i" [],
     CreateUser "create_user" [Alter Access],
     AlterUser "alter_user" [Alter Access],

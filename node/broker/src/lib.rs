@@ -16,6 +16,7 @@
 //! * [`access`]: authentication and authorization
 //! * [`backup`]: backup of all shards, and restore into a new cluster
 //! * [`activity`]: cluster-wide statistics for the console
+//! * [`connections`]: the client connections of all nodes
 //! * [`headers`]: reserved headers, and the properties that all protocols share
 //! * [`error`], [`options`], [`memory`]: types shared by all services
 
@@ -23,6 +24,7 @@
 
 pub mod activity;
 mod broker;
+pub mod connections;
 mod counters;
 mod gateways;
 pub mod headers;

@@ -14,6 +14,9 @@ use kontiki_proto::node::{
     ReadCopyRequest, ReadRequest, ReadResponse, ReleaseShardsRequest, ReleaseShardsResponse,
     StatusRequest, StatusResponse, SubscriptionsRequest, SubscriptionsResponse,
 };
+use kontiki_proto::node::{
+    CloseConnectionRequest, CloseConnectionResponse, ConnectionQuery, ConnectionReport,
+};
 use kontiki_shards::Error;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
@@ -133,6 +136,21 @@ impl Peer for PeerService {
         request: Request<GatewayMessage>,
     ) -> Result<Response<GatewayMessage>, Status> {
         Ok(Response::new(GatewayMessage { body: self.0.respond(&request.get_ref().body) }))
+    }
+
+    async fn list_connections(
+        &self,
+        request: Request<ConnectionQuery>,
+    ) -> Result<Response<ConnectionReport>, Status> {
+        Ok(Response::new(self.0.services.report_connections(request.get_ref())))
+    }
+
+    async fn close_connection(
+        &self,
+        request: Request<CloseConnectionRequest>,
+    ) -> Result<Response<CloseConnectionResponse>, Status> {
+        let was_open = self.0.services.close_own_connection(request.get_ref());
+        Ok(Response::new(CloseConnectionResponse { was_open }))
     }
 
     async fn exchange_disk_state(

@@ -1,6 +1,6 @@
 //! The services of a node, and the dispatch of shard read requests to them.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use kontiki_backup::Backups;
@@ -22,10 +22,13 @@ use kontiki_transactions::Transactions;
 use tokio::time::Instant;
 
 use crate::activity::Sampler;
+use crate::connections::ConnectionRegistry;
 
 /// The services of one node, shared by all sessions.
 pub(crate) struct Services {
     pub(crate) node: Arc<Node>,
+    /// Empty on a node without listeners.
+    pub(crate) connections: OnceLock<ConnectionRegistry>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) log: Arc<Log>,
     pub(crate) queues: Arc<Queues>,

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt as _};
+use kontiki_broker::connections::{ConnectionRegistry, Registration};
 use kontiki_broker::memory::{Memory, Purpose as MemoryPurpose, Share};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -63,6 +64,8 @@ pub struct Acceptor {
     warned_at: Option<Instant>,
     connections: ConnectionMetrics,
     memory: Option<Arc<Memory>>,
+    /// The registry that lists the connections, and the name of their protocol.
+    registry: Option<(ConnectionRegistry, &'static str)>,
     security: ListenerSecurity,
 }
 
@@ -115,6 +118,7 @@ impl Acceptor {
             warned_at: None,
             connections,
             memory: None,
+            registry: None,
             security: ListenerSecurity::default(),
         })
     }
@@ -123,6 +127,12 @@ impl Acceptor {
     /// low.
     pub fn with_memory(self, memory: Arc<Memory>) -> Self {
         Self { memory: Some(memory), ..self }
+    }
+
+    /// Lists each connection in `registry` under `protocol`, from the end of its handshake.
+    #[must_use]
+    pub fn with_registry(self, registry: ConnectionRegistry, protocol: &'static str) -> Self {
+        Self { registry: Some((registry, protocol)), ..self }
     }
 
     /// Makes each accepted connection count toward the connection limit `budget`, which other
@@ -221,12 +231,14 @@ impl Acceptor {
                 first_byte: self.options.first_byte,
                 security: self.security.clone(),
                 name: Arc::clone(&self.name),
+                registry: self.registry.clone(),
                 resources: ConnectionResources {
                     _metrics: self.connections.opened(&self.name),
                     _slot: slots,
                     _descriptor: descriptor,
                     _memory: memory,
                     close: Some(close),
+                    registration: None,
                 },
             };
         }
@@ -298,6 +310,25 @@ pub(crate) struct ConnectionResources {
     /// Signals that the connection must close. `None` once the signal has been received, or if it
     /// can no longer arrive.
     pub(crate) close: Option<CloseSignal>,
+    /// The connection's entry in the list of client connections.
+    pub(crate) registration: Option<Registration>,
+}
+
+impl ConnectionResources {
+    /// Adds the connection to its listener's registry, and returns the description of its peer.
+    fn register(
+        &mut self,
+        registry: Option<(ConnectionRegistry, &'static str)>,
+        from: SocketAddr,
+        transport: &Transport,
+        certificate: Option<String>,
+    ) -> PeerInfo {
+        let is_encrypted = matches!(transport, Transport::Tls(_));
+        self.registration =
+            registry.map(|(registry, protocol)| registry.register(protocol, from, is_encrypted));
+        let record = self.registration.as_ref().map(|it| Arc::clone(it.record()));
+        PeerInfo::new(Some(from), certificate, record)
+    }
 }
 
 /// An accepted connection that has not completed its TLS or cluster secret handshake.
@@ -308,14 +339,17 @@ pub struct PendingConnection {
     first_byte: Duration,
     security: ListenerSecurity,
     name: Arc<str>,
+    registry: Option<(ConnectionRegistry, &'static str)>,
     resources: ConnectionResources,
 }
 
 impl PendingConnection {
     /// Returns the connection without any handshake.
     fn into_plain(self) -> Connection {
-        let peer_info = PeerInfo::new(Some(self.from), None);
-        Connection::new(Transport::Plain(self.stream), peer_info, self.first_byte, self.resources)
+        let Self { stream, from, first_byte, registry, mut resources, .. } = self;
+        let wire = Transport::Plain(stream);
+        let peer_info = resources.register(registry, from, &wire, None);
+        Connection::new(wire, peer_info, first_byte, resources)
     }
 
     /// Performs the TLS handshake and verifies the certificate and the cluster secret. On failure,
@@ -336,7 +370,7 @@ impl PendingConnection {
     }
 
     async fn try_handshake(self) -> io::Result<Connection> {
-        let Self { stream, from, first_byte, security, resources, .. } = self;
+        let Self { stream, from, first_byte, security, registry, mut resources, .. } = self;
         let is_migrating = security.accepts_plain_text();
         let (mut certificate, mut valid_for) = (None, None);
         let mut wire = match security.tls {
@@ -361,7 +395,7 @@ impl PendingConnection {
                 secret.accept(&mut wire).await?;
             }
         }
-        let peer_info = PeerInfo::new(Some(from), certificate);
+        let peer_info = resources.register(registry, from, &wire, certificate);
         Ok(Connection::new(wire, peer_info, first_byte, resources).with_expiry(valid_for))
     }
 }

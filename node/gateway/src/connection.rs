@@ -89,14 +89,16 @@ impl Connection {
         matches!(self.transport, Transport::Tls(_))
     }
 
-    /// Waits while the connection is throttled. Fails once the listener has closed the connection.
+    /// Waits while the connection is throttled. Fails once the listener or an operator has closed
+    /// the connection.
     fn poll_throttle(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Some(close) = &mut self.resources.close
             && let Poll::Ready(signal) = Pin::new(close).poll(context)
         {
             (self.resources.close, self.is_closed) = (None, signal.is_ok());
         }
-        if self.is_closed {
+        let registration = self.resources.registration.as_mut();
+        if self.is_closed || registration.is_some_and(|it| it.poll_closed(context).is_ready()) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         if let Some(throttle) = &mut self.throttle {
@@ -104,6 +106,21 @@ impl Connection {
             self.throttle = None;
         }
         Poll::Ready(Ok(()))
+    }
+
+    fn record_read(&mut self, bytes: usize) {
+        if let Some(registration) = &self.resources.registration {
+            registration.record().count_read(bytes);
+        }
+        self.record_transfer(bytes);
+    }
+
+    fn record_written(&mut self, written: &io::Result<usize>) {
+        let bytes = written.as_ref().copied().unwrap_or_default();
+        if let Some(registration) = &self.resources.registration {
+            registration.record().count_written(bytes);
+        }
+        self.record_transfer(bytes);
     }
 
     fn record_transfer(&mut self, bytes: usize) {
@@ -150,7 +167,7 @@ impl AsyncRead for Connection {
         let bytes = buffer.filled().len() - before;
         if bytes > 0 {
             self.first_byte_timer = None;
-            self.record_transfer(bytes);
+            self.record_read(bytes);
         }
         if read.is_pending()
             && let Some(first_byte_timer) = &mut self.first_byte_timer
@@ -173,7 +190,7 @@ impl AsyncWrite for Connection {
         let chunk_max = self.peer_info.chunk_bytes_max().unwrap_or(bytes.len()).min(bytes.len());
         let written = Pin::new(&mut self.transport).poll_write(context, &bytes[..chunk_max]);
         let written = std::task::ready!(written);
-        self.record_transfer(written.as_ref().copied().unwrap_or_default());
+        self.record_written(&written);
         Poll::Ready(written)
     }
 
@@ -198,7 +215,7 @@ impl AsyncWrite for Connection {
         }
         let written = Pin::new(&mut self.transport).poll_write_vectored(context, slices);
         let written = std::task::ready!(written);
-        self.record_transfer(written.as_ref().copied().unwrap_or_default());
+        self.record_written(&written);
         Poll::Ready(written)
     }
 

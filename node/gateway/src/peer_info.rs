@@ -4,8 +4,10 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use http::{HeaderMap, HeaderValue, header};
 use kontiki_broker::Error;
 use kontiki_broker::access::{Client, ConnectionPermit, Usage};
+use kontiki_broker::connections::ConnectionRecord;
 
 /// The address, certificate and quota of a connection's peer. Cheap to clone: every call on the
 /// connection carries it in its extensions.
@@ -18,6 +20,8 @@ struct PeerInfoInner {
     certificate: Option<String>,
     /// The first principal that authenticated on the connection.
     owner: OnceLock<Owner>,
+    /// The connection's entry in the list of client connections, if its listener has one.
+    record: Option<Arc<ConnectionRecord>>,
 }
 
 #[derive(Debug)]
@@ -28,8 +32,17 @@ struct Owner {
 }
 
 impl PeerInfo {
-    pub(crate) fn new(remote_address: Option<SocketAddr>, certificate: Option<String>) -> Self {
-        Self(Arc::new(PeerInfoInner { remote_address, certificate, owner: OnceLock::new() }))
+    pub(crate) fn new(
+        remote_address: Option<SocketAddr>,
+        certificate: Option<String>,
+        record: Option<Arc<ConnectionRecord>>,
+    ) -> Self {
+        Self(Arc::new(PeerInfoInner {
+            remote_address,
+            certificate,
+            owner: OnceLock::new(),
+            record,
+        }))
     }
 
     /// Returns the peer's address.
@@ -44,12 +57,28 @@ impl PeerInfo {
         self.0.certificate.as_deref()
     }
 
-    /// Counts the connection and its traffic against the client's quota. If several clients
-    /// authenticate on one connection, only the first is charged.
+    /// Records the name that the client gives itself, for the list of connections. Only the first
+    /// call on a connection evaluates `name`, so it may be called for every request.
+    pub fn set_client_name<'a>(&self, name: impl FnOnce() -> Option<&'a [u8]>) {
+        if let Some(record) = &self.0.record {
+            record.set_client_name(name);
+        }
+    }
+
+    /// Records the `User-Agent` of the connection's first request as the client's name.
+    pub fn set_user_agent(&self, headers: &HeaderMap) {
+        self.set_client_name(|| headers.get(header::USER_AGENT).map(HeaderValue::as_bytes));
+    }
+
+    /// Lists the connection under the client's name, and counts it and its traffic against the
+    /// client's quota. If several clients authenticate on one connection, only the first counts.
     ///
     /// # Errors
     /// The client has reached its connection limit.
     pub fn charge_to(&self, client: &Client) -> Result<(), Error> {
+        if let Some(record) = &self.0.record {
+            record.set_user(client.principal());
+        }
         match client.usage().filter(|_| self.0.owner.get().is_none()) {
             Some(usage) => self.set_owner(Arc::clone(usage)),
             None => Ok(()),

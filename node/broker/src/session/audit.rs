@@ -56,6 +56,7 @@ impl Verb {
             | Self::DeleteAccessKey => Some("user"),
             Self::CreateRole | Self::DeleteRole => Some("role"),
             Self::AddRule | Self::DeleteRule => Some("rule"),
+            Self::CloseConnection => Some("connection"),
             Self::DescribeTopic | Self::ListTopics | Self::Metadata | Self::Produce
             | Self::Fetch | Self::OpenReader | Self::ListOffsets | Self::InitProducer
             | Self::GetRecords | Self::ListRecords | Self::FindMessage | Self::DescribeProcessing
@@ -77,7 +78,7 @@ impl Verb {
             | Self::CommitTransactionalOffsets | Self::EndTransaction
             | Self::AppendEvents | Self::ReadEvents | Self::SubscribeEvents | Self::PollEvents
             | Self::DescribeStream
-            | Self::DescribeCluster | Self::KeepBackup | Self::ReadBackup
+            | Self::DescribeCluster | Self::ListConnections | Self::KeepBackup | Self::ReadBackup
             | Self::EndBackup | Self::WhoAmI | Self::ListUsers | Self::ListRoles
             | Self::ListRules | Self::Overview | Self::Activity => None,
         }

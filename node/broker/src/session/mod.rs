@@ -19,6 +19,7 @@
 //! | `conversion` | converted and decoded values for readers |
 //! | `hosts` | virtual hosts, their permissions and policies |
 //! | `cluster` | nodes and shards |
+//! | `connections` | client connections |
 //! | `access` | users, roles and rules |
 //! | `kafka_access` | Kafka's ACLs, SCRAM credentials and client quotas |
 //! | `backup` | backup and restore |
@@ -35,6 +36,7 @@ mod audit;
 mod backup;
 mod caller;
 mod cluster;
+mod connections;
 mod conversion;
 mod events;
 mod exchanges;
@@ -270,6 +272,8 @@ fn session_futures_are_send(
 ) {
     fn assert_send<T: Send>(_: T) {}
     assert_send(session.describe_cluster());
+    assert_send(session.list_connections(Default::default()));
+    assert_send(session.close_connection(1, 1, ""));
     assert_send(session.create_topic(create));
     assert_send(session.create_topic_feed(Default::default()));
     assert_send(session.describe_feed("a"));

@@ -127,6 +127,7 @@ async fn change_cluster(session: &Session) {
         session.delete_role(x());
         session.add_rule(rule("allow read topic other"));
         session.delete_rule(0);
+        session.close_connection(9, 0, "x");
     }
 }
 

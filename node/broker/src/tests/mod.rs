@@ -16,6 +16,7 @@ mod cc_keys;
 mod clock_steps;
 mod cluster;
 mod compaction;
+mod connections;
 mod consumers;
 mod credentials;
 mod draining;

@@ -142,6 +142,9 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> ResponseFuture {
+        if let Some(peer_info) = request.extensions().get::<PeerInfo>() {
+            peer_info.set_user_agent(request.headers());
+        }
         match self.authenticator.authenticate_cached(&request) {
             Ok(Some(service)) => (self.serve)(service).call(request),
             Ok(None) => {

@@ -86,6 +86,7 @@ where
         Box::pin(async move {
             let (mut parts, body) = request.into_parts();
             let peer = parts.extensions.get::<PeerInfo>().cloned().unwrap_or_default();
+            peer.set_user_agent(&parts.headers);
             let is_anonymous = !parts.headers.contains_key(AUTHORIZATION)
                 && peer.certificate().is_none()
                 && authenticator.broker.authenticator().is_enabled();

@@ -104,7 +104,8 @@ async fn serve_connection(
     let (info, is_encrypted) = (connection.peer_info().clone(), connection.is_encrypted());
     let peer = &Peer { info, is_encrypted, close: Arc::default() };
     let (handler, active) = (&*handler, &AtomicBool::new(false));
-    let service = service_fn(move |request| async move {
+    let service = service_fn(move |request: Request<Incoming>| async move {
+        peer.info.set_user_agent(request.headers());
         active.store(true, Ordering::Relaxed);
         let response = handler.handle(request, peer).await;
         active.store(true, Ordering::Relaxed);

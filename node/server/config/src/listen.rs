@@ -58,6 +58,20 @@ pub enum ListenProtocol {
 }
 
 impl ListenProtocol {
+    /// Returns the protocol's name, as in the configuration.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Grpc => "grpc",
+            Self::Kafka => "kafka",
+            Self::Sqs => "sqs",
+            Self::Amqp => "amqp",
+            Self::Management => "management",
+            Self::Kurrentdb => "kurrentdb",
+            Self::Registry => "registry",
+        }
+    }
+
     /// Returns the kind of TLS listener, which determines the ALPN protocols that it offers.
     /// HTTP/1.1 clients cannot connect to a listener that offers only HTTP/2.
     #[must_use]

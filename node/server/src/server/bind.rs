@@ -1,6 +1,7 @@
 //! Binds the ports of a node.
 
 use anyhow::Context as _;
+use kontiki_broker::connections::ConnectionRegistry;
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
 use kontiki_gateway::budget::ConnectionBudget;
 use kontiki_gateway::connections::ConnectionMetrics;
@@ -23,6 +24,8 @@ pub struct Listeners {
     pub peer: Acceptor,
     /// Listener for the console, metrics and health checks.
     pub http: Acceptor,
+    /// The open connections of the client and HTTP listeners.
+    pub registry: ConnectionRegistry,
 }
 
 /// A listener for clients.
@@ -33,6 +36,13 @@ pub struct ClientListener {
     pub protocol: ListenProtocol,
     /// Accepts the listener's connections.
     pub acceptor: Acceptor,
+}
+
+impl ClientListener {
+    fn with_registry(self, registry: &ConnectionRegistry) -> Self {
+        let acceptor = self.acceptor.with_registry(registry.clone(), self.protocol.name());
+        Self { acceptor, ..self }
+    }
 }
 
 /// Binds listeners, giving them shared connection metrics and a shared limit on client connections.
@@ -142,8 +152,9 @@ impl Listeners {
             let acceptor = bound.with_security(security.default_guard(protocol.purpose()));
             clients.push(ClientListener { name: None, protocol, acceptor });
         }
+        let registry = ConnectionRegistry::default();
         Ok(Self {
-            clients,
+            clients: clients.into_iter().map(|it| it.with_registry(&registry)).collect(),
             advertised,
             // The peer and HTTP listeners each have a separate connection limit, so that they stay
             // reachable when clients have reached theirs.
@@ -152,7 +163,9 @@ impl Listeners {
                 .with_security(security.default_guard(ListenerKind::Nodes)),
             http: http
                 .with_budget(ConnectionBudget::new(shares.http))
-                .with_security(security.default_guard(ListenerKind::Http)),
+                .with_security(security.default_guard(ListenerKind::Http))
+                .with_registry(registry.clone(), "console"),
+            registry,
         })
     }
 }

@@ -104,6 +104,7 @@ async fn run_node(config: Arc<Config>) -> Result<(), Failure> {
     };
     metrics.storage(Arc::clone(&storage.engine), Arc::clone(&storage.payloads));
     let (broker, committer) = components::broker(&config, &storage, &security, gateways).await?;
+    broker.set_connections(listeners.registry);
     metrics.register(|registry| broker.register_metrics(registry));
     let committed = components::committer(committer).map_err(|error| {
         Failure::new(Exit::Failed, anyhow!("failed to start the committer thread: {error}"))
@@ -222,15 +223,8 @@ async fn serve_clients(
 }
 
 fn port(listener: &ClientListener) -> Port {
-    let protocol = match listener.protocol {
-        ListenProtocol::Grpc => "grpc",
-        ListenProtocol::Kafka => "kafka",
-        ListenProtocol::Sqs => "sqs",
-        ListenProtocol::Amqp => "amqp",
-        ListenProtocol::Management => "http",
-        ListenProtocol::Kurrentdb => "kurrentdb",
-        ListenProtocol::Registry => "registry",
-    };
+    let is_management = listener.protocol == ListenProtocol::Management;
+    let protocol = if is_management { "http" } else { listener.protocol.name() };
     Port::new(protocol, &listener.acceptor)
 }
 

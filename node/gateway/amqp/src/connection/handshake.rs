@@ -58,6 +58,7 @@ pub(super) async fn run(
     let Method::StartOk(start) = read_method(input).await? else {
         return Err(expected("start-ok"));
     };
+    peer.set_client_name(|| client_name(&start.client_properties));
     let authenticator = broker.authenticator().with_protocol(listener.protocol.name());
     let (identity, user) = match login::authenticate(&authenticator, peer, &offered, &start).await {
         Ok(authenticated) => authenticated,
@@ -96,6 +97,14 @@ pub(super) async fn run(
     };
     let host = registry.hosts.connect(broker, session, &info.vhost).map_err(Fault::of(OPEN))?;
     Ok(HandshakeResult { host, info, expires_at_s: identity.expires_s })
+}
+
+/// Returns the connection's name, or else that of the client library.
+fn client_name(properties: &FieldTable) -> Option<&[u8]> {
+    ["connection_name", "product"].into_iter().find_map(|name| {
+        let AMQPValue::LongString(text) = properties.inner().get(name)? else { return None };
+        Some(text.as_bytes())
+    })
 }
 
 fn start(options: &Options, mechanisms: &[&str]) -> AMQPClass {

@@ -197,6 +197,7 @@ impl RequestReader {
         };
         let (header, body) =
             decode::header(bytes, row.key.request_header_version(version)).map_err(decode_error)?;
+        self.caller.set_client_id(header.client_id.as_deref());
         let Some(begin) = row.dispatch else {
             let response =
                 self.caller.login(row.key, version, header.correlation_id, &body).await?;

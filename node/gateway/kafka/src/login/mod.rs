@@ -99,6 +99,11 @@ impl Caller {
         self.line.remote_address()
     }
 
+    /// Records the client id of the connection's first request, for the list of connections.
+    pub(crate) fn set_client_id(&self, client_id: Option<&str>) {
+        self.line.set_client_name(|| client_id.map(str::as_bytes));
+    }
+
     fn admit(&mut self, entry: AuthenticatedClient) -> Result<(), Error> {
         self.line.charge_to(&entry.client)?;
         self.client.send_replace(entry.client.clone());
