@@ -1,6 +1,8 @@
 //! Tests of the HTTP endpoint over a real socket: the health checks (`probes`) and the web console
 //! (`console`).
 
+mod access;
+mod connections;
 mod console;
 mod events;
 mod groups;

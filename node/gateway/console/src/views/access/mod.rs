@@ -1,5 +1,50 @@
-//! The access page.
+//! The access page: users, roles and rules. No response contains a password, hash or secret.
 
-use crate::request::Route;
+mod roles;
+mod rules;
+mod users;
 
-pub(super) const ROUTES: &[Route] = &[];
+use kontiki_broker::Error;
+use kontiki_broker::access::{Right, Scope};
+
+use crate::request::{Route, ViewRequest, json, route};
+
+pub(super) const ROUTES: &[Route] = &[
+    route!(Read "access" => sync view),
+    route!(Read "access/users" => users::list),
+    route!(Read "access/user" => users::describe),
+    route!(Full "access/user/create" => users::create),
+    route!(Full "access/user/alter" => users::alter),
+    route!(Full "access/user/limits" => users::alter_limits),
+    route!(Full "access/user/delete" => users::delete),
+    route!(Read "access/roles" => sync roles::list),
+    route!(Full "access/role/create" => roles::create),
+    route!(Full "access/role/delete" => roles::delete),
+    route!(Read "access/rules" => sync rules::list),
+    route!(Read "access/check" => sync rules::check),
+    route!(Full "access/rule/add" => rules::add),
+    route!(Full "access/rule/delete" => rules::delete),
+];
+
+/// The response to a change that has no result.
+const DONE: &str = "{}";
+
+/// The input of a change that needs only a name, or the query for one user.
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Named {
+    name: String,
+}
+
+/// Answers every user. The page asks for more only with `can.describe`, so it causes no denials.
+fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let client = request.session.client();
+    let may = |right| client.allowed_on(right, Scope::Access);
+    let roles = if may(Right::Describe) { roles::names(request.session)? } else { Vec::new() };
+    json(&serde_json::json!({
+        "has_logins": request.broker.authenticator().is_enabled(),
+        "own_roles": client.roles(),
+        "roles": roles,
+        "can": { "describe": may(Right::Describe), "alter": may(Right::Alter) },
+    }))
+}

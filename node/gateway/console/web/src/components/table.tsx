@@ -124,7 +124,7 @@ export function Search({
   );
 }
 
-function Pager({ page, pages }: { page: number; pages: number }): VNode | null {
+export function Pager({ page, pages }: { page: number; pages: number }): VNode | null {
   if (pages < 2) return null;
   const link = (to: number, text: string): VNode =>
     to >= 1 && to <= pages ? <a href={hrefWith({ page: to })}>{text}</a> : <span>{text}</span>;

@@ -1,0 +1,65 @@
+// The data of the access routes.
+
+/** The response of `/api/access`. */
+export interface Access {
+  has_logins: boolean;
+  own_roles: string[];
+  /** The names of all roles; empty without `can.describe`. */
+  roles: string[];
+  can: { describe: boolean; alter: boolean };
+}
+
+export interface User {
+  name: string;
+  is_stored: boolean;
+  is_file_administrator: boolean;
+  roles: string[];
+  is_disabled: boolean;
+  has_password: boolean;
+  access_keys: number;
+  /** Null if the nodes' defaults apply. */
+  limits: { connections: number; requests_per_s: number; bytes_per_s: number } | null;
+  connections: number | null;
+}
+
+export interface Rule {
+  /** The rule in the syntax of the command line. */
+  name: string;
+  number: string;
+  allow: boolean;
+  user: string | null;
+  role: string | null;
+  rights: string[];
+  kind: string;
+  pattern: string;
+  is_acl: boolean;
+}
+
+export const ADMINISTRATOR = 'administrator';
+
+export const RIGHTS = ['read', 'write', 'create', 'alter', 'delete', 'describe'];
+
+/** The kinds whose single resource has no name. */
+export const UNNAMED_KINDS = ['cluster', 'access'];
+
+export const KINDS = [
+  'queue',
+  'topic',
+  'exchange',
+  'subscription',
+  'group',
+  'transaction',
+  'subject',
+  ...UNNAMED_KINDS,
+];
+
+/** The permissions of the roles that have some without rules. */
+export const MEANINGS = new Map([
+  [ADMINISTRATOR, 'everything, regardless of rules'],
+  ['reader', 'reading and describing all data'],
+  ['writer', 'reading, writing and describing all data'],
+  ['management', 'using the management API'],
+  ['policymaker', 'using the management API and setting policies'],
+  ['monitoring', 'using the management API and seeing all connections'],
+  ['impersonator', 'publishing with any AMQP user id'],
+]);
