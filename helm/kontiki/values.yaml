@@ -23,6 +23,8 @@ fullnameOverride: ""
 # sizes accept units. A change triggers a rolling restart.
 settings: {}
 #  cluster.shards: 8             # cannot be changed after installation
+#  console.mode: read            # default: full with access.enabled, otherwise status
+#  console.allowed_hosts: kontiki.example.com   # an ingress; the Services' names are included
 #  telemetry.otlp_endpoint: http://collector.monitoring:4317   # or OTEL_* in containerSpec.env
 
 # TLS for all ports.

@@ -51,6 +51,41 @@ def test_each_value_set_is_what_kubernetes_takes(path: Path) -> None:
 @pytest.mark.parametrize("path", VALUE_SETS, ids=lambda path: path.stem)
 def test_a_node_takes_its_settings(path: Path, tmp_path: Path) -> None:
     objects = render(yaml.safe_load(path.read_text()))
+    checked = run_in_pod(objects, tmp_path, "config", "check", "--skip-files")
+    assert (checked.returncode, checked.stdout, checked.stderr) == (0, "valid\n", "")
+
+
+def test_the_console_allows_the_services_and_given_hosts(tmp_path: Path) -> None:
+    settings = {
+        "console.mode": "read",
+        "console.allowed_hosts": "a.example,*.b.example",
+    }
+    objects = render({"settings": settings})
+    printed = run_in_pod(objects, tmp_path, "config", "print", "--output=json")
+    assert json.loads(printed.stdout)["console"] == {
+        "mode": "read",
+        "allowed_hosts": [
+            "kontiki",
+            "kontiki.queues.svc",
+            "kontiki.queues.svc.cluster.local",
+            "*.kontiki-nodes.queues.svc",
+            "*.kontiki-nodes.queues.svc.cluster.local",
+            "a.example",
+            "*.b.example",
+        ],
+    }
+
+
+def test_the_defaults_have_no_console_setting_that_an_older_image_rejects() -> None:
+    objects = render()
+    assert "console" not in objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]
+    assert not [each for each in objects.node["env"] if "CONSOLE__" in each["name"]]
+
+
+def run_in_pod(
+    objects: Objects, tmp_path: Path, *words: str
+) -> subprocess.CompletedProcess[str]:
+    """Runs a command with the configuration file and the variables of a node."""
     config = objects["ConfigMap/" + objects_name(objects)]["data"]
     (tmp_path / "kontiki.toml").write_text(config["kontiki.toml"])
     variables = {"POD_NAME": "kontiki-2", "KONTIKI_INITIAL_MEMBERS": config["members"]}
@@ -59,9 +94,8 @@ def test_a_node_takes_its_settings(path: Path, tmp_path: Path) -> None:
             name = variables["POD_NAME"]
             variables[each["name"]] = each["value"].replace("$(POD_NAME)", name)
     variables["KONTIKI_CONFIG"] = str(tmp_path / "kontiki.toml")
-    command = [os.environ["KONTIKI_BIN"], "config", "check", "--skip-files"]
-    checked = subprocess.run(command, env=variables, capture_output=True, text=True)
-    assert (checked.returncode, checked.stdout, checked.stderr) == (0, "valid\n", "")
+    command = [os.environ["KONTIKI_BIN"], *words]
+    return subprocess.run(command, env=variables, capture_output=True, text=True)
 
 
 def objects_name(objects: Objects) -> str:

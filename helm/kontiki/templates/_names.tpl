@@ -17,6 +17,17 @@ domain. */}}
 {{ include "kontiki.nodes" . }}.{{ .Release.Namespace }}.svc
 {{- end }}
 
+{{/* Host names under which browsers may use the console: those of the Services, and those in the
+settings. NAME.NAMESPACE is left out, because it can be a public domain, such as kontiki.dev. */}}
+{{- define "kontiki.console.hosts" -}}
+{{- $name := include "kontiki.name" . }}
+{{- $hosts := list $name }}
+{{- range list (printf "%s.%s.svc" $name .Release.Namespace) (printf "*.%s" (include "kontiki.domain" .)) }}
+{{- $hosts = concat $hosts (list . (printf "%s.cluster.local" .)) }}
+{{- end }}
+{{- append $hosts (get .Values.settings "console.allowed_hosts") | compact | join "," }}
+{{- end }}
+
 {{/* Selector labels. They must never change, because selectors and volume claim templates are
 immutable. */}}
 {{- define "kontiki.selector" -}}

@@ -72,6 +72,9 @@ env:
     value: {{ $own }}:9641
   - name: KONTIKI_CLIENT_ADVERTISE
     value: {{ $own }}:9640
+  # Not in kontiki.toml: an older image rejects an unknown setting, but ignores this variable.
+  - name: KONTIKI_CONSOLE_HOSTS
+    value: {{ include "kontiki.console.hosts" . | quote }}
   - name: KONTIKI_INITIAL_MEMBERS
     valueFrom:
       configMapKeyRef:

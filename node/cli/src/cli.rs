@@ -155,6 +155,9 @@ pub struct SettingArgs {
     /// Rack or availability zone of the node [node.rack]
     #[arg(long, env = "KONTIKI_RACK", value_name = "NAME")]
     pub rack: Option<String>,
+    /// Further host names under which browsers use the console [console.allowed_hosts]
+    #[arg(long, env = "KONTIKI_CONSOLE_HOSTS", value_name = "NAME,...")]
+    pub console_hosts: Option<String>,
     /// Override any setting, such as raft.heartbeat_ms=100 or server.stop_timeout_ms=1min
     /// (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
@@ -200,6 +203,7 @@ impl SettingArgs {
             ("--initial-members", "node.initial_members", &self.initial_members),
             ("--join", "node.join", &self.join),
             ("--rack", "node.rack", &rack),
+            ("--console-hosts", "console.allowed_hosts", &self.console_hosts),
         ];
         for (flag, key, value) in flags {
             if let Some(value) = value {
