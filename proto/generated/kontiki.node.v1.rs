@@ -646,6 +646,11 @@ pub struct ActivityPart {
     /// is high.
     #[prost(uint32, tag = "5")]
     pub busy_us: u32,
+    #[prost(message, repeated, tag = "6")]
+    pub groups: ::prost::alloc::vec::Vec<activity_part::Group>,
+    /// Shards whose last group is in this response. Earlier releases report no groups.
+    #[prost(uint32, repeated, tag = "7")]
+    pub group_shards: ::prost::alloc::vec::Vec<u32>,
 }
 /// Nested message and enum types in `ActivityPart`.
 pub mod activity_part {
@@ -675,6 +680,11 @@ pub mod activity_part {
         /// Set if the partition is a queue.
         #[prost(message, optional, tag = "4")]
         pub queue: ::core::option::Option<Queue>,
+        /// The partition's cluster-wide id and its high watermark. Earlier releases set neither.
+        #[prost(uint64, tag = "5")]
+        pub id: u64,
+        #[prost(uint64, optional, tag = "6")]
+        pub end_offset: ::core::option::Option<u64>,
     }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Queue {
@@ -700,6 +710,37 @@ pub mod activity_part {
         /// 0: the queue has no circuit breaker. 1: closed. 2: open. 3: half-open.
         #[prost(uint32, tag = "9")]
         pub breaker: u32,
+        /// Messages transferred to other queues since the queue was created. Not set by earlier
+        /// releases.
+        #[prost(uint64, optional, tag = "10")]
+        pub moved: ::core::option::Option<u64>,
+        /// The part of `moving` that is set aside because its target does not accept it.
+        #[prost(uint64, tag = "11")]
+        pub parked: u64,
+    }
+    /// A consumer group in a shard that the node leads.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Group {
+        #[prost(string, tag = "1")]
+        pub group: ::prost::alloc::string::String,
+        #[prost(uint32, tag = "2")]
+        pub members: u32,
+        /// Whether the members' partitions are being reassigned.
+        #[prost(bool, tag = "3")]
+        pub is_rebalancing: bool,
+        #[prost(message, repeated, tag = "4")]
+        pub topics: ::prost::alloc::vec::Vec<GroupTopic>,
+    }
+    /// The partitions of a topic in which a group has committed, or to which it subscribes.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct GroupTopic {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(uint32, repeated, tag = "2")]
+        pub partitions: ::prost::alloc::vec::Vec<u32>,
+        /// The committed offset in each of `partitions`; 0 if there is none.
+        #[prost(uint64, repeated, tag = "3")]
+        pub offsets: ::prost::alloc::vec::Vec<u64>,
     }
     /// Lag of a durable subscription in the partitions that the node leads.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -712,6 +753,90 @@ pub mod activity_part {
         #[prost(int64, tag = "3")]
         pub oldest_ms: i64,
     }
+}
+/// Selects and sorts client connections. An empty text matches every connection.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConnectionQuery {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub protocol: ::prost::alloc::string::String,
+    /// Text that the address, the user or the client name contains, ignoring case.
+    #[prost(string, tag = "3")]
+    pub search: ::prost::alloc::string::String,
+    #[prost(enumeration = "ConnectionOrder", tag = "4")]
+    pub order: i32,
+    #[prost(bool, tag = "5")]
+    pub descending: bool,
+    /// Maximum number of connections to return; 0 only counts them.
+    #[prost(uint32, tag = "6")]
+    pub limit: u32,
+    /// Whether to count the connections of each user.
+    #[prost(bool, tag = "7")]
+    pub counts_users: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConnectionReport {
+    /// The first matching connections, in the query's order.
+    #[prost(message, repeated, tag = "1")]
+    pub connections: ::prost::alloc::vec::Vec<ClientConnection>,
+    /// The number of matching connections.
+    #[prost(uint64, tag = "2")]
+    pub found: u64,
+    /// Connections by protocol and by user, regardless of the query's protocol and search.
+    #[prost(message, repeated, tag = "3")]
+    pub protocols: ::prost::alloc::vec::Vec<ConnectionCount>,
+    #[prost(message, repeated, tag = "4")]
+    pub users: ::prost::alloc::vec::Vec<ConnectionCount>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConnectionCount {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+}
+/// An open connection of a client.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientConnection {
+    #[prost(uint32, tag = "1")]
+    pub node: u32,
+    /// Unique on the node until it restarts.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    #[prost(string, tag = "3")]
+    pub protocol: ::prost::alloc::string::String,
+    /// The client's IP address and port.
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    /// The first user that authenticated on the connection; empty if none has.
+    #[prost(string, tag = "5")]
+    pub user: ::prost::alloc::string::String,
+    /// The Kafka client id, AMQP connection name or user agent; empty if the client sent none.
+    #[prost(string, tag = "6")]
+    pub client_name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "7")]
+    pub is_encrypted: bool,
+    #[prost(uint64, tag = "8")]
+    pub age_ms: u64,
+    /// Bytes received from and sent to the client, without the overhead of TLS.
+    #[prost(uint64, tag = "9")]
+    pub bytes_in: u64,
+    #[prost(uint64, tag = "10")]
+    pub bytes_out: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseConnectionRequest {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The connection is closed only if it has this client address.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseConnectionResponse {
+    #[prost(bool, tag = "1")]
+    pub was_open: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayMessage {
@@ -780,6 +905,51 @@ impl FrameKind {
             "FRAME_KIND_ERROR" => Some(Self::Error),
             "FRAME_KIND_CLOCK" => Some(Self::Clock),
             "FRAME_KIND_CLOCK_REPLY" => Some(Self::ClockReply),
+            _ => None,
+        }
+    }
+}
+/// The field by which connections are sorted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ConnectionOrder {
+    Address = 0,
+    Protocol = 1,
+    User = 2,
+    ClientName = 3,
+    Node = 4,
+    Age = 5,
+    BytesIn = 6,
+    BytesOut = 7,
+}
+impl ConnectionOrder {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Address => "CONNECTION_ORDER_ADDRESS",
+            Self::Protocol => "CONNECTION_ORDER_PROTOCOL",
+            Self::User => "CONNECTION_ORDER_USER",
+            Self::ClientName => "CONNECTION_ORDER_CLIENT_NAME",
+            Self::Node => "CONNECTION_ORDER_NODE",
+            Self::Age => "CONNECTION_ORDER_AGE",
+            Self::BytesIn => "CONNECTION_ORDER_BYTES_IN",
+            Self::BytesOut => "CONNECTION_ORDER_BYTES_OUT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CONNECTION_ORDER_ADDRESS" => Some(Self::Address),
+            "CONNECTION_ORDER_PROTOCOL" => Some(Self::Protocol),
+            "CONNECTION_ORDER_USER" => Some(Self::User),
+            "CONNECTION_ORDER_CLIENT_NAME" => Some(Self::ClientName),
+            "CONNECTION_ORDER_NODE" => Some(Self::Node),
+            "CONNECTION_ORDER_AGE" => Some(Self::Age),
+            "CONNECTION_ORDER_BYTES_IN" => Some(Self::BytesIn),
+            "CONNECTION_ORDER_BYTES_OUT" => Some(Self::BytesOut),
             _ => None,
         }
     }
@@ -1537,6 +1707,56 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("kontiki.node.v1.Peer", "AskGateway"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the receiver's client connections of all protocols.
+        pub async fn list_connections(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ConnectionQuery>,
+        ) -> std::result::Result<
+            tonic::Response<super::ConnectionReport>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Peer/ListConnections",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "ListConnections"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Closes one of the receiver's client connections.
+        pub async fn close_connection(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CloseConnectionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseConnectionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Peer/CloseConnection",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "CloseConnection"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Reports the sender's disk state, such as low free space, and returns that of the receiver.
         pub async fn exchange_disk_state(
             &mut self,
@@ -1788,6 +2008,22 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::GatewayMessage>,
         ) -> std::result::Result<tonic::Response<super::GatewayMessage>, tonic::Status>;
+        /// Lists the receiver's client connections of all protocols.
+        async fn list_connections(
+            &self,
+            request: tonic::Request<super::ConnectionQuery>,
+        ) -> std::result::Result<
+            tonic::Response<super::ConnectionReport>,
+            tonic::Status,
+        >;
+        /// Closes one of the receiver's client connections.
+        async fn close_connection(
+            &self,
+            request: tonic::Request<super::CloseConnectionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseConnectionResponse>,
+            tonic::Status,
+        >;
         /// Reports the sender's disk state, such as low free space, and returns that of the receiver.
         async fn exchange_disk_state(
             &self,
@@ -2467,6 +2703,94 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AskGatewaySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.node.v1.Peer/ListConnections" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListConnectionsSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::ConnectionQuery>
+                    for ListConnectionsSvc<T> {
+                        type Response = super::ConnectionReport;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ConnectionQuery>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::list_connections(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListConnectionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.node.v1.Peer/CloseConnection" => {
+                    #[allow(non_camel_case_types)]
+                    struct CloseConnectionSvc<T: Peer>(pub Arc<T>);
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::CloseConnectionRequest>
+                    for CloseConnectionSvc<T> {
+                        type Response = super::CloseConnectionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CloseConnectionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::close_connection(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CloseConnectionSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -9217,6 +9217,577 @@ pub mod feeds_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScanQueueRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Where to start: 0 for the first call, otherwise `page.next` from the previous response.
+    #[prost(uint64, tag = "2")]
+    pub start: u64,
+    /// Selects messages like `RedriveRequest.filter`. Empty: all messages.
+    #[prost(string, tag = "3")]
+    pub filter: ::prost::alloc::string::String,
+    /// Language of `filter`.
+    #[prost(enumeration = "RedriveFilterKind", tag = "4")]
+    pub filter_kind: i32,
+    /// Maximum number of messages to return, 1 to 1,000; 0 means 10. The response size limit of
+    /// `ReceiveRequest` also applies.
+    #[prost(uint32, tag = "5")]
+    pub max_messages: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScanQueueResponse {
+    /// The matching messages. There may be none although `more` is set.
+    #[prost(message, optional, tag = "1")]
+    pub page: ::core::option::Option<PeekResponse>,
+    /// Number of messages that this call examined.
+    #[prost(uint64, tag = "2")]
+    pub scanned: u64,
+    /// Number of those for which the filter failed to evaluate. They do not match.
+    #[prost(uint64, tag = "3")]
+    pub filter_errors: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SummarizeQueueRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Where to start: 0 for the first call, otherwise `next` from the previous response.
+    #[prost(uint64, tag = "2")]
+    pub start: u64,
+    /// Count only messages that match this CEL expression; see `RedriveRequest.filter`. Empty: all.
+    #[prost(string, tag = "3")]
+    pub filter: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SummarizeQueueResponse {
+    /// The groups of the messages that this call examined, largest first; at most 100. Add up the
+    /// groups of all calls.
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<MessageGroup>,
+    /// Number of messages that this call examined.
+    #[prost(uint64, tag = "2")]
+    pub scanned: u64,
+    /// Number of those for which the filter failed to evaluate. They are in no group.
+    #[prost(uint64, tag = "3")]
+    pub filter_errors: u64,
+    /// Value of `start` for the next call.
+    #[prost(uint64, tag = "4")]
+    pub next: u64,
+    /// Whether more messages may follow.
+    #[prost(bool, tag = "5")]
+    pub more: bool,
+}
+/// The messages that have the same reason and origin, in any delivery state.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessageGroup {
+    /// Why the messages were last dead-lettered: "rejected", "expired", "maxlen" or "delivery_limit".
+    /// Empty for messages without the header "kontiki.dlq.reason".
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    /// The queue that first dead-lettered the messages, to which a redrive returns them. Empty for
+    /// messages without the header "kontiki.dlq.original-queue".
+    #[prost(string, tag = "2")]
+    pub origin: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
+    /// When the oldest message arrived in this queue, in milliseconds since 1970.
+    #[prost(int64, tag = "4")]
+    pub oldest_ms: i64,
+    /// When the newest message arrived in this queue, in milliseconds since 1970.
+    #[prost(int64, tag = "5")]
+    pub newest_ms: i64,
+    /// A CEL expression that selects exactly this group in a scan or redrive. It includes the filter
+    /// of the request.
+    #[prost(string, tag = "6")]
+    pub filter: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteMessagesRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// 1 to 1,000 values of `IncomingMessage.message_id`. A malformed id fails the whole call.
+    #[prost(string, repeated, tag = "2")]
+    pub message_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteMessagesResponse {
+    /// Number of messages that this call deleted.
+    #[prost(uint64, tag = "1")]
+    pub deleted: u64,
+    /// Number of ids that are repeated or name no message in the queue, or whose message is being
+    /// transferred to another queue or is settled by an unfinished unit of work.
+    #[prost(uint64, tag = "2")]
+    pub skipped: u64,
+}
+/// Generated client implementations.
+pub mod inspection_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Searches, summarizes and deletes the messages of a queue, typically dead letters.
+    ///
+    /// A scan or summary leases nothing. One call examines a bounded part of the queue: at most 20,000
+    /// messages, about 16 MiB, or about 200 ms of work. Repeat it from `next` while `more` is set. The
+    /// calls do not share a snapshot, so they can see messages that were sent after the first one. Any
+    /// node can handle any call.
+    #[derive(Debug, Clone)]
+    pub struct InspectionClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> InspectionClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InspectionClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            InspectionClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns the messages that match a filter, oldest first. Like `Queue.Peek`, it converts or
+        /// decodes bodies if the call's metadata asks for that. The filter sees the stored bodies.
+        pub async fn scan_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ScanQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ScanQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Inspection/ScanQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Inspection", "ScanQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Counts messages by dead-letter reason and origin.
+        pub async fn summarize_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SummarizeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SummarizeQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Inspection/SummarizeQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Inspection", "SummarizeQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
+        /// the call is safe. Requires feature level 8.
+        pub async fn delete_messages(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteMessagesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMessagesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Inspection/DeleteMessages",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Inspection", "DeleteMessages"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod inspection_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with InspectionServer.
+    #[async_trait]
+    pub trait Inspection: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the messages that match a filter, oldest first. Like `Queue.Peek`, it converts or
+        /// decodes bodies if the call's metadata asks for that. The filter sees the stored bodies.
+        async fn scan_queue(
+            &self,
+            request: tonic::Request<super::ScanQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ScanQueueResponse>,
+            tonic::Status,
+        >;
+        /// Counts messages by dead-letter reason and origin.
+        async fn summarize_queue(
+            &self,
+            request: tonic::Request<super::SummarizeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SummarizeQueueResponse>,
+            tonic::Status,
+        >;
+        /// Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
+        /// the call is safe. Requires feature level 8.
+        async fn delete_messages(
+            &self,
+            request: tonic::Request<super::DeleteMessagesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMessagesResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Searches, summarizes and deletes the messages of a queue, typically dead letters.
+    ///
+    /// A scan or summary leases nothing. One call examines a bounded part of the queue: at most 20,000
+    /// messages, about 16 MiB, or about 200 ms of work. Repeat it from `next` while `more` is set. The
+    /// calls do not share a snapshot, so they can see messages that were sent after the first one. Any
+    /// node can handle any call.
+    #[derive(Debug)]
+    pub struct InspectionServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> InspectionServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for InspectionServer<T>
+    where
+        T: Inspection,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/kontiki.v1.Inspection/ScanQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct ScanQueueSvc<T: Inspection>(pub Arc<T>);
+                    impl<
+                        T: Inspection,
+                    > tonic::server::UnaryService<super::ScanQueueRequest>
+                    for ScanQueueSvc<T> {
+                        type Response = super::ScanQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ScanQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inspection>::scan_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ScanQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Inspection/SummarizeQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct SummarizeQueueSvc<T: Inspection>(pub Arc<T>);
+                    impl<
+                        T: Inspection,
+                    > tonic::server::UnaryService<super::SummarizeQueueRequest>
+                    for SummarizeQueueSvc<T> {
+                        type Response = super::SummarizeQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SummarizeQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inspection>::summarize_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SummarizeQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Inspection/DeleteMessages" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteMessagesSvc<T: Inspection>(pub Arc<T>);
+                    impl<
+                        T: Inspection,
+                    > tonic::server::UnaryService<super::DeleteMessagesRequest>
+                    for DeleteMessagesSvc<T> {
+                        type Response = super::DeleteMessagesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteMessagesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Inspection>::delete_messages(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteMessagesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for InspectionServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Inspection";
+    impl<T> tonic::server::NamedService for InspectionServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Makes a read wait until a projector has processed an event, so that a client sees the effect of
 /// its own append. If it has not in time, the read fails with UNAVAILABLE (code 1131).
 #[non_exhaustive]
@@ -13645,6 +14216,7 @@ pub enum StepKind {
     Redriven = 9,
     /// It was removed without being processed or moved.
     Dropped = 10,
+    /// With the reason "by id" if `Inspection.DeleteMessages` removed the message.
     Purged = 11,
 }
 impl StepKind {

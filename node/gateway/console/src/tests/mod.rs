@@ -5,16 +5,16 @@ mod access;
 mod connections;
 mod console;
 mod events;
-mod groups;
 mod exchanges;
+mod groups;
 mod messages;
 mod node;
 mod probes;
 mod queue;
 mod schemas;
+mod topic;
 mod transactions;
 mod writes;
-mod topic;
 
 use std::net::SocketAddr;
 use std::time::Duration;
