@@ -47,7 +47,6 @@ pub use kontiki_feeds as feeds;
 pub use kontiki_groups as groups;
 pub use kontiki_inspection as inspection;
 pub use kontiki_log::{ProducerInfo, browse, fetch, offsets, produce, records, subscriptions};
-pub use kontiki_log::{ProducerInfo, fetch, offsets, produce, records, subscriptions};
 pub use kontiki_lookups as lookups;
 pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, requests};

@@ -72,7 +72,7 @@ async fn a_scan_ends_at_its_limits_and_the_next_one_continues() {
         }
         assert_eq!((offsets, scanned), (vec![0, 1, 500, 20_999], 21_000));
     }
-    assert_eq!(node.session.describe_queue("dead").await.unwrap().totals.acquired, 0);
+    assert_eq!(node.session.describe_queue("dead").await.unwrap().totals.delivered, 0);
 }
 
 #[tokio::test(start_paused = true)]
