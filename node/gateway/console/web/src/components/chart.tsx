@@ -1,0 +1,232 @@
+// Charts of the recorded history of the cluster or of one object.
+
+import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
+import { useApi } from '../api';
+import { bytes, count, rate, time } from '../format';
+import { hrefWith, useQuery } from '../router';
+import { Loaded } from './page';
+import { type Color, Plot, type Values } from './plot';
+import './chart.css';
+
+type Kind = 'cluster' | 'queue' | 'topic' | 'group' | 'subscription';
+
+interface History {
+  state: 'recorded' | 'disabled' | 'dropped';
+  start_ms: number;
+  step_ms: number;
+  /** The values of the metrics that apply to the object and that the user may see. */
+  series: Record<string, Values | undefined>;
+  /** Whether the totals cover only the objects that the user may describe. */
+  is_filtered: boolean;
+}
+
+interface Definition {
+  title: string;
+  format: (value: number | null | undefined) => string;
+  lines: [metric: string, label: string, color: Color][];
+  /** Whether the compact row omits the chart. */
+  isDetail?: boolean;
+}
+
+const CHARTS: Definition[] = [
+  {
+    title: 'Queue depth',
+    format: count,
+    lines: [
+      ['available', 'Available', 'accent'],
+      ['leased', 'Leased', 'warning'],
+      ['dead_letters', 'Dead letters', 'critical'],
+    ],
+  },
+  {
+    title: 'Lag in records',
+    format: count,
+    lines: [
+      ['group_lag', 'Group lag', 'accent'],
+      ['subscription_lag', 'Subscription lag', 'warning'],
+    ],
+  },
+  {
+    title: 'Messages per second',
+    format: rate,
+    lines: [
+      ['messages_in', 'Sent', 'accent'],
+      ['messages_out', 'Delivered', 'warning'],
+    ],
+  },
+  {
+    title: 'Records per second',
+    format: rate,
+    lines: [
+      ['records_in', 'Produced', 'accent'],
+      ['records_out', 'Read', 'warning'],
+    ],
+  },
+  {
+    title: 'Bytes per second',
+    format: bytes,
+    isDetail: true,
+    lines: [
+      ['bytes_in', 'In', 'accent'],
+      ['bytes_out', 'Out', 'warning'],
+    ],
+  },
+  {
+    title: 'Cluster health',
+    format: count,
+    isDetail: true,
+    lines: [
+      ['problems', 'Problems', 'warning'],
+      ['unreachable', 'Unreachable nodes', 'critical'],
+    ],
+  },
+];
+
+const RANGES: Record<string, [label: string, intervalMs: number]> = {
+  '15m': ['15 min', 5_000],
+  '1h': ['1 h', 10_000],
+  '6h': ['6 h', 30_000],
+  '24h': ['24 h', 30_000],
+};
+const DEFAULT_RANGE = '15m';
+
+export const DISABLED = (
+  <p class="empty">
+    This node records no history, because <code>console.history_bytes_max</code> is 0.
+  </p>
+);
+
+/** Returns the range that the query parameter `range` selects, and its polling interval. */
+export function useRange(): { range: string; intervalMs: number } {
+  const { range: chosen = '' } = useQuery();
+  const range = Object.hasOwn(RANGES, chosen) ? chosen : DEFAULT_RANGE;
+  return { range, intervalMs: RANGES[range][1] };
+}
+
+function RangeSelector({ current }: { current: string }): VNode {
+  return (
+    <nav class="chart-ranges" aria-label="Time range">
+      {Object.entries(RANGES).map(([range, [label]]) => (
+        <a key={range} href={hrefWith({ range })} aria-current={range === current || undefined}>
+          {label}
+        </a>
+      ))}
+    </nav>
+  );
+}
+
+/** Returns the index of the first highest value, or -1 if all values are unknown. */
+function peakIndex(values: Values): number {
+  return values.indexOf(Math.max(...values.map((value) => value ?? -1)));
+}
+
+/** Returns the newest value, unless it is too old to be called current. */
+function latest(values: Values): number | null {
+  return values.slice(-4).reduce((newest, value) => value ?? newest, null);
+}
+
+interface ChartProps {
+  definition: Definition;
+  history: History;
+  isCompact: boolean;
+}
+
+function Chart({ definition, history, isCompact }: ChartProps): VNode | null {
+  const { title, format } = definition;
+  const [cursor, setCursor] = useState<number | null>(null);
+  const lines = definition.lines.flatMap(([metric, label, color]) => {
+    const values = history.series[metric];
+    return values ? [{ label, color, values, peak: peakIndex(values) }] : [];
+  });
+  if (lines.length === 0) return null;
+  const times = lines[0].values.map((_, at) => history.start_ms + at * history.step_ms);
+  const clock = (at: number): string => time(times[at]).slice(11);
+  return (
+    <figure class="chart">
+      <figcaption>{title}</figcaption>
+      <Plot
+        times={times}
+        lines={lines}
+        format={format}
+        height={isCompact ? 110 : 180}
+        onCursor={setCursor}
+      />
+      <table aria-label={title}>
+        <thead>
+          <tr>
+            <td />
+            <th scope="col">{cursor === null ? 'Latest' : clock(cursor)}</th>
+            <th scope="col">Peak</th>
+            {!isCompact && <th scope="col">Peak at</th>}
+          </tr>
+        </thead>
+        <tbody>
+          {lines.map(({ label, color, values, peak }, at) => (
+            <tr key={label}>
+              <th scope="row">
+                <span class={`chart-key chart-${color} chart-line-${at}`} />
+                {label}
+              </th>
+              <td>{format(cursor === null ? latest(values) : values[cursor])}</td>
+              <td>{format(values[peak])}</td>
+              {!isCompact && <td>{values[peak] ? clock(peak) : ''}</td>}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </figure>
+  );
+}
+
+function Charts({ history, isCompact }: Omit<ChartProps, 'definition'>): VNode {
+  if (history.state === 'disabled') return DISABLED;
+  return (
+    <>
+      {history.state === 'dropped' && (
+        <p class="caution">
+          This history is incomplete, because the node reached its memory limit for history. Raise{' '}
+          <code>console.history_bytes_max</code> to keep more.
+        </p>
+      )}
+      <div class={isCompact ? 'charts chart-row' : 'charts'}>
+        {CHARTS.filter(({ isDetail }) => !(isCompact && isDetail)).map((definition) => (
+          <Chart
+            key={definition.title}
+            definition={definition}
+            history={history}
+            isCompact={isCompact}
+          />
+        ))}
+      </div>
+      {!isCompact && (
+        <p class="hint">
+          Each point is the highest sample in {history.step_ms / 1_000} s. A gap means that the
+          value is unknown.
+          {history.is_filtered && ' Totals include only the objects that you may describe.'}
+        </p>
+      )}
+    </>
+  );
+}
+
+interface HistoryChartsProps {
+  kind: Kind;
+  name?: string;
+  /** Shows the main charts in a small row, without the range selector. */
+  isCompact?: boolean;
+}
+
+/** The charts of the cluster or of one object. They use the query parameter `range`. */
+export function HistoryCharts({ kind, name, isCompact = false }: HistoryChartsProps): VNode {
+  const { range, intervalMs } = useRange();
+  const state = useApi<History>('history/series', { kind, name, range }, { intervalMs });
+  return (
+    <>
+      {!isCompact && <RangeSelector current={range} />}
+      <Loaded state={state}>
+        {(history) => <Charts history={history} isCompact={isCompact} />}
+      </Loaded>
+    </>
+  );
+}
