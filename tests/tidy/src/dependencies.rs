@@ -46,6 +46,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-report", &["kontiki-checks"]),
     ("kontiki-filter", &[]),
     ("kontiki-formats", &[]),
+    ("kontiki-history", &[]),
     ("kontiki-raft", &["kontiki-storage", "kontiki-proto"]),
     (
         "kontiki-shards",
@@ -202,6 +203,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-feeds",
             "kontiki-groups",
             "kontiki-inspection",
+            "kontiki-history",
             "kontiki-log",
             "kontiki-lookups",
             "kontiki-proto",
