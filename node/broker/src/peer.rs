@@ -8,11 +8,12 @@ use kontiki_proto::node::peer_server::Peer;
 use kontiki_proto::node::{
     ActivityPart, ActivityRequest, BarrierRequest, BarrierResponse, ControlShardRequest,
     ControlShardResponse, CopyPart, DiskState, Failure, FoundRequest, FoundResponse,
-    GatewayMessage, HoldShardsRequest, HoldShardsResponse, IdentifyRequest, IdentifyResponse,
-    InviteRequest, InviteResponse, JoinRequest, JoinResponse, KeepCopiesRequest,
-    KeepCopiesResponse, PassReplyRequest, PassReplyResponse, ProposeRequest, ProposeResponse,
-    ReadCopyRequest, ReadRequest, ReadResponse, ReleaseShardsRequest, ReleaseShardsResponse,
-    StatusRequest, StatusResponse, SubscriptionsRequest, SubscriptionsResponse,
+    GatewayMessage, HistoryRequest, HistoryResponse, HoldShardsRequest, HoldShardsResponse,
+    IdentifyRequest, IdentifyResponse, InviteRequest, InviteResponse, JoinRequest, JoinResponse,
+    KeepCopiesRequest, KeepCopiesResponse, PassReplyRequest, PassReplyResponse, ProposeRequest,
+    ProposeResponse, ReadCopyRequest, ReadRequest, ReadResponse, ReleaseShardsRequest,
+    ReleaseShardsResponse, StatusRequest, StatusResponse, SubscriptionsRequest,
+    SubscriptionsResponse,
 };
 use kontiki_proto::node::{
     CloseConnectionRequest, CloseConnectionResponse, ConnectionQuery, ConnectionReport,
@@ -189,6 +190,13 @@ impl Peer for PeerService {
     ) -> Result<Response<Self::ActivityStream>, Status> {
         let parts = ReceiverStream::new(activity::stream_report(&self.0.services));
         Ok(Response::new(Box::pin(parts.map(Ok))))
+    }
+
+    async fn history(
+        &self,
+        request: Request<HistoryRequest>,
+    ) -> Result<Response<HistoryResponse>, Status> {
+        Ok(Response::new(activity::history::export(&self.0.services, request.get_ref())))
     }
 
     type ReadCopyStream = BoxStream<'static, Result<CopyPart, Status>>;

@@ -3,6 +3,7 @@
 //! * `dead_letters`: recognizes dead-letter queues and retry queues
 //! * `targets`: finds the queues that a queue's dead letters can reach
 //! * `groups`: the lag of consumer groups
+//! * [`history`]: a day of these statistics
 //! * `local`: one node's report
 //! * `sample`: the reports of all nodes at one point in time
 //! * `sampler`: takes samples, but only while clients request statistics
@@ -12,6 +13,7 @@
 
 mod dead_letters;
 mod groups;
+pub mod history;
 mod local;
 mod sample;
 mod sampler;

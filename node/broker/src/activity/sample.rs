@@ -1,5 +1,7 @@
 //! A sample of all nodes' activity reports, and the throughput between two samples.
 
+mod change;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +14,7 @@ use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 
+pub(super) use self::change::Change;
 use super::{QueueStats, Throughput, stream_report};
 use crate::services::Services;
 

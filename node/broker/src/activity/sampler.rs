@@ -1,9 +1,10 @@
 //! Collects a node's activity statistics periodically while clients ask for them. If collecting is
 //! slow, it runs less often, to limit CPU use.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use kontiki_history::Store;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -31,6 +32,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) struct Sampler {
     state: Mutex<SamplerState>,
     latest: watch::Sender<Option<Arc<Activity>>>,
+    /// Set if the node records a history, which takes its own samples.
+    history: OnceLock<Mutex<Store>>,
 }
 
 #[derive(Debug)]
@@ -43,11 +46,22 @@ struct SamplerState {
 impl Default for Sampler {
     fn default() -> Self {
         let state = Mutex::new(SamplerState { running: false, last_request: Instant::now() });
-        Self { state, latest: watch::Sender::default() }
+        Self { state, latest: watch::Sender::default(), history: OnceLock::new() }
     }
 }
 
 impl Sampler {
+    /// Sets the store of the history. Only the first call has an effect.
+    pub(super) fn enable_history(&self, store: Store) {
+        self.history.get_or_init(|| Mutex::new(store));
+    }
+
+    /// Calls `access` with the locked history; `None` if the node records none.
+    pub(crate) fn with_history<T>(&self, access: impl FnOnce(&mut Store) -> T) -> Option<T> {
+        let mut store = self.history.get()?.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(access(&mut store))
+    }
+
     fn lock(&self) -> MutexGuard<'_, SamplerState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -23,7 +23,7 @@
 //! | `access` | users, roles and rules |
 //! | `kafka_access` | Kafka's ACLs, SCRAM credentials and client quotas |
 //! | `backup` | backup and restore |
-//! | `activity` | statistics that the console polls |
+//! | `activity`, `history` | statistics that the console polls |
 //!
 //! `caller` authorizes requests and counts their outcomes, once for all protocols. `revocation`
 //! ends waiting calls whose client has lost access. `audit` writes changes and denials to the audit
@@ -42,6 +42,7 @@ mod events;
 mod exchanges;
 mod feeds;
 mod groups;
+mod history;
 mod hosts;
 mod inspection;
 mod kafka_access;

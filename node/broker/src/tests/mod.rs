@@ -35,6 +35,7 @@ mod feeds;
 mod full_disk;
 mod groups;
 mod health;
+mod history;
 mod idle;
 mod inspection;
 mod isolation;

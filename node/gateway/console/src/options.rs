@@ -1,9 +1,10 @@
 //! Settings of the web console.
 
+use kontiki_broker::activity::history::BYTES_MIN;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Settings of the web console.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// The console's features: "status" shows names, settings and statistics; "read" also shows the
@@ -15,6 +16,16 @@ pub struct Options {
     /// advertised host names are always allowed. Other names are refused, to prevent DNS rebinding.
     #[serde(deserialize_with = "list")]
     pub allowed_hosts: Vec<String>,
+    /// Memory for the charts' 24 hours of rates, depths and lag, in bytes; at least 1 MiB, or 0 to
+    /// record nothing. An idle queue needs about 350 bytes, and one that always changes 35 KiB. At
+    /// the limit, deleted objects are dropped first, then idle ones, then those with low peaks.
+    pub history_bytes_max: usize,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { mode: Mode::default(), allowed_hosts: Vec::new(), history_bytes_max: 32 << 20 }
+    }
 }
 
 /// The features that the console offers. Each mode after `Auto` includes the one before it.
@@ -49,6 +60,11 @@ impl Options {
     /// # Errors
     /// Returns the name of the first invalid setting, and the reason.
     pub fn validate(&self) -> Result<(), (&'static str, String)> {
+        if (1..BYTES_MIN).contains(&self.history_bytes_max) {
+            let reason =
+                format!("is {}, expected 0 or at least {BYTES_MIN}", self.history_bytes_max);
+            return Err(("history_bytes_max", reason));
+        }
         let is_valid = |host: &&String| {
             let name = host.strip_prefix("*.").unwrap_or(host);
             !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))

@@ -117,6 +117,7 @@ async fn run_node(config: Arc<Config>) -> Result<(), Failure> {
     let peers = kontiki_grpc::serve(peers, listeners.peer, peer_routes, stopped.clone());
     tasks.spawn(async move { ("the peer listener", peers.await) });
     background.spawn(spawn_clients(&mut tasks, &config, &broker, listeners.clients, &stopped));
+    background.spawn(broker.record_history(config.console.history_bytes_max));
     tasks.spawn(run_membership(broker.clone()));
     assert!(state.broker.set(broker.clone()).is_ok(), "the broker is set only once");
 

@@ -8,6 +8,7 @@ mod events;
 mod exchanges;
 mod groups;
 mod messages;
+mod history;
 mod node;
 mod probes;
 mod queue;

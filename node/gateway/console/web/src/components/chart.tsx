@@ -64,12 +64,21 @@ const CHARTS: Definition[] = [
     ],
   },
   {
-    title: 'Bytes per second',
+    title: 'Message bytes per second',
     format: bytes,
     isDetail: true,
     lines: [
-      ['bytes_in', 'In', 'accent'],
-      ['bytes_out', 'Out', 'warning'],
+      ['queue_bytes_in', 'Sent', 'accent'],
+      ['queue_bytes_out', 'Delivered', 'warning'],
+    ],
+  },
+  {
+    title: 'Record bytes per second',
+    format: bytes,
+    isDetail: true,
+    lines: [
+      ['topic_bytes_in', 'Produced', 'accent'],
+      ['topic_bytes_out', 'Read', 'warning'],
     ],
   },
   {
@@ -91,7 +100,7 @@ const RANGES: Record<string, [label: string, intervalMs: number]> = {
 };
 const DEFAULT_RANGE = '15m';
 
-export const DISABLED = (
+const DISABLED = (
   <p class="empty">
     This node records no history, because <code>console.history_bytes_max</code> is 0.
   </p>
@@ -119,11 +128,6 @@ function RangeSelector({ current }: { current: string }): VNode {
 /** Returns the index of the first highest value, or -1 if all values are unknown. */
 function peakIndex(values: Values): number {
   return values.indexOf(Math.max(...values.map((value) => value ?? -1)));
-}
-
-/** Returns the newest value, unless it is too old to be called current. */
-function latest(values: Values): number | null {
-  return values.slice(-4).reduce((newest, value) => value ?? newest, null);
 }
 
 interface ChartProps {
@@ -168,7 +172,7 @@ function Chart({ definition, history, isCompact }: ChartProps): VNode | null {
                 <span class={`chart-key chart-${color} chart-line-${at}`} />
                 {label}
               </th>
-              <td>{format(cursor === null ? latest(values) : values[cursor])}</td>
+              <td>{format(values.at(cursor ?? -1))}</td>
               <td>{format(values[peak])}</td>
               {!isCompact && <td>{values[peak] ? clock(peak) : ''}</td>}
             </tr>
@@ -181,12 +185,15 @@ function Chart({ definition, history, isCompact }: ChartProps): VNode | null {
 
 function Charts({ history, isCompact }: Omit<ChartProps, 'definition'>): VNode {
   if (history.state === 'disabled') return DISABLED;
+  if (Object.keys(history.series).length === 0) {
+    return <p class="empty">Nothing is recorded that you have permission to describe.</p>;
+  }
   return (
     <>
       {history.state === 'dropped' && (
         <p class="caution">
-          This history is incomplete, because the node reached its memory limit for history. Raise{' '}
-          <code>console.history_bytes_max</code> to keep more.
+          This history may be incomplete, because the node reached its memory limit for history.
+          Raise <code>console.history_bytes_max</code> to keep more.
         </p>
       )}
       <div class={isCompact ? 'charts chart-row' : 'charts'}>

@@ -1,0 +1,91 @@
+//! Takes samples for the history, whether or not a client asks for it. The more a sample costs, the
+//! longer the interval.
+
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join};
+use kontiki_history::Store;
+use tokio::time::{Instant, sleep};
+
+use super::rows::Round;
+use super::transfer;
+use crate::activity::Activity;
+use crate::activity::sample::Sample;
+use crate::broker::Broker;
+
+/// The interval between checks whether the node is ready for its first sample.
+const READY_CHECK: Duration = Duration::from_millis(200);
+/// The delay between the first two samples. Rates are unknown until the second one.
+const FIRST_INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL_MIN: Duration = Duration::from_secs(5);
+const INTERVAL_MAX: Duration = Duration::from_secs(600);
+/// The interval is this multiple of a sample's cost, which limits recording to 0.2% of a core.
+const IDLE_RATIO: u32 = 500;
+/// A sample that is later than this follows a pause of the process, and does not cover that pause.
+const DELAY_MAX: Duration = Duration::from_secs(15);
+
+impl Broker {
+    /// Enables the history with a memory limit, and returns the task that records it until it is
+    /// dropped. With a limit of 0, the task ends at once.
+    #[must_use]
+    pub fn record_history(&self, bytes_max: usize) -> BoxFuture<'static, ()> {
+        if bytes_max == 0 {
+            return Box::pin(async {});
+        }
+        self.services.sampler.enable_history(Store::new(bytes_max, self.node().time_ms()));
+        let broker = self.clone();
+        Box::pin(async move {
+            // Before that, the node's catalog may be out of date.
+            while broker.is_ready().is_err() {
+                sleep(READY_CHECK).await;
+            }
+            let import = transfer::import(&broker.services, INTERVAL_MAX);
+            join(Box::pin(record(&broker)), Box::pin(import)).await;
+        })
+    }
+}
+
+/// The sample from which rates are computed.
+struct Baseline {
+    sample: Sample,
+    at: Instant,
+    time_ms: i64,
+}
+
+async fn record(broker: &Broker) {
+    let services = &broker.services;
+    let (mut before, mut pause) = (None::<Baseline>, FIRST_INTERVAL);
+    // Costs are measured in elapsed time, which other threads can inflate. The lowest counts.
+    let mut costs = [Duration::ZERO; 3];
+    loop {
+        let (at, time_ms) = (Instant::now(), services.node.time_ms());
+        let earlier = before.take().filter(|it| at - it.at < pause + DELAY_MAX);
+        let sample = Sample::collect(services).await;
+        let (started, cluster) = (Instant::now(), broker.overview());
+        let activity =
+            Activity::from_sample(services, &sample, earlier.as_ref().map(|it| &it.sample));
+        let own_cost = started.elapsed();
+        let round = Round {
+            services,
+            cluster: &cluster,
+            activity: &activity,
+            time_ms,
+            elapsed: earlier.as_ref().map(|it| at - it.at),
+            change: earlier.as_ref().map(|it| (sample.since(&it.sample), it.time_ms)),
+        };
+        // Every node that records asks this node for a report.
+        let nodes = cluster.nodes.iter().filter(|node| !node.is_removed()).count();
+        let reports_cost = sample.busy * u32::try_from(nodes).unwrap_or(1);
+        costs.rotate_left(1);
+        costs[2] = round.record().await + own_cost + reports_cost;
+        let cost = costs.into_iter().min().unwrap_or_default();
+        pause = if earlier.is_none() { FIRST_INTERVAL } else { interval(cost) };
+        before = Some(Baseline { sample, at, time_ms });
+        drop((earlier, activity));
+        sleep(pause).await;
+    }
+}
+
+fn interval(cost: Duration) -> Duration {
+    (cost * IDLE_RATIO).clamp(INTERVAL_MIN, INTERVAL_MAX)
+}
