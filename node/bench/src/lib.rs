@@ -9,6 +9,7 @@ mod aged;
 mod cluster;
 mod compaction;
 mod comparison;
+mod console;
 mod consume;
 mod disk;
 mod e2e;
@@ -174,6 +175,9 @@ enum Workload {
     /// Run a constant load for ten minutes with retention active, and report latency, memory and
     /// disk use over time. Not part of `all`.
     Soak(soak::SoakArgs),
+    /// Measure the web console with 10,000 queues and 10 million records: response times, and the
+    /// CPU time of an open page. Not part of `all`.
+    Console,
     /// Run all standard workloads and print one table.
     All,
 }
@@ -225,6 +229,9 @@ pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Resul
     if let Workload::Soak(params) = &args.workload {
         return until_interrupted(Box::pin(soak::run(&args, params, environment))).await;
     }
+    if let Workload::Console = &args.workload {
+        return until_interrupted(Box::pin(console::run(&args, environment))).await;
+    }
     let repetitions = args.repetitions();
     let systems = args.systems();
     let mut runs = Vec::new();
@@ -268,6 +275,7 @@ async fn run_once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
         | Workload::Validation
         | Workload::Tracking
         | Workload::Workers(_)
+        | Workload::Console
         | Workload::Soak(_) => {
             unreachable!("`run` handles the workloads that have their own baseline")
         }
