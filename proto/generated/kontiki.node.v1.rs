@@ -629,6 +629,43 @@ pub struct CopyPart {
     #[prost(bool, tag = "4")]
     pub last: bool,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryRequest {
+    /// 0: the cluster's totals. 1: queues. 2: topics. 3: groups. 4: subscriptions.
+    #[prost(uint32, tag = "1")]
+    pub kind: u32,
+    /// The last name of the previous page.
+    #[prost(string, optional, tag = "2")]
+    pub after: ::core::option::Option<::prost::alloc::string::String>,
+    /// Omit values before this time, in milliseconds since 1970.
+    #[prost(int64, tag = "3")]
+    pub since_ms: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HistoryResponse {
+    /// Sorted by name. Empty after the last page.
+    #[prost(message, repeated, tag = "1")]
+    pub series: ::prost::alloc::vec::Vec<history_response::Series>,
+    /// The last time at which the node dropped series because of its memory limit.
+    #[prost(int64, optional, tag = "2")]
+    pub dropped_ms: ::core::option::Option<i64>,
+}
+/// Nested message and enum types in `HistoryResponse`.
+pub mod history_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Series {
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        /// Distinguishes objects that have the same name at different times.
+        #[prost(uint64, tag = "2")]
+        pub id: u64,
+        /// The values in two resolutions, as encoded by the crate `kontiki-history`.
+        #[prost(bytes = "bytes", tag = "3")]
+        pub fine: ::prost::bytes::Bytes,
+        #[prost(bytes = "bytes", tag = "4")]
+        pub coarse: ::prost::bytes::Bytes,
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ActivityRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1905,6 +1942,31 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Activity"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Returns a page of the statistics that a node has recorded for the console's charts.
+        pub async fn history(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HistoryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HistoryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Peer/History",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "History"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2076,6 +2138,11 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::ActivityRequest>,
         ) -> std::result::Result<tonic::Response<Self::ActivityStream>, tonic::Status>;
+        /// Returns a page of the statistics that a node has recorded for the console's charts.
+        async fn history(
+            &self,
+            request: tonic::Request<super::HistoryRequest>,
+        ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
     }
     /// Requests between nodes, for cluster management or on behalf of a client.
     #[derive(Debug)]
@@ -3068,6 +3135,49 @@ pub mod peer_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.node.v1.Peer/History" => {
+                    #[allow(non_camel_case_types)]
+                    struct HistorySvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::HistoryRequest>
+                    for HistorySvc<T> {
+                        type Response = super::HistoryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HistoryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::history(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HistorySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

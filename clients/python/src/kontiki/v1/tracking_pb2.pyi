@@ -68,6 +68,7 @@ class _StepKindEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumT
     STEP_KIND_DROPPED: _StepKind.ValueType  # 10
     """It was removed without being processed or moved."""
     STEP_KIND_PURGED: _StepKind.ValueType  # 11
+    """With the reason "by id" if `Inspection.DeleteMessages` removed the message."""
 
 class StepKind(_StepKind, metaclass=_StepKindEnumTypeWrapper): ...
 
@@ -86,6 +87,7 @@ STEP_KIND_REDRIVEN: StepKind.ValueType  # 9
 STEP_KIND_DROPPED: StepKind.ValueType  # 10
 """It was removed without being processed or moved."""
 STEP_KIND_PURGED: StepKind.ValueType  # 11
+"""With the reason "by id" if `Inspection.DeleteMessages` removed the message."""
 global___StepKind = StepKind
 
 @typing.final

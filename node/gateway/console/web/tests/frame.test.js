@@ -8,7 +8,10 @@ const cluster = useCluster();
 
 /** Opens each page of the navigation, and checks it. */
 async function checkEveryPage(page, suffix) {
-  const links = await page.getByRole('navigation', { name: 'Pages', exact: true }).getByRole('link').all();
+  const links = await page
+    .getByRole('navigation', { name: 'Pages', exact: true })
+    .getByRole('link')
+    .all();
   assert.ok(links.length >= 14);
   for (const link of links) {
     await link.click();
@@ -35,7 +38,9 @@ test('a list is searched and sorted with the keyboard, and its URL keeps the sta
   for (const name of ['mail-a', 'mail-b', 'payments']) cluster.cli(['queue', 'create', name]);
   const page = await cluster.open(t, '/queues');
   const names = (expected) =>
-    eventually(async () => assert.deepEqual(await page.locator('tbody .name').allTextContents(), expected));
+    eventually(async () =>
+      assert.deepEqual(await page.locator('tbody .name').allTextContents(), expected),
+    );
   await names(['mail-a', 'mail-b', 'payments']);
   await page.keyboard.press('/');
   await page.keyboard.type('mail');
@@ -57,11 +62,21 @@ test('every column of every list can be sorted', async (t) => {
   cluster.cli(['subscription', 'create', 'audit', 'orders']);
   cluster.cli(['exchange', 'create', 'events', '--kind=topic']);
   cluster.cli(['queue', 'send', 'payments', 'one']);
-  for (const path of ['/queues', '/topics', '/groups', '/subscriptions', '/exchanges', '/connections', '/shards']) {
+  for (const path of [
+    '/queues',
+    '/topics',
+    '/groups',
+    '/subscriptions',
+    '/exchanges',
+    '/connections',
+    '/shards',
+  ]) {
     const page = await cluster.open(t, path);
     await page.locator('thead a').first().waitFor();
     for (const link of await page.locator('thead a').all()) {
-      const response = await page.request.get(cluster.url(`/api${await link.getAttribute('href')}`));
+      const response = await page.request.get(
+        cluster.url(`/api${await link.getAttribute('href')}`),
+      );
       assert.equal(response.status(), 200, await response.text());
     }
     await page.close();
@@ -84,9 +99,17 @@ test('every page works while a node is down, and shows the problem', async (t) =
   process.kill(cluster.pids[2], 'SIGKILL');
   const page = await cluster.open(t, '/');
   await page.getByText(/^unreachable/).waitFor();
-  await page.locator('header').getByText(/problem/).waitFor();
+  await page
+    .locator('header')
+    .getByText(/problem/)
+    .waitFor();
   await checkEveryPage(page, 'node-down');
-  for (const path of ['queue?name=payments', 'topic?name=orders', 'group?name=billing', 'exchange?name=events']) {
+  for (const path of [
+    'queue?name=payments',
+    'topic?name=orders',
+    'group?name=billing',
+    'exchange?name=events',
+  ]) {
     await page.goto(cluster.url(`/${path}`));
     await check(page, `${path.split('?')[0]}-node-down`);
   }

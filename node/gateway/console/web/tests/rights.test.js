@@ -17,7 +17,10 @@ async function assertNoActions(cluster, page) {
   for (const path of ['/queue?name=jobs', '/topic?name=orders', '/exchange?name=events']) {
     await page.goto(cluster.url(path));
     await page.getByText('Served by node').waitFor();
-    await page.getByRole('button', { name: /^Delete/ }).first().waitFor();
+    await page
+      .getByRole('button', { name: /^Delete/ })
+      .first()
+      .waitFor();
     assert.deepEqual(await page.locator('.heading button:enabled').allTextContents(), [], path);
   }
 }
