@@ -136,6 +136,7 @@ pub(crate) fn check_alternate(name: Option<&str>) -> Result<(), Error> {
 /// An exchange as stored in the routing table.
 #[derive(Debug, Clone)]
 pub(crate) struct Exchange {
+    pub(crate) name: Box<str>,
     pub(crate) declaration: Declaration,
     /// The ID by which other exchanges' bindings refer to this exchange.
     pub(crate) target: u32,

@@ -124,6 +124,7 @@ impl Table {
             });
         }
         let id = self.exchanges.insert(Exchange {
+            name: name.into(),
             target: 0,
             outgoing: Vec::new(),
             gates: BTreeSet::new(),

@@ -1,7 +1,5 @@
 //! Routes messages. Routing does not modify the table and does not allocate after warm-up.
 
-use std::collections::BTreeMap;
-
 use super::{Node, Table};
 use crate::Error;
 use crate::binding::{Candidate, Destination, Verdict};
@@ -107,16 +105,15 @@ impl Table {
     /// table must not have changed since.
     #[must_use]
     pub fn hops(&self, output: &RouteOutput) -> Vec<Hop<'_>> {
-        let names: BTreeMap<u32, &str> =
-            self.names.iter().map(|(name, id)| (*id, &**name)).collect();
+        let name = |exchange: u32| &*self.exchanges.get(exchange).name;
         let mut hops = Vec::new();
         for hop in output.traversal.hops.iter().flatten() {
             let destination = match self.targets.get(hop.target).node {
                 Node::Queue(queue) => Destination::Queue(queue),
-                Node::Exchange(exchange) => Destination::Exchange(names[&exchange]),
-                Node::Gate { gate, exchange } => Destination::Gate(gate, names[&exchange]),
+                Node::Exchange(exchange) => Destination::Exchange(name(exchange)),
+                Node::Gate { gate, exchange } => Destination::Gate(gate, name(exchange)),
             };
-            let source = names[&hop.source];
+            let source = name(hop.source);
             hops.push(Hop { source, destination, is_alternate: hop.is_alternate });
         }
         hops
