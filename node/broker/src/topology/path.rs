@@ -30,6 +30,8 @@ pub struct PathStep {
 pub struct Path {
     /// The first steps, in breadth-first order.
     pub steps: Vec<PathStep>,
+    /// Whether further steps are omitted.
+    pub is_truncated: bool,
     /// The number of queues and topics on the path, including those of omitted steps.
     pub destinations: usize,
     /// Whether the message also goes to an object that the client may not describe.
@@ -48,7 +50,8 @@ impl Path {
         let mut pending = VecDeque::from([start]);
         while let Some(source) = pending.pop_front() {
             let Some(mut hops) = by_source.remove(source) else { continue };
-            hops.sort_unstable_by_key(|hop| &hop.to);
+            // Steps to exchanges come first, as in a graph, so that queues do not displace them.
+            hops.sort_unstable_by_key(|hop| (!matches!(hop.to, Destination::Exchange(_)), &hop.to));
             hops.dedup();
             for chunk in hops.chunks(CHUNK) {
                 node.catalog.read(|catalog| {
@@ -67,6 +70,8 @@ impl Path {
                             let (source, to) = (source.to_owned(), target.to_binding_target());
                             let is_alternate = hop.is_alternate;
                             path.steps.push(PathStep { source, to, is_alternate });
+                        } else {
+                            path.is_truncated = true;
                         }
                     }
                 });

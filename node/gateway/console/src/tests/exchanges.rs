@@ -132,6 +132,29 @@ async fn graph_is_bounded_and_search_finds_the_rest() {
 }
 
 #[tokio::test]
+async fn a_truncated_path_says_so_and_keeps_its_exchanges() {
+    let node = node(AccessOptions::default()).await;
+    for name in ["wide", "next"] {
+        change(&node, "", "create", json!({ "name": name, "kind": "fanout" })).await;
+    }
+    let bind = async |kind: &str, name: &str| {
+        let input = json!({ "source": "wide", "to": { "kind": kind, "name": name } });
+        change(&node, "", "bind", input).await;
+    };
+    for at in 0..100 {
+        let name = format!("jobs-{at}");
+        node.create_queue(&name).await;
+        bind("queue", &name).await;
+    }
+    let preview = async || node.view("/api/exchange/route?name=wide", "").await;
+    assert_eq!(preview().await["is_truncated"], false);
+    bind("exchange", "next").await;
+    let path = preview().await;
+    let shown = json!([path["is_truncated"], path["destinations"], path["steps"][0]["to"]["name"]]);
+    assert_eq!(shown, json!([true, 100, "next"]));
+}
+
+#[tokio::test]
 async fn objects_that_the_user_may_not_describe_are_not_named() {
     let (node, _dir) = node_with_auth().await;
     create_shop(&node, ROOT).await;

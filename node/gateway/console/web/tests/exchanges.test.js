@@ -85,6 +85,38 @@ test('the diagram shows where a routing key would go, without publishing', async
   await page.waitForURL(/\/queue\?name=ledger$/);
 });
 
+test('long names stay distinct, and a long message is not cut', async (t) => {
+  const name = 'vhost:shop:payments';
+  cluster.cli(['exchange', 'create', name, '--kind=consistent-hash']);
+  const queues = [1, 2, 3].map((number) => `customer-payment-notifications-worker-${number}`);
+  for (const queue of queues) {
+    cluster.cli(['queue', 'create', queue]);
+    cluster.cli(['bind', name, queue, '--key=10']);
+  }
+  const page = await cluster.open(t, `/exchange?name=${name}`);
+  for (const key of ['ann', 'bob', 'eve']) {
+    const before = queues.map(sent);
+    cluster.cli(['publish', name, 'paid', `--key=${key}`]);
+    const chosen = queues.findIndex((queue, at) => sent(queue) > before[at]);
+    await tryKey(page, key);
+    await reaches(page, [`customer-p…otifications-worker-${chosen + 1}`]);
+  }
+  await check(page, 'exchange-hash');
+  await page.getByRole('link', { name: 'Clear' }).click();
+  await reaches(page, []);
+  assert.equal(await page.getByLabel('Routing key').inputValue(), '');
+  await tryKey(page, 'ann');
+  await page.getByText('Reaches 1 destination').waitFor();
+
+  await page.getByText('Headers and body', { exact: true }).click();
+  await page.getByLabel('Body').fill(JSON.stringify({ note: '注'.repeat(2_000) }));
+  await tryKey(page, 'ann');
+  await page.getByText('too long to try').waitFor();
+  await reaches(page, []);
+  await page.getByRole('button', { name: 'Add binding' }).click();
+  assert.equal(await page.getByLabel('Destination name').inputValue(), 'vhost:shop:');
+});
+
 test('an exchange is created, bound, unbound and deleted', async (t) => {
   cluster.cli(['queue', 'create', 'jobs']);
   const keys = () => cluster.json(['exchange', 'bindings', MARKUP]).map(({ key }) => key);

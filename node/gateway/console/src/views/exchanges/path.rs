@@ -24,6 +24,7 @@ struct Params {
 #[derive(Serialize)]
 struct PathView {
     steps: Vec<Step>,
+    is_truncated: bool,
     destinations: usize,
     has_hidden: bool,
     filter_errors: Option<u64>,
@@ -48,6 +49,7 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let step = |PathStep { source, to, is_alternate }| Step { source, to: to.into(), is_alternate };
     json(&PathView {
         steps: path.steps.into_iter().map(step).collect(),
+        is_truncated: path.is_truncated,
         destinations: path.destinations,
         has_hidden: path.has_hidden,
         filter_errors: path.filter_errors,

@@ -60,6 +60,8 @@ export function Publish({ exchange: { name }, isAllowed }: Props): VNode {
 
 export function Bind({ exchange, isAllowed }: Props): VNode {
   const kind = baseKind(exchange);
+  // A name without this prefix would be that of another virtual host's queue.
+  const hostPrefix = exchange.name.match(/^vhost:[^:]*:/)?.[0];
   const bind = async (values: Values): Promise<string | undefined> => {
     const { created } = await post<{ created: boolean }>('exchange/bind', {
       source: exchange.name,
@@ -82,7 +84,7 @@ export function Bind({ exchange, isAllowed }: Props): VNode {
         </select>
       </Field>
       <Field label="Destination name">
-        <input name="name" required autocomplete="off" />
+        <input name="name" defaultValue={hostPrefix} required autocomplete="off" />
       </Field>
       {KEY_HINTS[kind] && (
         <Field label="Binding key" hint={KEY_HINTS[kind]}>

@@ -3,21 +3,11 @@
 import type { VNode } from 'preact';
 import { href } from '../../router';
 import { baseKind, findExchange, type Graph, linksOf, type Path, stepId, targetId } from './graph';
-import {
-  type Arrow,
-  BOX_WIDTH,
-  type Box,
-  CURVE_WIDTH,
-  LINE_HEIGHT,
-  layOut,
-  shorten,
-} from './layout';
-
-const NAME_CHARS_MAX = 17;
+import { type Arrow, type Box, CURVE_WIDTH, LINE_HEIGHT, layOut } from './layout';
 
 function ArrowShape({ arrow, x }: { arrow: Arrow; x: number }): VNode {
   const { link, from, lines, y } = arrow;
-  const [startX, startY] = [from.x + BOX_WIDTH, from.y + from.height / 2];
+  const [startX, startY] = [from.x + from.width, from.y + from.height / 2];
   const [middle, end] = [startX + CURVE_WIDTH / 2, startX + CURVE_WIDTH];
   const classes = ['exchange-arrow', link.isTaken && 'taken', link.is_alternate && 'alternate'];
   return (
@@ -42,7 +32,7 @@ interface BoxProps {
 }
 
 function BoxShape({ box, graph, isCurrent, isReached }: BoxProps): VNode {
-  const { target, x, y, height, isRepeat } = box;
+  const { target, text, x, y, width, height, isRepeat } = box;
   const exchange = target.kind === 'exchange' ? findExchange(graph, target.name) : undefined;
   const kind = exchange ? `${baseKind(exchange)} exchange` : target.kind;
   const caption = isRepeat ? `${target.kind}, repeated` : kind;
@@ -59,17 +49,11 @@ function BoxShape({ box, graph, isCurrent, isReached }: BoxProps): VNode {
         class={classes.filter(Boolean).join(' ')}
         href={href(`/${target.kind}`, { name: target.name })}
       >
-        <rect
-          x={x}
-          y={y}
-          width={BOX_WIDTH}
-          height={height}
-          rx={target.kind === 'exchange' ? 16 : 3}
-        />
-        <text x={x + BOX_WIDTH / 2} y={y + height / 2 - 2}>
-          {shorten(target.name, NAME_CHARS_MAX)}{' '}
+        <rect x={x} y={y} width={width} height={height} rx={target.kind === 'exchange' ? 16 : 3} />
+        <text x={x + width / 2} y={y + height / 2 - 2}>
+          {text}{' '}
         </text>
-        <text class="caption" x={x + BOX_WIDTH / 2} y={y + height / 2 + 14}>
+        <text class="caption" x={x + width / 2} y={y + height / 2 + 14}>
           {isReached ? `✓ ${caption}` : caption}
         </text>
       </a>

@@ -43,6 +43,7 @@ export interface Step {
 /** The path that a message would take. */
 export interface Path {
   steps: Step[];
+  is_truncated: boolean;
   destinations: number;
   has_hidden: boolean;
   filter_errors: number | null;

@@ -5,21 +5,25 @@
 
 import { type Link, type Target, targetId } from './graph';
 
-export const BOX_WIDTH = 156;
 export const LINE_HEIGHT = 14;
 /** The width of the curved part of a link. Its labels are on the straight part. */
 export const CURVE_WIDTH = 36;
+const BOX_WIDTH_MIN = 156;
 const BOX_HEIGHT = 46;
 const MARGIN = 12;
+const NAME_CHARS_MAX = 32;
+const NAME_CHAR_WIDTH = 8;
 const LABEL_CHARS_MAX = 24;
 const LABEL_CHAR_WIDTH = 6.7;
 const LINES_MAX = 3;
 
 export interface Box {
   target: Target;
+  text: string;
   isRepeat: boolean;
   x: number;
   y: number;
+  width: number;
   height: number;
   arrows: Arrow[];
 }
@@ -38,9 +42,12 @@ export interface Layout {
   height: number;
 }
 
-export function shorten(text: string, length: number): string {
+/** Omits the middle, because names often differ only at the end, as in one virtual host. */
+function shorten(text: string, length: number): string {
   const characters = [...text];
-  return characters.length > length ? `${characters.slice(0, length - 1).join('')}…` : text;
+  if (characters.length > length)
+    characters.splice(length / 3, characters.length - length + 1, '…');
+  return characters.join('');
 }
 
 function linesOf({ labels, is_alternate }: Link): string[] {
@@ -51,9 +58,11 @@ function linesOf({ labels, is_alternate }: Link): string[] {
 
 const newBox = (target: Target, isRepeat = false): Box => ({
   target,
+  text: shorten(target.name, NAME_CHARS_MAX),
   isRepeat,
   x: 0,
   y: 0,
+  width: 0,
   height: 0,
   arrows: [],
 });
@@ -92,13 +101,13 @@ function columnsOf(name: string, links: Link[]): Box[][] {
 }
 
 /** Places a box at the height `top`, with room for the labels of its arrows. */
-function place(box: Box, x: number, top: number): void {
+function place(box: Box, x: number, top: number, width: number): void {
   let used = 0;
   for (const arrow of box.arrows) {
     used += Math.max(arrow.lines.length * LINE_HEIGHT + 6, used > 0 ? 12 : BOX_HEIGHT / 2);
     arrow.y = top + used;
   }
-  Object.assign(box, { x, y: top, height: Math.max(BOX_HEIGHT, used + 10) });
+  Object.assign(box, { x, y: top, width, height: Math.max(BOX_HEIGHT, used + 10) });
 }
 
 export function layOut(name: string, links: Link[]): Layout {
@@ -107,14 +116,19 @@ export function layOut(name: string, links: Link[]): Layout {
   for (const [at, column] of columns.entries()) {
     const lines = column.flatMap((box) => box.arrows.flatMap((arrow) => arrow.lines));
     const longest = Math.max(0, ...lines.map((line) => line.length));
-    if (at > 0) x += BOX_WIDTH + CURVE_WIDTH + Math.ceil(longest * LABEL_CHAR_WIDTH) + 16;
+    if (at > 0) x += CURVE_WIDTH + Math.ceil(longest * LABEL_CHAR_WIDTH) + 16;
+    const width = Math.max(
+      BOX_WIDTH_MIN,
+      ...column.map((box) => box.text.length * NAME_CHAR_WIDTH + 20),
+    );
     let top = MARGIN;
     for (const box of column) {
-      place(box, x, Math.max(top, box.arrows[0]?.from.y ?? 0));
+      place(box, x, Math.max(top, box.arrows[0]?.from.y ?? 0), width);
       top = box.y + box.height + MARGIN;
     }
+    x += width;
   }
   const boxes = columns.flat();
   const bottom = Math.max(...boxes.map((box) => box.y + box.height));
-  return { boxes, width: x + BOX_WIDTH + MARGIN, height: bottom + MARGIN };
+  return { boxes, width: x + MARGIN, height: bottom + MARGIN };
 }

@@ -1,54 +1,64 @@
 // Tries a routing key: the form, and the destinations that a message would reach.
 
 import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
 import { Field, valuesOf } from '../../components/action';
-import { Name } from '../../components/text';
+import { ErrorText, Name } from '../../components/text';
 import { count, plural } from '../../format';
 import { hrefWith, navigate, useQuery } from '../../router';
 import { findExchange, type Graph, type Path, targetId } from './graph';
 
-/** The message is part of the URL, and the node limits the size of a request's head. */
-const HEADERS_CHARS_MAX = 1_000;
-const BODY_CHARS_MAX = 3_000;
+/** The message is part of the URL, and a node may refuse a request whose head exceeds 8 KiB. */
+const URL_CHARS_MAX = 7_000;
+const TOO_LONG = new Error(
+  'This message is too long to try. Keep only the parts that filters read.',
+);
+const CLEARED = { key: null, headers: null, body: null, try: null };
 const LISTED_MAX = 20;
 
 export function TrialForm({ isActive }: { isActive: boolean }): VNode {
   const { key = '', headers = '', body = '' } = useQuery();
-  const submit = (form: HTMLFormElement): void => {
-    const values = valuesOf(form);
+  const [error, setError] = useState<Error>();
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    const values = valuesOf(event.currentTarget as HTMLFormElement);
     // An empty routing key is valid, but leaves no parameter in the URL.
-    navigate(hrefWith({ ...values, try: values.key ? null : 1 }), { replace: true });
+    const url = hrefWith({ ...values, try: values.key ? null : 1 });
+    const fits = url.length <= URL_CHARS_MAX;
+    setError(fits ? undefined : TOO_LONG);
+    // Otherwise the result for the previous message would stay on the page.
+    navigate(fits ? url : hrefWith(CLEARED), { replace: true });
   };
   return (
-    <form
-      class="exchange-trial"
-      onSubmit={(event) => {
-        event.preventDefault();
-        submit(event.currentTarget);
-      }}
-    >
+    <form class="exchange-trial" onSubmit={submit}>
       <div class="toolbar">
         <Field label="Routing key">
-          <input name="key" defaultValue={key} maxLength={255} autocomplete="off" />
+          <input name="key" defaultValue={key} autocomplete="off" />
         </Field>
         <button type="submit" class="primary">
           Try
         </button>
         {isActive && (
-          <a href={hrefWith({ key: null, headers: null, body: null, try: null })}>Clear</a>
+          <a
+            href={hrefWith(CLEARED)}
+            onClick={(event) => event.currentTarget.closest('form')?.reset()}
+          >
+            Clear
+          </a>
         )}
       </div>
-      <details open={headers !== '' || body !== '' || undefined}>
+      <details open={headers !== '' || body !== '' || Boolean(error) || undefined}>
         <summary>Headers and body</summary>
         <div class="pair">
           <Field label="Headers" hint="One name=value per line.">
-            <textarea name="headers" defaultValue={headers} maxLength={HEADERS_CHARS_MAX} />
+            <textarea name="headers" defaultValue={headers} />
           </Field>
           <Field label="Body" hint="For filters. It becomes part of this page's URL.">
-            <textarea name="body" defaultValue={body} maxLength={BODY_CHARS_MAX} />
+            <textarea name="body" defaultValue={body} />
           </Field>
         </div>
       </details>
+      <ErrorText error={error} />
     </form>
   );
 }
@@ -100,6 +110,12 @@ export function TrialResult({ graph, path }: { graph: Graph; path: Path }): VNod
         <p class="caution">
           {plural(path.filter_errors ?? 0, 'filter')} could not be evaluated and did not match. Add
           the headers or body that filters read.
+        </p>
+      )}
+      {path.is_truncated && (
+        <p class="caution">
+          The diagram marks only the first {plural(path.steps.length, 'step')}. The message also
+          reaches destinations without a mark.
         </p>
       )}
       {isRandom && <p class="hint">A random exchange can choose differently for each message.</p>}
