@@ -39,13 +39,18 @@ export function get<T>(path: string, params?: Params, signal?: AbortSignal): Pro
   return request(href(path, params), { signal }, 'The node is not responding.');
 }
 
+/** Reloads everything that `useApi` shows. */
+export function refresh(): void {
+  dispatchEvent(new Event(CHANGED));
+}
+
 /** Makes a change, and then refreshes everything that `useApi` shows. */
 export async function post<T>(path: string, input: object): Promise<T> {
   const headers = { 'Content-Type': 'application/json' };
   const unanswered = 'The node did not respond. The change may or may not have been made.';
   const init = { method: 'POST', headers, body: JSON.stringify(input) };
   const result = await request<T>(path, init, unanswered);
-  dispatchEvent(new Event(CHANGED));
+  refresh();
   return result;
 }
 

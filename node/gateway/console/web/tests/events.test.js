@@ -11,6 +11,7 @@ const cluster = useCluster({ nodes: 1 });
 const region = (page, name) => page.getByRole('region', { name, exact: true });
 const button = (scope, name) => scope.getByRole('button', { name, exact: true });
 const link = (scope, name) => scope.getByRole('link', { name, exact: true });
+const hiddenWidth = (table) => table.evaluate((it) => it.scrollWidth - it.clientWidth);
 const hasTexts = (locator, texts) =>
   eventually(async () => assert.deepEqual(await locator.allTextContents(), texts));
 
@@ -42,11 +43,15 @@ test('an order is found among the events, and read as a timeline', async (t) => 
   const streams = region(page, 'Events').getByRole('rowheader');
   await hasTexts(streams, ['invoice-1', 'order-17', MARKUP, 'order-17', 'order-18', 'order-17']);
   await check(page, 'events');
+  assert.equal(await hiddenWidth(region(page, 'Events')), 0);
 
   await page.getByLabel('Stream starts with').fill('order-');
   await page.getByLabel('Type', { exact: true }).fill('OrderPlaced');
   await button(page, 'Filter').click();
   await hasTexts(streams, ['order-18', 'order-17']);
+  append('order-19', 'OrderPlaced', '{}');
+  await button(page, 'Filter').click();
+  await hasTexts(streams, ['order-19', 'order-18', 'order-17']);
   await link(page, 'customer:bob').click();
   await hasTexts(streams, ['order-18']);
 
@@ -62,7 +67,7 @@ test('an order is found among the events, and read as a timeline', async (t) => 
   await link(page, 'Show newest first').click();
   await hasTexts(types, ['OrderCancelled', 'PaymentFailed', 'OrderPlaced']);
   cluster.cli(['event', 'alter', 'order-17', '--truncate-before=1']);
-  await page.reload();
+  await button(page, 'Refresh').click();
   await page.getByText('The events before revision 1 are').waitFor();
   await hasTexts(types, ['OrderCancelled', 'PaymentFailed']);
 
@@ -139,6 +144,7 @@ test('unfinished transactions are committed and aborted', async (t) => {
   const [message, partition] = ['1 staged message in shipping', '1 partition in payments'];
   await hasTexts(table.getByRole('listitem'), [message, message, partition]);
   await check(page, 'transactions');
+  assert.equal(await hiddenWidth(table), 0);
 
   for (const [name, action, picture, outcome] of [
     ['ship-order-17', 'Commit', 'transaction-commit', 'All its writes have taken effect.'],

@@ -12,6 +12,7 @@ import { time } from '../../format';
 import { href, hrefWith, navigate, useQuery } from '../../router';
 import type { StoredEvent } from './event';
 import { Tags } from './tags';
+import './events.css';
 
 function columns(store: string): Column<StoredEvent>[] {
   return [
@@ -46,7 +47,9 @@ export function NewestEvents({ store }: { store: string }): VNode {
         class="toolbar"
         onSubmit={(event) => {
           event.preventDefault();
-          navigate(hrefWith(valuesOf(event.currentTarget)));
+          const url = hrefWith(valuesOf(event.currentTarget));
+          if (url === hrefWith({})) scan.restart();
+          else navigate(url);
         }}
       >
         <Field label="Stream starts with">
@@ -62,13 +65,15 @@ export function NewestEvents({ store }: { store: string }): VNode {
         {isFiltered && <a href={href('/events', { store })}>Clear filters</a>}
       </form>
       {(scan.rows.length > 0 || scan.next === null) && (
-        <Table
-          label="Events"
-          columns={columns(store)}
-          rows={scan.rows}
-          rowKey={(event) => event.position}
-          empty={isFiltered ? 'No event matches.' : 'This store has no events.'}
-        />
+        <div class="events-table">
+          <Table
+            label="Events"
+            columns={columns(store)}
+            rows={scan.rows}
+            rowKey={(event) => event.position}
+            empty={isFiltered ? 'No event matches.' : 'This store has no events.'}
+          />
+        </div>
       )}
       <ScanProgress scan={scan} />
       {!tag && scan.rows.length > 0 && (

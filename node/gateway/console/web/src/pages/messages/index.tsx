@@ -35,7 +35,7 @@ function IdForms(): VNode {
 function NotFound(): VNode {
   return (
     <Section title="Not found">
-      <p>Nothing that you may read has this id. Possible reasons:</p>
+      <p>The search found nothing with this id. Possible reasons:</p>
       <ul>
         <li>
           It is a sender's id, and the queue had no <code>track_ms</code> when it stored the

@@ -38,7 +38,8 @@ function caution({ status, first_revision }: State): string | undefined {
 }
 
 function Stream({ store, name }: { store?: string; name: string }): VNode {
-  const state = useApi<State>('stream', { store, name }, { intervalMs: 5_000 });
+  // Not polled: the node reads the oldest event, which counts as traffic of the store's topic.
+  const state = useApi<State>('stream', { store, name }, { intervalMs: 0 });
   const storeLink = (
     <a href={href('/events', { store })}>{store ? <Name name={store} /> : 'default'}</a>
   );

@@ -1,6 +1,7 @@
 // The events of a stream, in order.
 
 import type { VNode } from 'preact';
+import { refresh } from '../../api';
 import { ContentView } from '../../components/message';
 import { Section } from '../../components/page';
 import { ScanProgress, useScan } from '../../components/scan';
@@ -59,6 +60,10 @@ export function Timeline({ store, name }: { store?: string; name: string }): VNo
   const isNewestFirst = useQuery().order === 'newest';
   const order = isNewestFirst ? 'newest' : 'oldest';
   const scan = useScan<StoredEvent>('stream/events', { store, name, order });
+  const restart = (): void => {
+    refresh();
+    scan.restart();
+  };
   const reverse = (
     <a href={hrefWith({ order: isNewestFirst ? null : 'newest' })}>
       Show {isNewestFirst ? 'oldest' : 'newest'} first
@@ -76,7 +81,7 @@ export function Timeline({ store, name }: { store?: string; name: string }): VNo
           />
         ))}
       </ol>
-      <ScanProgress scan={scan} />
+      <ScanProgress scan={{ ...scan, restart }} />
     </Section>
   );
 }
