@@ -8,7 +8,9 @@ use bytes::Bytes;
 use kontiki_records::{Batch, Compression, Limits, Producer};
 use kontiki_storage::memory::Disk;
 
+use super::browse;
 use super::node::{BEGIN_MS, TestNode, eventually, record, records};
+use crate::browse::Origin;
 use crate::options::CompactionOptions;
 use crate::produce::{self, Acks, Data, PartitionRecords, ProduceAck, Record, RecordSet};
 use crate::subscriptions::{PartitionPosition, SubscribeParams, SubscriptionOutput};
@@ -141,6 +143,22 @@ async fn the_last_value_of_each_key_stays() {
     assert_eq!(node.metric("broker_compacted_records_total"), 5);
     assert!(node.metric("broker_compacted_bytes_total") > 0);
     assert_eq!(node.state("t", 0).expect("t exists").log_start_offset.0, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_passes_the_gaps_in_both_directions() {
+    let node = node(&[EAGER]).await;
+    let (outdated, mostly_outdated) = ("b=1 ".repeat(500), "b=2 ".repeat(500) + "c=1");
+    write(&node, &["a=1", &outdated, &mostly_outdated, "b=3"]).await;
+    wait_clean(&node).await;
+    assert_eq!(log(&node).await, "0:a=1 1001:c=1 1002:b=3");
+    for (origin, expected) in [
+        (Origin::Oldest, vec![0, 1_001, 1_002]),
+        (Origin::Newest, vec![1_002, 1_001, 0]),
+        (Origin::Offset(7), vec![1_001, 1_002]),
+    ] {
+        assert_eq!(browse::offsets(&node, browse::request(origin, 1)).await, expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]

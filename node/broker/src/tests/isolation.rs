@@ -61,7 +61,7 @@ pub(super) fn offsets(fetched: &FetchedRecords) -> (Vec<i64>, u64) {
 /// | marker | | | | abort | | | abort | commit | | | |
 ///
 /// Returns producer 3, whose transaction is open.
-async fn write_mixed(node: &TestNode) -> Writer<'_> {
+pub(super) async fn write_mixed(node: &TestNode) -> Writer<'_> {
     let [mut first, mut second, mut third] = [1, 2, 3].map(|id| Writer::new(node, id));
     second.write(one()).await;
     first.write(one()).await;

@@ -12,6 +12,7 @@ mod background;
 mod backups;
 mod batching;
 mod between_exchanges;
+mod browse;
 mod cc_keys;
 mod clock_steps;
 mod cluster;

@@ -33,6 +33,7 @@ use kontiki_storage::id::SubscriptionId;
 use kontiki_topics::Topics;
 use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;
+use tokio::sync::Semaphore;
 
 use self::metrics::Metrics;
 use self::produce::Batcher;
@@ -56,6 +57,8 @@ pub struct Log {
     metrics: Metrics,
     traffic: Arc<Traffic>,
     lags: LagCache,
+    /// Limits the scans that read at once.
+    browsing: Semaphore,
 }
 
 impl Log {
@@ -72,6 +75,7 @@ impl Log {
             metrics,
             traffic: Arc::default(),
             lags: LagCache::default(),
+            browsing: Semaphore::new(browse::CONCURRENT_MAX),
             node: Arc::clone(node),
             topics: Arc::clone(topics),
         })

@@ -104,6 +104,9 @@ async fn a_scan_ignores_later_records_and_survives_deletions() {
     let purge = json!({ "name": "orders", "partition": 0, "before": "298" });
     assert_eq!(node.post("/api/topic/purge", "", &purge).await.0, 200);
     assert_eq!(scan(&node, query, first["next"].clone()).await, [596, 598]);
+    let second = part(&node, query, &first["next"]).await;
+    assert_eq!(first["deleted"], 0);
+    assert_eq!(second["deleted"], 298 - numbers(&first).len());
 }
 
 #[tokio::test]
@@ -142,6 +145,15 @@ async fn a_live_scan_shows_or_counts_each_new_record() {
     assert!(skipped >= 300);
     assert_eq!(shown.len() as u64 + skipped, 400);
     assert_eq!(numbers(&part(&node, "from=live", &last["next"]).await), [0; 0]);
+}
+
+#[tokio::test]
+async fn a_live_scan_follows_added_partitions() {
+    let node = filled().await;
+    let first = part(&node, "from=live", &Value::Null).await;
+    node.session().add_partitions("orders", 3, false).await.unwrap();
+    produce(&node, 2, vec![numbered(600)]).await;
+    assert_eq!(numbers(&part(&node, "from=live", &first["next"]).await), [600]);
 }
 
 #[tokio::test]

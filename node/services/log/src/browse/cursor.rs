@@ -2,6 +2,8 @@
 
 use kontiki_shards::Error;
 
+use super::request::Omitted;
+
 /// Maximum number of partitions that a scan reads together. It keeps a cursor short enough for a
 /// URL. Further partitions follow when these are finished.
 pub const PARTITIONS_MAX: u32 = 200;
@@ -28,8 +30,7 @@ impl Range {
 pub(super) struct Cursor {
     /// The first partition that the scan has not started.
     pub(super) next_partition: u32,
-    /// The number of partitions that the scan has given up.
-    pub(super) unavailable: u32,
+    pub(super) omitted: Omitted,
     pub(super) ranges: Vec<Range>,
 }
 
@@ -44,7 +45,10 @@ impl Cursor {
 
     fn decode(text: &str) -> Option<Self> {
         let mut parts = text.split('_');
-        let (next_partition, unavailable) = parts.next()?.split_once('.')?;
+        let mut head = parts.next()?.split('.').map(|number| number.parse::<u64>().ok());
+        let mut field = || head.next().flatten();
+        let next_partition = u32::try_from(field()?).ok()?;
+        let omitted = Omitted { unavailable: field()?, deleted: field()?, withheld: field()? };
         let range = |part: &str| {
             let mut numbers = part.split('.').map(|number| number.parse::<u64>().ok());
             let mut next = || numbers.next().flatten();
@@ -53,11 +57,7 @@ impl Cursor {
             Some(Range { partition, from, to, window })
         };
         let ranges = parts.by_ref().take(PARTITIONS_MAX as usize).map(range);
-        let cursor = Self {
-            next_partition: next_partition.parse().ok()?,
-            unavailable: unavailable.parse().ok()?,
-            ranges: ranges.collect::<Option<_>>()?,
-        };
+        let cursor = Self { next_partition, omitted, ranges: ranges.collect::<Option<_>>()? };
         parts.next().is_none().then_some(cursor)
     }
 
@@ -65,8 +65,16 @@ impl Cursor {
         let ranges = self.ranges.iter().map(|range| {
             format!("{}.{}.{}.{}", range.partition, range.from, range.length(), range.window)
         });
-        let head = format!("{}.{}", self.next_partition, self.unavailable);
+        let Omitted { unavailable, deleted, withheld } = self.omitted;
+        let head = format!("{}.{unavailable}.{deleted}.{withheld}", self.next_partition);
         std::iter::once(head).chain(ranges).collect::<Vec<_>>().join("_")
+    }
+
+    /// Starts the partitions before `end` at the offset `from`. Their ranges have no end yet.
+    pub(super) fn add_partitions(&mut self, end: u32, from: u64) {
+        let range = |partition| Range { partition, from, to: u64::MAX, window: WINDOW_FIRST };
+        self.ranges.extend((self.next_partition..end).map(range));
+        self.next_partition = self.next_partition.max(end);
     }
 
     pub(super) fn remaining(&self) -> u64 {
@@ -81,10 +89,12 @@ mod tests {
     #[test]
     fn a_cursor_survives_encoding_and_invalid_ones_are_refused() {
         let range = Range { partition: 7, from: 1 << 60, to: u64::MAX, window: 3 };
-        let mut cursor = Cursor { next_partition: 200, unavailable: 1, ranges: vec![range; 200] };
+        let omitted = Omitted { unavailable: 1, deleted: 2, withheld: 3 };
+        let mut cursor = Cursor { next_partition: 200, omitted, ranges: vec![range; 200] };
         assert_eq!(Cursor::parse(&cursor.encode()).as_ref(), Ok(&cursor));
         cursor.ranges.push(range);
-        for text in [&cursor.encode(), "x", "1.0_", "1.0_0.1.2", "1.0_0.1.18446744073709551615.1"] {
+        let overflow = "1.0.0.0_0.1.18446744073709551615.1";
+        for text in [&cursor.encode(), "x", "1.0", "1.0.0.0_", "1.0.0.0_0.1.2", overflow] {
             assert!(Cursor::parse(text).is_err(), "{text}");
         }
     }

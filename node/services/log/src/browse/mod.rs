@@ -19,15 +19,18 @@ use kontiki_shards::{Error, Routing};
 use tokio::time::Instant;
 
 pub use self::cursor::PARTITIONS_MAX;
-use self::cursor::{Cursor, Range, WINDOW_FIRST};
+use self::cursor::{Cursor, Range};
 use self::read::Reader;
-pub use self::request::{Browse, BrowsePage, FoundRecord, Origin};
+pub use self::request::{Browse, BrowsePage, FoundRecord, Omitted, Origin};
 use self::step::Step;
 use crate::Log;
 use crate::offsets::{FoundOffset, OffsetSpec, Query};
 
 /// Maximum number of records in one part.
 pub const RECORDS_MAX: usize = 100;
+/// Maximum number of parts that a node reads at once; others wait. Each can hold over a quarter of
+/// the default `broker.fetch.response_bytes_max`, which consumers need too.
+pub(crate) const CONCURRENT_MAX: usize = 2;
 /// A partition whose leader does not report its offsets in this time is unavailable.
 const OFFSETS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -44,11 +47,17 @@ impl Log {
         let reader = Reader::new(browse, filter.transpose()?);
         let mut cursor = Cursor::parse(&browse.cursor)?;
         let (first, end) = self.browsed_partitions(browse)?;
-        let is_starting = cursor.ranges.is_empty();
+        let (is_starting, is_live) = (cursor.ranges.is_empty(), browse.origin == Origin::Live);
         if is_starting {
             start(&mut cursor, browse.origin, first, end);
+        } else if is_live {
+            // All records of a partition that was added meanwhile are new.
+            cursor.add_partitions(end.min(first.saturating_add(PARTITIONS_MAX)), 0);
+            cursor.omitted = Omitted { unavailable: 0, withheld: 0, ..cursor.omitted };
         }
-        let missing = self.clamp(browse, &mut cursor.ranges, is_starting).await?;
+        self.clamp(browse, &mut cursor, is_starting).await?;
+        // This cannot fail, because the semaphore is never closed.
+        let _permit = self.browsing.acquire().await;
         let before = cursor.remaining();
         let (step, ranges) = (Step { log: self, browse, reader }, &mut cursor.ranges);
         let mut page = match browse.origin {
@@ -57,11 +66,10 @@ impl Log {
             Origin::Live => step.live(ranges).await?,
         };
         page.scanned = before - cursor.remaining();
-        page.unavailable = cursor.unavailable.saturating_add(missing);
-        if browse.origin == Origin::Live {
+        page.omitted = cursor.omitted;
+        if is_live {
             return Ok(BrowsePage { next: Some(cursor.encode()), ..page });
         }
-        cursor.unavailable = page.unavailable;
         cursor.ranges.retain(|range| range.length() > 0);
         let has_started_all = cursor.next_partition >= end;
         page.remaining = has_started_all.then(|| cursor.remaining());
@@ -85,15 +93,16 @@ impl Log {
     }
 
     /// Limits the ranges to the offsets that can be read now, because retention may have removed
-    /// some. Empties the ranges of unavailable partitions, and returns their number.
+    /// some. Empties the ranges of unavailable partitions, and counts the omitted data.
     async fn clamp(
         &self,
         browse: &Browse,
-        ranges: &mut [Range],
+        cursor: &mut Cursor,
         is_starting: bool,
-    ) -> Result<u32, Error> {
+    ) -> Result<(), Error> {
+        let Cursor { ranges, omitted, .. } = cursor;
         if ranges.is_empty() {
-            return Ok(0);
+            return Ok(());
         }
         let low = match browse.origin {
             Origin::Time(time_ms) if is_starting => OffsetSpec::Timestamp(time_ms),
@@ -103,10 +112,9 @@ impl Log {
             | Origin::Time(_)
             | Origin::Live => OffsetSpec::Earliest,
         };
-        let high = if browse.is_uncommitted { OffsetSpec::Latest } else { OffsetSpec::LastStable };
         let mut queries = Vec::with_capacity(2 * ranges.len());
         for &Range { partition, .. } in &*ranges {
-            queries.extend([low, high].map(|at| Query {
+            queries.extend([low, OffsetSpec::Latest].map(|at| Query {
                 topic: browse.topic.clone(),
                 partition,
                 at,
@@ -118,21 +126,30 @@ impl Log {
             return Err(error.clone());
         }
         let offset = |found: &FoundOffset| found.offset.map(|(offset, _)| offset);
-        let mut missing = 0;
+        let is_live = browse.origin == Origin::Live;
         for (range, pair) in ranges.iter_mut().zip(found.chunks(2)) {
             let [Ok(low), Ok(high)] = pair else {
-                (range.to, missing) = (range.from, missing + 1);
+                range.to = range.from;
+                omitted.unavailable = omitted.unavailable.saturating_add(1);
                 continue;
             };
-            let end = offset(high).unwrap_or(0);
-            range.to = if browse.origin == Origin::Live { end } else { range.to.min(end) };
-            range.from = range.from.max(offset(low).unwrap_or(end)).min(range.to);
+            let latest = offset(high).unwrap_or(0);
+            let end = high.last_stable_offset.filter(|_| !browse.is_uncommitted).unwrap_or(latest);
+            range.to = if is_live { end } else { range.to.min(end) };
+            let from = range.from.max(offset(low).unwrap_or(end)).min(range.to);
+            if is_starting || is_live {
+                omitted.withheld = omitted.withheld.saturating_add(latest.saturating_sub(end));
+            }
+            if !is_starting {
+                omitted.deleted = omitted.deleted.saturating_add(from.saturating_sub(range.from));
+            }
+            range.from = from;
         }
-        Ok(missing)
+        Ok(())
     }
 }
 
-/// Adds the next of the partitions `first..end` to a cursor. Their ranges have no end yet.
+/// Adds the next of the partitions `first..end` to a cursor.
 fn start(cursor: &mut Cursor, origin: Origin, first: u32, end: u32) {
     let from = match origin {
         Origin::Newest | Origin::Oldest | Origin::Time(_) => 0,
@@ -140,7 +157,6 @@ fn start(cursor: &mut Cursor, origin: Origin, first: u32, end: u32) {
         Origin::Live => u64::MAX,
     };
     let first = cursor.next_partition.max(first);
-    cursor.next_partition = first.saturating_add(PARTITIONS_MAX).min(end);
-    let range = |partition| Range { partition, from, to: u64::MAX, window: WINDOW_FIRST };
-    cursor.ranges = (first..cursor.next_partition).map(range).collect();
+    cursor.next_partition = first;
+    cursor.add_partitions(first.saturating_add(PARTITIONS_MAX).min(end), from);
 }

@@ -11,7 +11,7 @@ use kontiki_records::{Batch, Decompressor, Header, RecordRef};
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::filters::YieldBudget;
 use kontiki_shards::{Error, Routing};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::request::{Browse, FoundRecord, Origin};
 use crate::Log;
@@ -20,12 +20,16 @@ use crate::serve::select::evaluate;
 
 /// Maximum time of one part, from the first response.
 const TIME_MAX: Duration = Duration::from_millis(200);
-/// A part stops after this many decompressed bytes. Its records may keep all of them in memory.
+/// Other scans wait for this one, so it must not wait long for a leader.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(4);
+/// A part stops after this many decompressed and decoded bytes. It may keep all of them in memory.
 const BYTES_MAX: usize = 64 << 20;
 /// The bytes that one fetch requests from a partition.
 const PARTITION_BYTES: u32 = 256 << 10;
 /// Fixed cost of examining one record, in filter evaluation steps.
 const RECORD_STEPS: u64 = 8;
+/// Decompressing this many bytes counts as one filter evaluation step.
+const STEP_BYTES: usize = 64;
 
 /// The offsets `next..to` that one part reads in a partition, and the matches before `next`.
 #[derive(Debug)]
@@ -36,11 +40,13 @@ pub(super) struct Window {
     pub(super) found: VecDeque<FoundRecord>,
     /// The number of matches that newer ones have displaced.
     pub(super) displaced: u64,
+    /// The number of records in the largest batch that was read.
+    pub(super) batch_records: u64,
 }
 
 impl Window {
     pub(super) fn new(partition: u32, from: u64, to: u64) -> Self {
-        Self { partition, next: from, to, found: VecDeque::new(), displaced: 0 }
+        Self { partition, next: from, to, found: VecDeque::new(), displaced: 0, batch_records: 0 }
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -88,7 +94,8 @@ impl<'a> Reader<'a> {
             }
             // `Log::fetch` would count the records as consumed.
             let request = self.request(&open);
-            let outcomes = Box::pin(fan_out::fetch(log, &request)).await?;
+            let outcomes = timeout(FETCH_TIMEOUT, Box::pin(fan_out::fetch(log, &request))).await;
+            let outcomes = outcomes.map_err(|_| Error::leader_timeout("the topic's records"))??;
             self.started.get_or_insert_with(Instant::now);
             let mut has_advanced = false;
             for (window, outcome) in open.iter_mut().zip(outcomes) {
@@ -134,6 +141,8 @@ impl<'a> Reader<'a> {
             }
             let bytes = batch.decompressed(&STORED_LIMITS, &mut self.decompressor)?;
             self.bytes += bytes.len();
+            self.turn.consume((bytes.len() / STEP_BYTES) as u64).await;
+            window.batch_records = window.batch_records.max(batch.header().record_count.into());
             let mut records = batch.record_refs(&bytes, &STORED_LIMITS);
             records.skip_to(window.next.cast_signed());
             for record in records {
@@ -143,7 +152,7 @@ impl<'a> Reader<'a> {
                     window.next = window.to;
                     return Ok(());
                 }
-                let steps = self.select(window, &record, &bytes);
+                let steps = self.select(window, &record, &bytes) + record.headers.len() as u64;
                 window.next = offset + 1;
                 let has_yielded = self.turn.consume(RECORD_STEPS + steps).await;
                 if !self.needs_more(window) || (has_yielded && self.is_late()) {
@@ -165,7 +174,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Keeps a record of the batch `bytes` if it matches. Returns the cost of the filter.
-    fn select(&self, window: &mut Window, record: &RecordRef<'_>, bytes: &Bytes) -> u64 {
+    fn select(&mut self, window: &mut Window, record: &RecordRef<'_>, bytes: &Bytes) -> u64 {
         let Browse { topic, key, max, .. } = self.browse;
         if key.is_some() && key.as_deref() != record.key {
             return 0;
@@ -174,6 +183,8 @@ impl<'a> Reader<'a> {
         let evaluation = self.filter.as_ref().map(|filter| evaluate(filter, record, meta));
         if evaluation.as_ref().is_none_or(|it| matches!(it.matches, Ok(true))) {
             let share = |part: Option<&[u8]>| part.map(|part| bytes.slice_ref(part));
+            // A header can take two bytes in its batch, and 64 here.
+            self.bytes += record.headers.len() * size_of::<Header>();
             let headers = record.headers.iter();
             let headers = headers
                 .map(|(name, value)| Header { name: bytes.slice_ref(name), value: share(value) });

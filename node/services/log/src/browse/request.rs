@@ -59,6 +59,17 @@ pub struct FoundRecord {
     pub headers: Vec<Header>,
 }
 
+/// The data that a scan could not read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Omitted {
+    /// The partitions whose leaders did not respond. A live scan tries them again in each part.
+    pub unavailable: u64,
+    /// The offsets that retention or a purge removed before the scan reached them.
+    pub deleted: u64,
+    /// The offsets from the start of an open transaction on. A live scan reads them when it ends.
+    pub withheld: u64,
+}
+
 /// One part of a scan.
 #[derive(Debug, Clone, Default)]
 pub struct BrowsePage {
@@ -71,8 +82,8 @@ pub struct BrowsePage {
     pub remaining: Option<u64>,
     /// The offsets and matching records that a live scan has left out to keep up.
     pub skipped: u64,
-    /// The number of partitions that the scan lacks because their leaders did not respond.
-    pub unavailable: u32,
+    /// The data that this and the earlier parts could not read.
+    pub omitted: Omitted,
     /// The cursor of the next part; `None` at the end.
     pub next: Option<String>,
 }

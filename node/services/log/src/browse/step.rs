@@ -54,7 +54,11 @@ impl Step<'_> {
             if let Some(record) = window.found.back() {
                 (range.to, range.window) = (record.offset + 1, range.window.min(WINDOW_FIRST));
             } else if window.is_complete() {
-                (range.to, range.window) = (start(range), range.window.saturating_mul(growth));
+                // A window that is smaller than a batch only decompresses that batch more often.
+                let batch = window.batch_records.min(range.window.saturating_mul(GROWTH.into()));
+                range.to = start(range);
+                range.window =
+                    range.window.saturating_mul(growth).max(if has_shrunk { 0 } else { batch });
             }
         }
         Ok(BrowsePage { records, ..BrowsePage::default() })

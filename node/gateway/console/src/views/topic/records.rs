@@ -139,7 +139,9 @@ pub(super) async fn browse(request: &ViewRequest<'_>) -> Result<String, Error> {
         "scanned": page.scanned,
         "remaining": page.remaining,
         "skipped": page.skipped,
-        "unavailable": page.unavailable,
+        "unavailable": page.omitted.unavailable,
+        "deleted": page.omitted.deleted,
+        "withheld": page.omitted.withheld,
         "next": page.next,
     }))
 }
