@@ -146,6 +146,7 @@ test('any value is shown safely, and can be downloaded', async (t) => {
   await button(dialog, 'Close').click();
   await rows(page).getByText('16 MiB').waitFor();
   await check(page, 'topic-mixed');
+  assert.ok(await table(page, 'Records').evaluate((it) => it.scrollWidth <= it.clientWidth));
 
   for (const [offset, text, picture] of [
     [0, `"big": ${LARGE_INTEGER},`, 'topic-record'],
@@ -186,6 +187,16 @@ test('following shows new records, can pause, and reports what it skipped', asyn
   await expectOrders(page, [1_001, 1_000]);
   await page.getByText('Skipped about 950 records').waitFor();
   await check(page, 'topic-live');
+
+  await button(page, 'Pause').click();
+  await page.getByText('Paused.').waitFor();
+  produce('clicks', [order(1_002), order(1_003)]);
+  const dialog = await openDialog(page, 'Purge');
+  await dialog.getByLabel('to confirm').fill('clicks');
+  await button(dialog, 'Delete records').click();
+  await dialog.waitFor({ state: 'detached' });
+  await button(page, 'Resume').click();
+  await page.getByText('Deleted before they could be shown: up to 2 records.').waitFor();
 });
 
 test('a topic is created, written to, edited, purged and deleted', async (t) => {

@@ -6,6 +6,7 @@ import { age, bytes, UNKNOWN } from '../format';
 import { Field, type Values } from './action';
 import { type Column, Table } from './table';
 import { Badges, Name } from './text';
+import './settings.css';
 
 export interface Setting {
   name: string;
@@ -29,8 +30,8 @@ const COLUMNS: Column<Setting>[] = [
     cell: (setting) => (
       <>
         <Name name={setting.value || UNKNOWN} />
-        {!setting.is_default && <Badges notes={[{ level: 'notice', text: 'changed' }]} />}
         {readable(setting) && <span class="muted"> ({readable(setting)})</span>}
+        {!setting.is_default && <Badges notes={[{ level: 'notice', text: 'changed' }]} />}
       </>
     ),
   },
@@ -58,7 +59,7 @@ export function SettingsFields({ settings }: { settings: Setting[] }): VNode {
       <p class="hint">
         An empty field selects the default. Durations and sizes take units, such as 7d or 64MiB.
       </p>
-      <div class="pair">
+      <div class="settings-fields">
         {initial.map(({ name, value, is_default }) => (
           <Field key={name} label={name}>
             <input

@@ -143,13 +143,15 @@ interface ListProps<T> extends Omit<TableProps<T>, 'rows'> {
   /** The route under `/api/`. */
   path: string;
   params?: Params;
+  /** Milliseconds between requests, for a costly route. */
+  intervalMs?: number;
 }
 
 /** A searchable list. It uses the query parameters `search`, `sort`, `page` and `size`. */
-export function List<T>({ path, params, empty, ...table }: ListProps<T>): VNode {
+export function List<T>({ path, params, intervalMs, empty, ...table }: ListProps<T>): VNode {
   const { search, sort, page, size } = useQuery();
   const query = { ...params, search, sort, page, size };
-  const state = useApi<ListPage<T>>(path, query, { keepsData: true });
+  const state = useApi<ListPage<T>>(path, query, { intervalMs, keepsData: true });
   const { found, total } = state.data ?? {};
   return (
     <>

@@ -7,16 +7,18 @@ import { ErrorText } from '../../components/text';
 import { plural } from '../../format';
 import type { Params } from '../../router';
 import { RecordTable } from './table';
-import type { RecordsPart, TopicRecord } from './topic';
+import type { Omitted, RecordsPart, TopicRecord } from './topic';
 
 const INTERVAL_MS = 1_000;
+/** Without a limit, the page would claim to follow while a request hangs. */
+const TIMEOUT_MS = 10_000;
 const ROWS_MAX = 200;
 
 interface LiveState {
   rows: TopicRecord[];
   skipped: number;
-  unavailable?: number;
-  hasStarted?: boolean;
+  /** Undefined until the first response. */
+  omitted?: Omitted;
   error?: Error;
 }
 
@@ -31,14 +33,14 @@ export function Live({ params }: { params: Params }): VNode {
     let timer = 0;
     const read = async (): Promise<void> => {
       const query = { ...params, cursor: cursor.current };
-      const part = await get<RecordsPart>('topic/records', query, stop.signal);
+      const signal = AbortSignal.any([stop.signal, AbortSignal.timeout(TIMEOUT_MS)]);
+      const part = await get<RecordsPart>('topic/records', query, signal);
       if (stop.signal.aborted) return;
       cursor.current = part.next;
       setState((old) => ({
         rows: [...part.rows, ...old.rows].slice(0, ROWS_MAX),
         skipped: old.skipped + part.skipped,
-        unavailable: part.unavailable,
-        hasStarted: true,
+        omitted: part,
       }));
     };
     const poll = async (): Promise<void> => {
@@ -59,8 +61,8 @@ export function Live({ params }: { params: Params }): VNode {
       clearTimeout(timer);
     };
   }, [isPaused]);
-  const { rows, skipped, unavailable, hasStarted, error } = state;
-  const status = isPaused ? 'Paused.' : hasStarted && !error ? 'Following.' : 'Connecting…';
+  const { rows, skipped, omitted, error } = state;
+  const status = isPaused ? 'Paused.' : omitted && !error ? 'Following.' : 'Connecting…';
   return (
     <>
       <ErrorText error={error} />
@@ -75,7 +77,7 @@ export function Live({ params }: { params: Params }): VNode {
           <p class="note warning">Skipped about {plural(skipped, 'record')} to keep up.</p>
         )}
       </div>
-      <RecordTable rows={rows} unavailable={unavailable} empty="No new records yet." />
+      <RecordTable rows={rows} omitted={omitted ?? {}} empty="No new records yet." />
     </>
   );
 }

@@ -7,7 +7,7 @@ import { Badges } from '../../components/text';
 import { bytes, count, UNKNOWN } from '../../format';
 import { href } from '../../router';
 import { AddPartitions } from './actions';
-import { offsetText, type TopicProps } from './topic';
+import { offsetText, SIZES_INTERVAL_MS, type TopicProps } from './topic';
 
 interface Partition {
   name: string;
@@ -48,6 +48,7 @@ export function Partitions({ name, topic }: TopicProps): VNode {
       <List
         path="topic/partitions"
         params={{ name }}
+        intervalMs={SIZES_INTERVAL_MS}
         label="Partitions"
         columns={columns(name)}
         rowKey={(row) => row.name}

@@ -34,7 +34,7 @@ function Results({ name, selection, isMerged }: ResultsProps): VNode {
   if (isMerged) rows.sort((one, other) => direction * (one.time_ms - other.time_ms));
   const empty = (): VNode | string => {
     if (scan.isRunning) return <span class="loading">Reading…</span>;
-    if (scan.next !== null || scan.unavailable) return 'No records found so far.';
+    if (scan.next !== null || scan.unavailable || scan.withheld) return 'No records found so far.';
     if (filter) return 'No record matches. A filter that names a missing field does not match.';
     if (key || from === 'offset' || from === 'time') return 'No record matches.';
     return (
@@ -47,7 +47,7 @@ function Results({ name, selection, isMerged }: ResultsProps): VNode {
     <>
       <ScanProgress scan={scan} />
       {rows.length === ROWS_MAX && <p class="hint">Showing the {ROWS_MAX} found last.</p>}
-      <RecordTable rows={rows} unavailable={scan.unavailable} empty={empty()} />
+      <RecordTable rows={rows} omitted={scan} empty={empty()} />
     </>
   );
 }

@@ -5,7 +5,7 @@ import { Preview } from '../../components/message';
 import { type Column, Table } from '../../components/table';
 import { bytes, plural, time } from '../../format';
 import { hrefWith } from '../../router';
-import { offsetText, type TopicRecord } from './topic';
+import { type Omitted, offsetText, type TopicRecord } from './topic';
 
 const address = (record: TopicRecord): string => `${record.partition}-${record.offset}`;
 
@@ -31,23 +31,41 @@ const COLUMNS: Column<TopicRecord>[] = [
       </span>
     ),
   },
-  { title: 'Value', cell: (record) => <Preview content={record.value} /> },
+  {
+    title: 'Value',
+    cell: (record) => (
+      <span class="topic-value">
+        <Preview content={record.value} />
+      </span>
+    ),
+  },
   { title: 'Size', isNumber: true, cell: (record) => bytes(record.value?.bytes ?? 0) },
 ];
 
 interface RecordTableProps {
   rows: TopicRecord[];
-  /** The number of partitions that the scan lacks. */
-  unavailable?: number;
+  omitted: Omitted;
   empty: ComponentChildren;
 }
 
-export function RecordTable({ rows, unavailable = 0, empty }: RecordTableProps): VNode {
+export function RecordTable({ rows, omitted, empty }: RecordTableProps): VNode {
+  const { unavailable = 0, deleted = 0, withheld = 0 } = omitted;
   return (
     <>
       {unavailable > 0 && (
         <p class="caution">
           This list is incomplete: no response for {plural(unavailable, 'partition')}.
+        </p>
+      )}
+      {deleted > 0 && (
+        <p class="caution">
+          Deleted before they could be shown: up to {plural(deleted, 'record')}.
+        </p>
+      )}
+      {withheld > 0 && (
+        <p class="caution">
+          An <a href="/transactions">open transaction</a> holds back up to{' '}
+          {plural(withheld, 'record')}. Select Uncommitted to include them.
         </p>
       )}
       <Table label="Records" columns={COLUMNS} rows={rows} rowKey={address} empty={empty} />

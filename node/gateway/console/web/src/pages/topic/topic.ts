@@ -38,11 +38,19 @@ export interface TopicRecord {
   headers?: Header[];
 }
 
-export interface RecordsPart extends ScanPart<TopicRecord> {
+/** The data that a scan could not read: `browse::Omitted`. */
+export interface Omitted {
+  /** Partitions. */
+  unavailable?: number;
+  /** Records that were deleted before the scan reached them. */
+  deleted?: number;
+  /** Records from the start of an open transaction on. */
+  withheld?: number;
+}
+
+export interface RecordsPart extends ScanPart<TopicRecord>, Omitted {
   /** The number of records that a live scan has left out. */
   skipped: number;
-  /** The number of partitions that the scan lacks. */
-  unavailable: number;
 }
 
 /** Reading the sizes of thousands of partitions is costly. */
