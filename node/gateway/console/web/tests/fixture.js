@@ -25,6 +25,18 @@ export const PASSWORD = 'correct horse battery';
 /** Text that would run a script or add an element if a page treated it as HTML. */
 export const MARKUP = '"><img src=x onerror=alert(1)><script>alert(2)</script>';
 
+// By default, these signals would not run the `exit` handlers that stop the child processes.
+for (const signal of ['SIGHUP', 'SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
+
+/** Starts the program. It does not outlive the tests, and its nodes do not outlive it. */
+function start(words, options) {
+  const child = spawn(KONTIKI_BIN, words, options);
+  const kill = () => child.kill('SIGKILL');
+  process.on('exit', kill);
+  child.on('exit', () => process.off('exit', kill));
+  return child;
+}
+
 /** Repeats `attempt` until it does not throw, and returns its result. */
 export async function eventually(attempt) {
   const deadline = Date.now() + TIMEOUT_MS;
@@ -45,6 +57,7 @@ class Cluster {
 
   async start({ nodes = 3, settings = [], hasLogins = false }) {
     this.directory = mkdtempSync(join(tmpdir(), 'kontiki-console-'));
+    process.on('exit', () => rmSync(this.directory, { recursive: true, maxRetries: 5 }));
     const all = [...settings, ...(hasLogins ? this.#createAdministrator() : [])];
     // Another program may use one of the ports.
     for (let attempt = 0; attempt < 5; attempt += 1) {
@@ -64,26 +77,27 @@ class Cluster {
   #run(nodes, settings) {
     const data = join(this.directory, String(this.basePort));
     const options = [`--nodes=${nodes}`, `--data-dir=${data}`, `--base-port=${this.basePort}`];
-    this.process = spawn(KONTIKI_BIN, ['dev', ...options, ...settings.map((it) => `--set=${it}`)]);
+    this.process = start(['dev', ...options, ...settings.map((it) => `--set=${it}`)]);
     this.exit = once(this.process, 'exit');
     this.output = '';
     this.process.stderr.on('data', (text) => {
       this.output += text;
     });
-    return new Promise((resolve) => {
+    return new Promise((resolve, reject) => {
+      const fail = () => reject(new Error(`the cluster is not ready:\n${this.output}`));
+      setTimeout(fail, 2 * TIMEOUT_MS).unref();
       createInterface(this.process.stdout).on('line', (line) => {
+        this.output += `${line}\n`;
         const node = line.match(/^\s*(\d+)\s+(\d+)\s/);
         if (node) this.pids[node[1] - 1] = Number(node[2]);
         if (line.startsWith('ready')) resolve(true);
       });
-      this.exit.then(() => resolve(false));
+      this.exit.then(() => resolve(false), reject);
     });
   }
 
   async stop() {
-    this.process.kill();
-    await this.exit;
-    rmSync(this.directory, { recursive: true, force: true });
+    if (this.process?.kill()) await this.exit;
   }
 
   port(protocol, node = 1) {
@@ -130,7 +144,7 @@ class Cluster {
   /** Starts a command, such as a consumer, that runs until the test `t` ends. */
   background(t, words) {
     const [all, options] = this.#command(words);
-    const child = spawn(KONTIKI_BIN, all, { ...options, stdio: 'ignore' });
+    const child = start(all, { ...options, stdio: 'ignore' });
     t.after(() => child.kill('SIGKILL'));
     return child;
   }
@@ -178,10 +192,9 @@ export function useCluster(options = {}, prepare = () => {}) {
       '--disable-quic',
       '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
     ];
-    [cluster.browser] = await Promise.all([
-      chromium.launch({ executablePath, args }),
-      cluster.start(options),
-    ]);
+    // One after the other, so that `after` finds whatever has started if the other fails.
+    cluster.browser = await chromium.launch({ executablePath, args });
+    await cluster.start(options);
     await prepare(cluster);
   });
   after(() => Promise.all([cluster.browser?.close(), cluster.stop()]));
