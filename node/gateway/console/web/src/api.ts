@@ -4,7 +4,11 @@ import { useEffect, useState } from 'preact/hooks';
 import { href, type Params } from './router';
 
 const POLL_INTERVAL_MS = 2_000;
-const POLL_TIMEOUT_MS = 5_000;
+const HEARTBEAT_TIMEOUT_MS = 5_000;
+/** Longer than the node waits for other nodes, so that its partial response arrives. */
+const READ_TIMEOUT_MS = 30_000;
+/** Longer than the node waits for a request's body, and then for the change. */
+const CHANGE_TIMEOUT_MS = 120_000;
 const CHANGED = 'changed';
 
 /** A failed request. The status is 0 if the node did not respond. */
@@ -30,8 +34,12 @@ async function request<T>(url: string, init: RequestInit, unanswered: string): P
   } catch {
     throw new ApiError(0, unanswered);
   }
-  if (!response.ok) throw new ApiError(response.status, text.trim());
-  return JSON.parse(text);
+  if (response.ok) return JSON.parse(text);
+  // The node never uses these statuses. A proxy does, if the node does not respond to it.
+  if ([502, 504].includes(response.status)) throw new ApiError(0, unanswered);
+  const isText = response.headers.get('Content-Type')?.startsWith('text/plain');
+  const reason = (isText && text.trim()) || `The request failed with status ${response.status}.`;
+  throw new ApiError(response.status, reason);
 }
 
 /** Reads `/api/PATH` once. */
@@ -48,7 +56,8 @@ export function refresh(): void {
 export async function post<T>(path: string, input: object): Promise<T> {
   const headers = { 'Content-Type': 'application/json' };
   const unanswered = 'The node did not respond. The change may or may not have been made.';
-  const init = { method: 'POST', headers, body: JSON.stringify(input) };
+  const signal = AbortSignal.timeout(CHANGE_TIMEOUT_MS);
+  const init = { method: 'POST', headers, body: JSON.stringify(input), signal };
   const result = await request<T>(path, init, unanswered);
   refresh();
   return result;
@@ -67,13 +76,15 @@ interface PollOptions {
   intervalMs?: number;
   /** Whether to keep the old data while the data for new parameters loads. */
   keepsData?: boolean;
+  /** Whether the request detects a failed node: it times out early, and runs in a hidden tab. */
+  isHeartbeat?: boolean;
 }
 
 /** Polls `/api/PATH` while the tab is visible. A null path loads nothing. */
 export function useApi<T>(
   path: string | null,
   params?: Params,
-  { intervalMs = POLL_INTERVAL_MS, keepsData = false }: PollOptions = {},
+  { intervalMs = POLL_INTERVAL_MS, keepsData = false, isHeartbeat = false }: PollOptions = {},
 ): Loading<T> {
   const url = path && href(path, params);
   const [state, setState] = useState<Loading<T> & { url?: string }>({});
@@ -81,13 +92,16 @@ export function useApi<T>(
     if (!url) return;
     let timer = 0;
     let latest: AbortController | undefined;
+    /** The time between the last response and the next request; 0 if none is needed. */
+    let pauseMs = 0;
     const load = async (): Promise<void> => {
       clearTimeout(timer);
       latest?.abort();
       const current = new AbortController();
       latest = current;
-      if (intervalMs) timer = setTimeout(() => current.abort(), POLL_TIMEOUT_MS);
-      let isDenied = false;
+      pauseMs = intervalMs;
+      const timeoutMs = isHeartbeat ? HEARTBEAT_TIMEOUT_MS : READ_TIMEOUT_MS;
+      timer = setTimeout(() => current.abort(), timeoutMs);
       try {
         const data = await get<T>(url, {}, current.signal);
         if (latest !== current) return;
@@ -96,15 +110,18 @@ export function useApi<T>(
         if (latest !== current) return;
         const error = toApiError(thrown);
         // A retry would be denied too, and add to the audit log.
-        isDenied = error.status === 401 || error.status === 403;
+        const isDenied = error.status === 401 || error.status === 403;
+        if (isDenied) pauseMs = 0;
+        // Data that is loaded rarely, or only once, also recovers with the node.
+        if (error.status === 0) pauseMs = POLL_INTERVAL_MS;
         const isGone = isDenied || error.status === 404;
         setState((old) => (old.url === url && !isGone ? { ...old, error } : { url, error }));
       }
       clearTimeout(timer);
-      if (intervalMs && !isDenied && !document.hidden) timer = setTimeout(load, intervalMs);
+      if (pauseMs) timer = setTimeout(resume, pauseMs);
     };
     const resume = (): void => {
-      if (intervalMs && !document.hidden) load();
+      if (pauseMs && (isHeartbeat || !document.hidden)) load();
     };
     load();
     addEventListener(CHANGED, load);
@@ -116,6 +133,6 @@ export function useApi<T>(
       removeEventListener(CHANGED, load);
       document.removeEventListener('visibilitychange', resume);
     };
-  }, [url, intervalMs]);
+  }, [url, intervalMs, isHeartbeat]);
   return state.url === url || keepsData ? state : {};
 }

@@ -8,6 +8,8 @@ const integer = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const short = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
 const dateTime = new Intl.DateTimeFormat('sv', { dateStyle: 'short', timeStyle: 'medium' });
 
+export const TIME_ZONE = dateTime.resolvedOptions().timeZone;
+
 const known =
   (format: (value: number) => string): Format =>
   (value) =>

@@ -4,7 +4,7 @@ import { render, type VNode } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
 import { type Loading, useApi } from './api';
 import { Badges, ErrorText, Name } from './components/text';
-import { time } from './format';
+import { TIME_ZONE, time } from './format';
 import { interceptLinks, useQuery } from './router';
 import { NAVIGATION, PAGES } from './routes';
 import { type Session, SessionContext } from './session';
@@ -52,7 +52,7 @@ function CurrentPage(): VNode {
 
 function Console(): VNode {
   const { name = '' } = useQuery();
-  const state = useApi<Session>('session');
+  const state = useApi<Session>('session', {}, { isHeartbeat: true });
   const { data: session, error } = state;
   const main = useRef<HTMLElement>(null);
   const page = `${location.pathname}?${name}`;
@@ -91,6 +91,7 @@ function Console(): VNode {
       <footer>
         <p>
           {session && `Served by node ${session.node}, Kontiki ${session.version}. `}
+          {`Times are in ${TIME_ZONE}. `}
           {session?.user && (
             <>
               Logged in as <Name name={session.user} />.{' '}

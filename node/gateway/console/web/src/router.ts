@@ -23,7 +23,8 @@ export function hrefWith(changes: Params): string {
 }
 
 export function navigate(url: string, { replace = false }: { replace?: boolean } = {}): void {
-  if (replace) history.replaceState(null, '', url);
+  // A second entry for the same URL would make the Back button seem to do nothing.
+  if (replace || url === location.pathname + location.search) history.replaceState(null, '', url);
   else history.pushState(null, '', url);
   dispatchEvent(new Event(NAVIGATED));
 }

@@ -23,13 +23,18 @@ async function checkEveryPage(page, suffix) {
 }
 
 test('every page works on an empty cluster', async (t) => {
-  await checkEveryPage(await cluster.open(t, '/'), 'empty');
+  const page = await cluster.open(t, '/');
+  await checkEveryPage(page, 'empty');
+  await page.setViewportSize({ width: 390, height: 800 });
+  const last = await page.locator('.pages a').last().boundingBox();
+  assert.ok(last.x + last.width <= 390, 'a narrow screen shows all links');
 });
 
 test('the page of an object that does not exist says so', async (t) => {
   for (const path of ['/queue', '/topic', '/group', '/exchange', '/schema', '/stream']) {
     const page = await cluster.open(t, `${path}?name=missing`);
-    await page.locator('main .error, main .empty').first().waitFor();
+    const hasText = path === '/stream' ? 'No event was ever appended' : 'missing';
+    await page.locator('main .error, main .caution', { hasText }).waitFor();
     await page.close();
   }
 });
@@ -53,6 +58,63 @@ test('a list is searched and sorted with the keyboard, and its URL keeps the sta
   assert.equal(await page.getByRole('searchbox').inputValue(), 'mail');
   await page.goBack();
   await names(['mail-a', 'mail-b']);
+
+  const link = page.getByRole('link', { name: 'Queues', exact: true });
+  await link.click();
+  await link.click();
+  await page.getByRole('searchbox').focus();
+  await page.goBack();
+  await names(['mail-a', 'mail-b']);
+  assert.equal(await page.getByRole('searchbox').inputValue(), 'mail');
+});
+
+test('a dialog keeps its input during polls, and reports a failure after Escape', async (t) => {
+  const page = await cluster.open(t, '/queues');
+  const [opener, dialog] = [
+    page.getByRole('button', { name: /^Create/ }),
+    page.getByRole('dialog'),
+  ];
+  const name = dialog.getByRole('textbox').first();
+  await opener.press('Enter');
+  await name.fill('slow');
+  for (const _ of [1, 2]) await page.waitForResponse(/\/api\/(queues|session)/);
+  assert.equal(await name.inputValue(), 'slow');
+
+  const request = new Promise((resolve) => page.route('**/api/queue/create', resolve));
+  await name.press('Enter');
+  await dialog.getByRole('button', { name: 'Cancel', disabled: true }).waitFor();
+  await page.keyboard.press('Escape');
+  await page.locator('dialog').waitFor({ state: 'detached' });
+  await (await request).fulfill({
+    status: 504,
+    contentType: 'text/html',
+    body: '<h1>Timeout</h1>',
+  });
+  await dialog.getByText('The change may or may not have been made.').waitFor();
+});
+
+test('the focus returns after a result, and after the Back button closes a dialog', async (t) => {
+  const page = await cluster.open(t, '/queue?name=mail-a&tab=messages');
+  await page.getByRole('button', { name: /^Send/ }).click();
+  await page.getByRole('dialog').getByLabel('Body', { exact: true }).fill('hello');
+  await page.getByRole('dialog').getByRole('button', { name: /^Send/ }).click();
+  await page.locator('dialog button:focus', { hasText: 'Close' }).waitFor();
+  await page.keyboard.press('Enter');
+  await page.locator('button:focus', { hasText: 'Send' }).waitFor();
+
+  await page.reload();
+  await page.locator('tbody a').first().press('Enter');
+  await page.getByRole('dialog').waitFor();
+  await page.goBack();
+  await page.locator('tbody a:focus').waitFor();
+});
+
+test('data that is loaded only once is loaded again if the node did not respond', async (t) => {
+  const page = await cluster.open(t, '/shards');
+  await page.route('**/api/messages?*', (route) => route.abort(), { times: 1 });
+  const response = page.waitForResponse('**/api/messages?*');
+  await page.goto(cluster.url('/messages?id=order-1'));
+  assert.equal((await response).status(), 200);
 });
 
 test('every column of every list can be sorted', async (t) => {
@@ -86,13 +148,29 @@ test('every column of every list can be sorted', async (t) => {
 test('a page whose node stops responding is marked as stale, and recovers', async (t) => {
   const page = await cluster.open(t, '/queues');
   await page.getByRole('link', { name: 'payments' }).waitFor();
-  await page.context().setOffline(true);
+  // A hidden tab only keeps its title current.
+  const setHidden = (value) =>
+    page.evaluate((value) => {
+      Object.defineProperty(document, 'hidden', { value, configurable: true });
+      document.dispatchEvent(new Event('visibilitychange'));
+    }, value);
+  await setHidden(true);
+  for (const _ of [1, 2]) await page.waitForResponse('**/api/session');
+  const polled = new Set();
+  page.on('request', (request) => polled.add(new URL(request.url()).pathname));
+  process.kill(cluster.pids[0], 'SIGSTOP');
+  t.after(() => process.kill(cluster.pids[0], 'SIGCONT'));
   await page.getByText('Node 1 is not responding. Showing data from').waitFor();
+  assert.deepEqual([...polled], ['/api/session']);
+  await setHidden(false);
   await eventually(async () => assert.match(await page.title(), /^Out of date/));
   assert.ok(await page.getByRole('link', { name: 'payments' }).isVisible());
   await check(page, 'stale');
-  await page.context().setOffline(false);
+  process.kill(cluster.pids[0], 'SIGCONT');
   await page.locator('.banner').waitFor({ state: 'detached' });
+  cluster.cli(['cluster', 'health', '--wait=1min']);
+  cluster.cli(['queue', 'create', 'later']);
+  await page.getByRole('link', { name: 'later' }).waitFor();
 });
 
 test('every page works while a node is down, and shows the problem', async (t) => {

@@ -1,7 +1,7 @@
 // Buttons that make a change after a confirmation dialog, and the fields of their forms.
 
 import type { ComponentChildren, VNode } from 'preact';
-import { useEffect, useId, useRef, useState } from 'preact/hooks';
+import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { toApiError } from '../api';
 import { useSession } from '../session';
 import { ErrorText, Name } from './text';
@@ -16,7 +16,17 @@ interface DialogProps {
 export function Dialog({ title, onClose, children }: DialogProps): VNode {
   const dialog = useRef<HTMLDialogElement>(null);
   const id = useId();
-  useEffect(() => dialog.current?.showModal(), []);
+  useEffect(() => {
+    const opener = document.activeElement as HTMLElement;
+    dialog.current?.showModal();
+    // The browser restores the focus only if the dialog is closed before it is removed.
+    return () => {
+      if (document.activeElement !== document.body) return;
+      (opener.isConnected ? opener : document.querySelector('main'))?.focus({
+        preventScroll: true,
+      });
+    };
+  }, []);
   return (
     <dialog ref={dialog} aria-labelledby={id} onClose={onClose}>
       <h2 id={id}>{title}</h2>
@@ -26,9 +36,19 @@ export function Dialog({ title, onClose, children }: DialogProps): VNode {
 }
 
 /** Closes the dialog around it. The browser then returns the focus to the button that opened it. */
-export function CloseButton({ label = 'Close' }: { label?: string }): VNode {
+export function CloseButton({
+  label = 'Close',
+  isDisabled,
+}: {
+  label?: string;
+  isDisabled?: boolean;
+}): VNode {
   return (
-    <button type="button" onClick={(event) => event.currentTarget.closest('dialog')?.close()}>
+    <button
+      type="button"
+      disabled={isDisabled}
+      onClick={(event) => event.currentTarget.closest('dialog')?.close()}
+    >
       {label}
     </button>
   );
@@ -59,35 +79,31 @@ interface ActionProps {
   children?: ComponentChildren;
 }
 
-function ActionForm(props: ActionProps): VNode {
-  const { label, confirm = label, isDestructive, typeName, onSubmit, children } = props;
-  const [state, setState] = useState<{
-    isBusy?: boolean;
-    error?: Error;
-    result?: ComponentChildren;
-  }>({});
+interface Progress {
+  isBusy?: boolean;
+  error?: Error;
+  result?: ComponentChildren;
+}
+
+function Result({ children }: { children: ComponentChildren }): VNode {
+  const actions = useRef<HTMLDivElement>(null);
+  // The form that had the focus is gone.
+  useLayoutEffect(() => actions.current?.querySelector('button')?.focus(), []);
+  return (
+    <>
+      <div role="status">{children}</div>
+      <div ref={actions} class="actions">
+        <CloseButton />
+      </div>
+    </>
+  );
+}
+
+function ActionForm(
+  props: ActionProps & { state: Progress; submit: (form: HTMLFormElement) => void },
+): VNode {
+  const { label, confirm = label, isDestructive, typeName, state, submit, children } = props;
   const [typed, setTyped] = useState('');
-  const submit = async (form: HTMLFormElement): Promise<void> => {
-    if (state.isBusy) return;
-    setState({ isBusy: true });
-    try {
-      const result = await onSubmit(valuesOf(form), form);
-      if (result) setState({ result });
-      else form.closest('dialog')?.close();
-    } catch (error) {
-      setState({ error: toApiError(error) });
-    }
-  };
-  if (state.result) {
-    return (
-      <>
-        <div role="status">{state.result}</div>
-        <div class="actions">
-          <CloseButton />
-        </div>
-      </>
-    );
-  }
   return (
     <form
       onSubmit={(event) => {
@@ -106,7 +122,7 @@ function ActionForm(props: ActionProps): VNode {
       )}
       <ErrorText error={state.error} />
       <div class="actions">
-        <CloseButton label="Cancel" />
+        <CloseButton label="Cancel" isDisabled={state.isBusy} />
         <button
           type="submit"
           class={isDestructive ? 'destructive' : 'primary'}
@@ -122,9 +138,28 @@ function ActionForm(props: ActionProps): VNode {
 
 /** A button that opens a form. It is disabled, with the reason, if the change would be refused. */
 export function Action(props: ActionProps): VNode {
-  const { label, title = label, isAllowed = true, isDestructive } = props;
+  const { label, title = label, isAllowed = true, isDestructive, onSubmit } = props;
   const { session } = useSession();
   const [isOpen, setOpen] = useState(false);
+  const [state, setState] = useState<Progress>({});
+  const open = (next: Progress): void => {
+    setState(next);
+    setOpen(true);
+  };
+  // Escape closes the dialog but cannot cancel a change, so an outcome opens it again.
+  const submit = async (form: HTMLFormElement): Promise<void> => {
+    if (state.isBusy) return;
+    setState({ isBusy: true });
+    try {
+      const result = await onSubmit(valuesOf(form), form);
+      if (result) return open({ result });
+      form.closest('dialog')?.close();
+      setState({});
+      setOpen(false);
+    } catch (error) {
+      open({ error: toApiError(error) });
+    }
+  };
   const refusal = session?.write_refusal ?? (isAllowed ? undefined : 'permission required');
   return (
     <>
@@ -133,13 +168,17 @@ export function Action(props: ActionProps): VNode {
         class={isDestructive ? 'risky' : undefined}
         disabled={!session || refusal !== undefined}
         title={refusal}
-        onClick={() => setOpen(true)}
+        onClick={() => open({ isBusy: state.isBusy })}
       >
         {label}
       </button>
       {isOpen && (
         <Dialog title={title} onClose={() => setOpen(false)}>
-          <ActionForm {...props} />
+          {state.result ? (
+            <Result>{state.result}</Result>
+          ) : (
+            <ActionForm {...props} state={state} submit={submit} />
+          )}
         </Dialog>
       )}
     </>

@@ -1,7 +1,7 @@
 // Tables, and lists that the node searches, sorts and paginates.
 
 import type { ComponentChildren, VNode } from 'preact';
-import { useEffect, useRef } from 'preact/hooks';
+import { useLayoutEffect, useRef } from 'preact/hooks';
 import { useApi } from '../api';
 import { count, UNKNOWN } from '../format';
 import { hrefWith, navigate, type Params, useQuery } from '../router';
@@ -106,10 +106,12 @@ export function Search({
   const { search = '' } = useQuery();
   const input = useRef<HTMLInputElement>(null);
   const timer = useRef(0);
-  useEffect(() => {
-    if (input.current && input.current !== document.activeElement) input.current.value = search;
+  // Layout effects run before the next key or timer. So this one never replaces newer typing, and a
+  // pending search never changes the URL of the next page.
+  useLayoutEffect(() => {
+    if (input.current && input.current.value !== search) input.current.value = search;
+    return () => clearTimeout(timer.current);
   }, [search]);
-  useEffect(() => () => clearTimeout(timer.current), []);
   const apply = (): void =>
     navigate(hrefWith({ search: input.current?.value, page: null }), { replace: true });
   const onInput = (): void => {
