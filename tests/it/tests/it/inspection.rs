@@ -42,7 +42,8 @@ async fn dead_letters_are_summarized_filtered_and_deleted() {
 
     let filter = texts(&summary["groups"], "filter")[0];
     let text = run(&cluster, &["peek", "dead", "--filter", filter, "--max", "1"]);
-    for part in ["Z, deliveries 0", "Z rejected (bad)\n", "\n  a\n", "more: --from"] {
+    let attempt = r#"Z","how":"rejected","class":"bad"}]"#;
+    for part in ["Z, deliveries 0", attempt, "\n  a\n", "more: --from"] {
         assert!(text.contains(part), "no {part:?} in\n{text}");
     }
     let failed_at = text.lines().find(|line| line.contains("dlq.failed-at: ")).unwrap();

@@ -44,17 +44,16 @@ fn with_times(name: &str, value: &str) -> Option<String> {
         "dlq.routes" => in_entries(0),
         "dlq.first-routes" => in_entries(2),
         "dlq.attempts" => {
-            let attempts: Vec<Value> = serde_json::from_str(value).ok()?;
-            Some(attempts.iter().map(attempt).collect::<Option<Vec<_>>>()?.join(", "))
+            let attempt = |text: &str| {
+                let (ms, rest) = text.split_once(',')?;
+                Some(format!("\"at\":\"{}\",{rest}", time(ms)?))
+            };
+            let mut parts = value.split("\"at_ms\":");
+            let start = parts.next().map(str::to_owned);
+            std::iter::once(start).chain(parts.map(attempt)).collect()
         }
         _ => None,
     }
-}
-
-fn attempt(attempt: &Value) -> Option<String> {
-    let (time, how) = (format_time(attempt["at_ms"].as_i64()?), attempt["how"].as_str()?);
-    let class = attempt["class"].as_str().map(|class| format!(" ({class})"));
-    Some(format!("{time} {how}{}", class.unwrap_or_default()))
 }
 
 pub(super) fn message_json(message: &v1::IncomingMessage) -> Value {
@@ -113,12 +112,13 @@ mod tests {
     #[test]
     fn only_the_times_in_broker_headers_are_rewritten() {
         let attempts = r#"[{"at_ms":1000,"how":"released","class":"a"},{"at_ms":1000,"how":"x"}]"#;
+        let readable = r#"[{"at":"@","how":"released","class":"a"},{"at":"@","how":"x"}]"#;
         for (name, value, expected) in [
             ("kontiki.dlq.failed-at", "1000", Some("@")),
             ("kontiki.dlq.routes", "1000 direct  7, 1000 routed", Some("@ direct  7, @ routed")),
             ("kontiki.dlq.first-routes", "7 expired 1000 direct", Some("7 expired @ direct")),
-            ("kontiki.dlq.attempts", attempts, Some("@ released (a), @ x")),
-            ("kontiki.dlq.attempts", "[7]", None),
+            ("kontiki.dlq.attempts", attempts, Some(readable)),
+            ("kontiki.dlq.attempts", r#"[{"at_ms":"soon","how":"x"}]"#, None),
             ("kontiki.dlq.failed-at", "soon", None),
             ("kontiki.dlq.deliveries", "1000", None),
             ("expires-at", "1000", None),
