@@ -135,3 +135,54 @@ test('a slow redrive to another queue survives a reload and is cancelled', async
   await expectAvailable('quarantine', moved);
   assert.equal(available('imports'), 300 - moved);
 });
+
+test('a redrive spares later arrivals, and tells if its messages have not arrived', async (t) => {
+  cluster.cli(['queue', 'create', 'exports']);
+  cluster.cli(['queue', 'create', 'archive', '--set=length_max=1']);
+  send('archive', 1, () => 'old');
+  send('exports', 2, (row) => ({ row }));
+  const page = await cluster.open(t, '/queue?name=exports&tab=messages');
+  const dialog = page.getByRole('dialog');
+  await button(page, 'Redrive all').click();
+  await dialog.getByLabel('Target queue').fill('archive');
+  await button(dialog, 'Preview').click();
+  await button(dialog, 'Redrive 2 messages').waitFor();
+  cluster.cli(['queue', 'receive', 'exports']);
+  send('exports', 1, () => ({ row: 'late' }));
+  await button(dialog, 'Redrive 2 messages').click();
+  const card = page.getByRole('region', { name: 'Current redrive' });
+  await card.getByText('completed').waitFor();
+  assert.equal(available('exports'), 1);
+  await card.getByText('1 message has not arrived').waitFor();
+  await check(page, 'redrive-blocked');
+  cluster.cli(['queue', 'alter', 'archive', '--set=length_max=10']);
+  await card.getByText('not arrived').waitFor({ state: 'detached' });
+  assert.equal(available('archive'), 2);
+});
+
+test('a selection does not apply to a new queue of the same name', async (t) => {
+  const fill = (body) => {
+    cluster.cli(['queue', 'create', 'drafts']);
+    send('drafts', 1, () => body);
+  };
+  fill('first');
+  cluster.cli(['queue', 'create', 'reviews']);
+  const page = await cluster.open(t, '/queue?name=drafts&tab=messages');
+  const dialog = page.getByRole('dialog');
+  await page.getByRole('checkbox').check();
+  await button(page, 'Redrive 1 selected').click();
+  await dialog.getByLabel('Target queue').fill('reviews');
+  // The page must not see the queue while it is missing, as in a hidden tab.
+  const poll = /\/api\/queue\?/;
+  await page.route(poll, (route) => route.abort());
+  cluster.cli(['queue', 'delete', 'drafts']);
+  fill('second');
+  await button(dialog, 'Preview').click();
+  await eventually(() => {
+    const [{ status, moved }] = cluster.json(['queue', 'redrives', 'drafts']);
+    assert.deepEqual([status, moved], ['completed', 0]);
+  });
+  await page.unroute(poll);
+  await dialog.waitFor({ state: 'detached' });
+  await page.getByRole('row', { name: /"second"/ }).waitFor();
+});

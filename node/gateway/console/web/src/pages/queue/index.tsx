@@ -1,7 +1,7 @@
 // One queue: its figures and problems, messages, and settings.
 
-import type { VNode } from 'preact';
-import { useState } from 'preact/hooks';
+import { Fragment, type VNode } from 'preact';
+import { useRef, useState } from 'preact/hooks';
 import { useApi } from '../../api';
 import { Contents, Loaded, Page, Tabs } from '../../components/page';
 import { Figures, type Note, Prose } from '../../components/text';
@@ -70,6 +70,9 @@ export function QueuePage(): VNode {
   // Counts the changes after which the messages must be read again.
   const [revision, setRevision] = useState(0);
   const onChange = (): void => setRevision((old) => old + 1);
+  // A new queue of the same name must not inherit lists, selections and previews.
+  const created = useRef<number | undefined>(undefined);
+  created.current = state.data?.stats?.created_ms ?? created.current;
   return (
     <Page
       title={name}
@@ -78,7 +81,7 @@ export function QueuePage(): VNode {
     >
       <Loaded state={state}>
         {(queue) => (
-          <>
+          <Fragment key={created.current}>
             <div>
               {queue.problems.map(({ level, text }) => (
                 <p key={text} class={PROBLEM_CLASSES[level] ?? 'card'}>
@@ -89,7 +92,7 @@ export function QueuePage(): VNode {
             <QueueFigures queue={queue} />
             <ActiveRedrive queue={queue} />
             <QueueTabs queue={queue} revision={revision} />
-          </>
+          </Fragment>
         )}
       </Loaded>
     </Page>

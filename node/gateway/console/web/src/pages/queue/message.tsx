@@ -16,7 +16,9 @@ interface Detail {
 }
 
 function MessageFacts({ message }: { message: Message }): VNode {
-  const { reason, origin, error, state, until_ms, key, group } = message;
+  const { reason, origin, error, state, until_ms, key, group, deliveries, failures } = message;
+  // The counts start again in a dead-letter queue, where 0 would suggest that nothing failed.
+  const hasCounts = !reason || deliveries > 0;
   return (
     <Facts
       facts={[
@@ -25,7 +27,7 @@ function MessageFacts({ message }: { message: Message }): VNode {
         ['Origin', origin ? <Name name={origin} page="/queue" /> : undefined],
         ['State', until_ms ? `${state} until ${time(until_ms)}` : state],
         ['Stored', time(message.sent_ms)],
-        ['Deliveries', `${count(message.deliveries)} (${count(message.failures)} failed)`],
+        ['Deliveries', hasCounts ? `${count(deliveries)} (${count(failures)} failed)` : undefined],
         ['Offset', message.offset],
         ['Key', key ? <Preview content={key} /> : undefined],
         ['Group', group ? <Name name={group} /> : undefined],
@@ -48,14 +50,14 @@ export function MessageDialog({ name, id }: { name: string; id: string }): VNode
         {({ message, headers }) => (
           <>
             <MessageFacts message={message} />
-            <h3>Body</h3>
+            <h3 class="queue-part">Body</h3>
             <ContentView
               content={message.body}
               label="Body"
               download={href('/api/queue/body', { name, id })}
               fileName={`message-${id}`}
             />
-            <h3>Headers</h3>
+            <h3 class="queue-part">Headers</h3>
             <Headers headers={headers} />
           </>
         )}

@@ -58,6 +58,15 @@ function checkboxColumn(ids: string[], setIds: (ids: string[]) => void): Column<
   };
 }
 
+function selectionOf(rows: Message[]): Selection {
+  // A restored cluster, or a new queue of the same name, gives these offsets to later messages.
+  const newest = Math.max(...rows.map((it) => it.sent_ms));
+  return {
+    ids: rows.map((it) => it.id),
+    filter: `meta.offset in [${rows.map((it) => it.offset)}] && meta.timestamp_ms <= ${newest}`,
+  };
+}
+
 interface BrowseProps {
   queue: Queue;
   revision: string;
@@ -75,10 +84,7 @@ function Browse({ queue, revision, onChange, onDeadLetters }: BrowseProps): VNod
   const [checked, setChecked] = useState<string[]>([]);
   useEffect(() => setChecked([]), [criteria.filter]);
   const rows = scan.rows.filter((message) => checked.includes(message.id));
-  const selection: Selection =
-    rows.length > 0
-      ? { ids: rows.map((it) => it.id), filter: `meta.offset in [${rows.map((it) => it.offset)}]` }
-      : { filter: criteria.filter };
+  const selection = rows.length > 0 ? selectionOf(rows) : { filter: criteria.filter };
   const scope =
     rows.length > 0 ? `${count(rows.length)} selected` : criteria.filter ? 'all matching' : 'all';
   const none = criteria.filter
@@ -102,8 +108,8 @@ function Browse({ queue, revision, onChange, onDeadLetters }: BrowseProps): VNod
       />
       {'filter_errors' in scan && scan.filter_errors !== 0 && (
         <p class="hint">
-          The filter fails on some messages, which therefore do not match. Guard an optional field
-          with <code>has(body.total)</code>. Only JSON bodies have fields.
+          The filter fails on some messages, which do not match. Use <code>has(body.total)</code>{' '}
+          for an optional JSON field.
         </p>
       )}
       <ScanProgress scan={criteria.from || criteria.since_ms ? scan : withRemaining(scan, queue)} />

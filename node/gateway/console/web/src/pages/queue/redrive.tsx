@@ -2,9 +2,9 @@
 
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { post, toApiError } from '../../api';
+import { get, post, toApiError } from '../../api';
 import { CloseButton, Field, valuesOf } from '../../components/action';
-import { ScanProgress } from '../../components/scan';
+import { type ScanPart, ScanProgress } from '../../components/scan';
 import { type Column, Table } from '../../components/table';
 import { ErrorText, Name } from '../../components/text';
 import { count, plural } from '../../format';
@@ -75,10 +75,26 @@ function DryRun({ task }: { task?: Redrive }): VNode {
   );
 }
 
+interface Preview {
+  number: string;
+  /** Selects no message that arrived after the preview, also if a redrive is repeated. */
+  filter: string;
+}
+
+async function startPreview(name: string, selection: string, target: string): Promise<Preview> {
+  // Without a cursor, this returns the offset after the newest message.
+  const { next } = await get<ScanPart<unknown>>('queue/follow', { name });
+  const filter = `meta.offset < ${next}${selection && ` && (${selection})`}`;
+  const input = { name, filter, target, dry_run: true };
+  const { number } = await post<{ number: string }>('queue/redrive', input);
+  return { number, filter };
+}
+
 export function RedriveForm({ queue, filter }: Props): VNode {
   const { name } = queue;
-  const [state, setState] = useState<{ number?: string; isBusy?: boolean; error?: Error }>({});
-  const { number, isBusy, error } = state;
+  const [state, setState] = useState<{ preview?: Preview; isBusy?: boolean; error?: Error }>({});
+  const { preview, isBusy, error } = state;
+  const number = preview?.number;
   const task = queue.redrives?.find((it) => it.number === number);
   const moved = task?.status === 'completed' ? task.moved : undefined;
   const isCounting = number !== undefined && (!task || task.is_active);
@@ -96,17 +112,18 @@ export function RedriveForm({ queue, filter }: Props): VNode {
   const submit = async (form: HTMLFormElement): Promise<void> => {
     if (isBusy || isCounting) return;
     const { target, rate } = valuesOf(form);
-    setState({ number, isBusy: true });
+    setState({ preview, isBusy: true });
     try {
-      if (moved === undefined) {
-        setState(await post('queue/redrive', { name, filter, target, dry_run: true }));
+      if (!preview || moved === undefined) {
+        setState({ preview: await startPreview(name, filter, target) });
       } else {
         // With `max`, the redrive moves no more messages than the preview has shown.
-        await post('queue/redrive', { name, filter, target, per_second: Number(rate), max: moved });
+        const limits = { filter: preview.filter, per_second: Number(rate), max: moved };
+        await post('queue/redrive', { name, target, ...limits });
         form.closest('dialog')?.close();
       }
     } catch (thrown) {
-      setState({ number, error: toApiError(thrown) });
+      setState({ preview, error: toApiError(thrown) });
     }
   };
   return (
@@ -128,7 +145,7 @@ export function RedriveForm({ queue, filter }: Props): VNode {
         <input name="rate" type="number" min={1} max={1e9} placeholder="unlimited" />
       </Field>
       <div role="status">{number && <DryRun task={task} />}</div>
-      {task && !task.target && <Destinations queue={queue} filter={filter} />}
+      {preview && task && !task.target && <Destinations queue={queue} filter={preview.filter} />}
       <ErrorText error={error} />
       <div class="actions">
         <CloseButton label="Cancel" />

@@ -34,6 +34,8 @@ export function ActiveRedrive({ queue }: { queue: Queue }): VNode | null {
   const task = queue.redrives?.find((it) => it.is_active || !it.dry_run);
   if (!task || task.number === ended) return null;
   const verb = task.dry_run ? 'Preview: would redrive' : 'Redrove';
+  // A redrive completes when its last message has started to move, even if the target is full.
+  const waiting = task.is_active ? 0 : Math.min(queue.stats?.moving ?? 0, task.moved);
   const cancel = (): Promise<void> =>
     post('queue/cancel-redrive', { name: queue.name, number: task.number }).then(
       () => setError(undefined),
@@ -46,6 +48,12 @@ export function ActiveRedrive({ queue }: { queue: Queue }): VNode | null {
         <p role="status">
           {verb} {plural(task.moved, 'message')} to <Target task={task} />.
           {task.stranded > 0 && ` ${count(task.stranded)} cannot be moved.`}
+          {waiting > 0 && (
+            <strong>
+              {' '}
+              {plural(waiting, 'message')} {waiting === 1 ? 'has' : 'have'} not arrived yet.
+            </strong>
+          )}
         </p>
         {task.is_active && (
           <>

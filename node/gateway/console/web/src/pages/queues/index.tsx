@@ -17,7 +17,7 @@ interface Queue {
   oldest_s: number | null;
   consumers: number | null;
   bytes: number | null;
-  flow: Record<'records_in' | 'records_out' | 'bytes_in' | 'bytes_out', number> | null;
+  flow: Record<'records_in' | 'records_out', number> | null;
 }
 
 const figure = (
@@ -46,8 +46,6 @@ const COLUMNS: Column<Queue>[] = [
   figure('Consumers', 'consumers', (it) => count(it.consumers)),
   figure('In/s', '-records_in', (it) => rate(it.flow?.records_in), 'Messages stored'),
   figure('Out/s', '-records_out', (it) => rate(it.flow?.records_out), 'Messages delivered'),
-  figure('Bytes in/s', '-bytes_in', (it) => bytes(it.flow?.bytes_in)),
-  figure('Bytes out/s', '-bytes_out', (it) => bytes(it.flow?.bytes_out)),
   figure('Stored', '-bytes', (it) => bytes(it.bytes), 'Total size of the stored messages'),
 ];
 
