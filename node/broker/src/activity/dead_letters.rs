@@ -15,9 +15,6 @@ use kontiki_storage::id::TopicId;
 use super::QueueActivity;
 use super::targets::{DeadLetterRoute, TargetFinder};
 
-/// Limits the work for one sample. The targets of further routes count as ordinary queues.
-const TARGETS_MAX: usize = 1_000_000;
-
 /// The properties of a queue from which its purpose is inferred.
 #[derive(Debug, Clone, Default)]
 struct Vertex {
@@ -90,16 +87,12 @@ fn edges(
             routes.entry(route).or_default().push(at);
         }
     }
-    let (mut finder, mut edges, mut count) = (TargetFinder::default(), Vec::new(), 0);
+    let (mut finder, mut edges) = (TargetFinder::default(), Vec::new());
     for (route, sources) in routes {
         let found = node.catalog.read(|catalog| finder.find(catalog, &route));
         let targets = found.iter().filter_map(|id| indexes.get(&id.0).copied()).collect();
         let is_exchange = matches!(route, DeadLetterRoute::Exchange(..));
         edges.push(Edge { sources, targets, is_exchange });
-        count += found.len();
-        if count >= TARGETS_MAX {
-            break;
-        }
     }
     edges
 }

@@ -225,7 +225,8 @@ impl Activity {
             settings_by_queue.push((topic.topic, Arc::clone(settings)));
             let stats = now.queue_stats(topic.topic.0, before);
             let (is_dead_letter, is_retry) = (false, false);
-            let flow = flow.filter(|_| stats.is_some());
+            let has_baseline = before.is_some_and(|before| before.has_queue(topic.topic.0));
+            let flow = flow.filter(|_| has_baseline && stats.is_some());
             activity.queues.push(QueueActivity {
                 queue: name,
                 is_dead_letter,

@@ -2,7 +2,7 @@
 
 mod change;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ struct NodeReport {
     queues: HashMap<u64, (Queue, u64)>,
     /// Lag in records and the timestamp of the oldest unacknowledged record, by subscription.
     lag: HashMap<u64, (u64, i64)>,
-    attached: Vec<String>,
+    attached: HashSet<String>,
     /// Log start offset and high watermark, by partition id.
     ranges: HashMap<u64, (u64, u64)>,
     groups: Vec<Group>,
@@ -95,24 +95,30 @@ impl Sample {
             members.map(|node| node.spec.node).collect()
         });
         let pending = nodes.into_iter().map(|node| async move {
-            let report = match node == services.node.id {
-                true => Some(local_report(services).await),
-                false => tokio::time::timeout(REPORT_TIMEOUT, fetch_report(services, node))
-                    .await
-                    .ok()
-                    .flatten(),
-            };
-            (node.0, report)
+            if node == services.node.id {
+                return (node.0, local_report(services).await, true);
+            }
+            let mut report = NodeReport::default();
+            let fetched =
+                tokio::time::timeout(REPORT_TIMEOUT, fetch_report(services, node, &mut report));
+            let is_complete = fetched.await.is_ok_and(|done| done.is_some());
+            (node.0, report, is_complete)
         });
+        Self::from_reports(at, join_all(pending).await)
+    }
+
+    /// Builds a sample from each node's id, its report, and whether that is complete.
+    fn from_reports(at: Instant, all: Vec<(u32, NodeReport, bool)>) -> Self {
+        // A report that timed out counts too, so that its node is asked less often.
+        let busy = all.iter().map(|(_, report, _)| report.busy).max().unwrap_or_default();
         let (mut reports, mut unresponsive) = (BTreeMap::new(), Vec::new());
-        for (node, report) in join_all(pending).await {
-            match report {
-                Some(report) => drop(reports.insert(node, report)),
-                None => unresponsive.push(node),
+        for (node, report, is_complete) in all {
+            if is_complete {
+                reports.insert(node, report);
+            } else {
+                unresponsive.push(node);
             }
         }
-        let busy =
-            reports.values().map(|report: &NodeReport| report.busy).max().unwrap_or_default();
         Self { at, reports, unresponsive, busy }
     }
 
@@ -162,12 +168,19 @@ impl Sample {
         all.max_by_key(|(queue, _)| queue.stored + queue.delivered)
     }
 
+    /// Whether a node reported on a queue.
+    pub(super) fn has_queue(&self, queue: u64) -> bool {
+        self.queue(queue).is_some()
+    }
+
     /// Returns a queue's message and consumer counts. Transfers are stuck if none has completed
     /// since the sample `before`.
     pub(super) fn queue_stats(&self, queue: u64, before: Option<&Self>) -> Option<QueueStats> {
         let earlier = before.and_then(|before| before.queue(queue));
         let (queue, bytes) = self.queue(queue)?;
-        let is_stalled = earlier.is_some_and(|(it, _)| it.moving > 0 && it.moved == queue.moved);
+        // Earlier releases do not report `moved`.
+        let is_stalled = queue.moved.is_some()
+            && earlier.is_some_and(|(it, _)| it.moving > 0 && it.moved == queue.moved);
         Some(QueueStats {
             available: queue.available,
             leased: queue.leased,
@@ -211,9 +224,10 @@ impl Sample {
 
     /// The node that the consumer of a subscription is connected to.
     pub(super) fn attached(&self, subscription: &str) -> Option<u32> {
-        let is_attached =
-            |report: &NodeReport| report.attached.iter().any(|name| name == subscription);
-        self.reports.iter().find(|(_, report)| is_attached(report)).map(|(node, _)| *node)
+        self.reports
+            .iter()
+            .find(|(_, it)| it.attached.contains(subscription))
+            .map(|(node, _)| *node)
     }
 }
 
@@ -225,19 +239,19 @@ async fn local_report(services: &Arc<Services>) -> NodeReport {
     report
 }
 
-/// Fetches a peer's report. `None` if the peer is unreachable or too old to support the request.
-async fn fetch_report(services: &Services, node: NodeId) -> Option<NodeReport> {
+/// Fills `report` from a peer. `None` if the peer is unreachable or too old to support the request.
+async fn fetch_report(services: &Services, node: NodeId, report: &mut NodeReport) -> Option<()> {
     if !services.node.raft.reachable(node) {
         return None;
     }
     let mut client = services.node.router.peer(node)?;
     let pending =
         tokio::time::timeout(IDLE_TIMEOUT, client.activity(ActivityRequest {})).await.ok()?;
-    let (mut parts, mut report) = (pending.ok()?.into_inner(), NodeReport::default());
+    let mut parts = pending.ok()?.into_inner();
     while let Some(part) = tokio::time::timeout(IDLE_TIMEOUT, parts.message()).await.ok()?.ok()? {
         report.add(part);
     }
-    Some(report)
+    Some(())
 }
 
 #[cfg(test)]

@@ -12,6 +12,9 @@ use kontiki_state::catalog::{
 };
 use kontiki_storage::id::TopicId;
 
+/// Limits the work for one sample. Queues behind further bindings count as ordinary queues.
+const STEPS_MAX: usize = 1_000_000;
+
 /// The destination of a queue's dead letters.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DeadLetterRoute {
@@ -57,6 +60,8 @@ type BindingIndex = HashMap<String, Vec<Arc<Binding>>>;
 #[derive(Default)]
 pub(super) struct TargetFinder {
     indexes: HashMap<String, BindingIndex>,
+    /// Number of patterns tested and bindings followed.
+    steps: usize,
 }
 
 impl TargetFinder {
@@ -85,7 +90,7 @@ impl TargetFinder {
         found: &mut BTreeSet<TopicId>,
     ) {
         let (mut pending, mut visited) = (vec![first.to_owned()], BTreeSet::new());
-        while let Some(name) = pending.pop() {
+        while let Some(name) = pending.pop().filter(|_| self.steps < STEPS_MAX) {
             if let (Some(virtual_host), Some(key)) = (host::of_default_exchange(&name), key) {
                 let queue = catalog.topic_named(&host::native(&virtual_host, key));
                 found.extend(queue.map(|queue| queue.topic));
@@ -98,10 +103,12 @@ impl TargetFinder {
             let bindings = match key {
                 Some(key) => {
                     let index = self.indexes.entry(name);
-                    matching(index.or_insert_with(|| index_of(catalog, &exchange)), &exchange, key)
+                    let index = index.or_insert_with(|| index_of(catalog, &exchange));
+                    matching(index, &exchange, key, &mut self.steps)
                 }
                 None => catalog.routes().active_from(&name).collect(),
             };
+            self.steps += bindings.len();
             let is_decided = match exchange.kind {
                 ExchangeKind::Direct | ExchangeKind::Topic => key.is_some(),
                 ExchangeKind::Headers => false,
@@ -143,14 +150,19 @@ fn index_of(catalog: &Catalog, exchange: &Exchange) -> BindingIndex {
     index
 }
 
-fn matching<'a>(index: &'a BindingIndex, exchange: &Exchange, key: &str) -> Vec<&'a Arc<Binding>> {
+fn matching<'a>(
+    index: &'a BindingIndex,
+    exchange: &Exchange,
+    key: &str,
+    steps: &mut usize,
+) -> Vec<&'a Arc<Binding>> {
     if exchange.kind != ExchangeKind::Topic {
         let prefix = if exchange.kind == ExchangeKind::Direct { key } else { "" };
         return index.get(prefix).into_iter().flatten().collect();
     }
     let ends = key.match_indices('.').map(|(end, _)| end).chain([0, key.len()]);
     let candidates = ends.filter_map(|end| index.get(&key[..end])).flatten();
-    candidates.filter(|binding| pattern_matches(binding, key)).collect()
+    candidates.inspect(|_| *steps += 1).filter(|binding| pattern_matches(binding, key)).collect()
 }
 
 fn pattern_matches(binding: &Binding, key: &str) -> bool {

@@ -144,6 +144,7 @@ fn empty_history(store: &Store, range_ms: i64) -> History {
     History {
         start_ms: window.start_ms(),
         step_ms: window.step_ms(),
+        interval_ms: store.interval_ms(),
         metrics: Vec::new(),
         is_filtered: false,
         may_be_incomplete: false,

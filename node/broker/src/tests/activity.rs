@@ -178,3 +178,17 @@ async fn a_retry_loop_has_no_dead_letter_queue() {
     node.create_queue("offers", &[("dead_letter", "expired"), ttl]).await;
     assert_eq!(purposes(&node).await, [["expired"], ["retry"]]);
 }
+
+#[tokio::test]
+async fn a_queue_has_no_rate_until_it_is_in_two_samples() {
+    let node = node().await;
+    node.create_queue("first", &[]).await;
+    let has_rate = |activity: &VisibleActivity| activity.queues().any(|one| one.flow.is_some());
+    node.wait_activity("two samples are taken", has_rate).await;
+    node.create_queue("second", &[]).await;
+    let second = |activity: &VisibleActivity| activity.queues().nth(1).cloned();
+    let is_reported =
+        |activity: &VisibleActivity| second(activity).is_some_and(|one| one.stats.is_some());
+    let activity = node.wait_activity("the second queue is reported", is_reported).await;
+    assert_eq!(second(&activity).unwrap().flow, None);
+}

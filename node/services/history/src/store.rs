@@ -63,6 +63,13 @@ impl Store {
         self.dropped_ms.filter(|it| self.finished_ms.saturating_sub(*it) < RESOLUTIONS[1].span_ms)
     }
 
+    /// Returns the time between the two newest samples, unless there is a gap between them.
+    #[must_use]
+    pub fn interval_ms(&self) -> Option<i64> {
+        let (time_ms, previous_ms) = self.sample_ms;
+        Some(time_ms.saturating_sub(previous_ms?))
+    }
+
     /// Starts a sample. `elapsed_ms` is the time since the previous one on a monotonic clock. The
     /// sample covers that time, unless it is `None` or the clock has jumped. If the clock was set
     /// back, the slots that are now in the future are discarded.

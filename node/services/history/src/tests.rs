@@ -128,8 +128,10 @@ fn clock_jumps_and_unknown_values_leave_gaps() {
     let mut recorder = Recorder::new(BYTES_MIN);
     recorder.sample(10 * SECOND, [("jobs", 1)]);
     recorder.sample(20 * SECOND, [("jobs", 2)]);
+    assert_eq!(recorder.store.interval_ms(), Some(20 * SECOND));
     recorder.now_ms += 20 * SECOND;
     recorder.sample(10 * SECOND, [("jobs", 3)]);
+    assert_eq!(recorder.store.interval_ms(), None);
     let expected = [Some(1.0), Some(2.0), Some(2.0), None, None, Some(3.0)];
     assert_eq!(recorder.depths("jobs", 50 * SECOND), expected);
 

@@ -20,6 +20,8 @@ pub struct History {
     pub start_ms: i64,
     /// The length of a slot.
     pub step_ms: i64,
+    /// The time between the two newest samples. A sample fills all slots within it.
+    pub interval_ms: Option<i64>,
     /// Each metric's name, and its highest sample in each slot. `None` is a gap.
     pub metrics: Vec<(&'static str, Vec<Option<f32>>)>,
     /// Whether totals cover only the objects that the client may describe.

@@ -52,14 +52,38 @@ struct Baseline {
     time_ms: i64,
 }
 
+/// Decides when the next sample is due.
+#[derive(Default)]
+struct Schedule {
+    /// The last costs, in elapsed time. Other threads can inflate that, so the lowest counts.
+    costs: [Duration; 3],
+    /// The pause after the last sample; zero before the first.
+    pause: Duration,
+}
+
+impl Schedule {
+    /// Sets the pause after a sample that took `cost`.
+    fn add(&mut self, cost: Duration) {
+        self.costs.rotate_left(1);
+        self.costs[2] = cost;
+        let lowest = self.costs.into_iter().min().unwrap_or_default();
+        let interval = (lowest * IDLE_RATIO).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        self.pause = if self.pause.is_zero() { FIRST_INTERVAL } else { interval };
+    }
+
+    /// Whether a sample that starts `elapsed` after the start of the last one covers that time.
+    fn is_on_time(&self, elapsed: Duration) -> bool {
+        // The last sample itself can take longer than `DELAY_MAX`, but then the pause is long too.
+        elapsed < self.pause + DELAY_MAX.max(self.pause / 4)
+    }
+}
+
 async fn record(broker: &Broker) {
     let services = &broker.services;
-    let (mut before, mut pause) = (None::<Baseline>, FIRST_INTERVAL);
-    // Costs are measured in elapsed time, which other threads can inflate. The lowest counts.
-    let mut costs = [Duration::ZERO; 3];
+    let (mut before, mut schedule) = (None::<Baseline>, Schedule::default());
     loop {
         let (at, time_ms) = (Instant::now(), services.node.time_ms());
-        let earlier = before.take().filter(|it| at - it.at < pause + DELAY_MAX);
+        let earlier = before.take().filter(|it| schedule.is_on_time(at - it.at));
         let sample = Sample::collect(services).await;
         let (started, cluster) = (Instant::now(), broker.overview());
         let activity =
@@ -76,16 +100,26 @@ async fn record(broker: &Broker) {
         // Every node that records asks this node for a report.
         let nodes = cluster.nodes.iter().filter(|node| !node.is_removed()).count();
         let reports_cost = sample.busy * u32::try_from(nodes).unwrap_or(1);
-        costs.rotate_left(1);
-        costs[2] = round.record().await + own_cost + reports_cost;
-        let cost = costs.into_iter().min().unwrap_or_default();
-        pause = if earlier.is_none() { FIRST_INTERVAL } else { interval(cost) };
+        schedule.add(round.record().await + own_cost + reports_cost);
         before = Some(Baseline { sample, at, time_ms });
         drop((earlier, activity));
-        sleep(pause).await;
+        sleep(schedule.pause).await;
     }
 }
 
-fn interval(cost: Duration) -> Duration {
-    (cost * IDLE_RATIO).clamp(INTERVAL_MIN, INTERVAL_MAX)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_samples_are_taken_rarely_and_leave_no_gaps() {
+        let (mut schedule, cost) = (Schedule::default(), DELAY_MAX * 2);
+        let pauses = [cost; 4].map(|cost| {
+            schedule.add(cost);
+            schedule.pause
+        });
+        assert_eq!(pauses, [FIRST_INTERVAL, INTERVAL_MIN, INTERVAL_MAX, INTERVAL_MAX]);
+        assert!(schedule.is_on_time(cost + INTERVAL_MAX));
+        assert!(!schedule.is_on_time(INTERVAL_MAX * 2));
+    }
 }

@@ -56,6 +56,7 @@ struct SeriesView {
     state: &'static str,
     start_ms: i64,
     step_ms: i64,
+    interval_ms: Option<i64>,
     series: BTreeMap<&'static str, Vec<Option<f32>>>,
     is_filtered: bool,
 }
@@ -73,6 +74,7 @@ async fn series(request: &ViewRequest<'_>) -> Result<String, Error> {
         state: if history.may_be_incomplete { "dropped" } else { "recorded" },
         start_ms: history.start_ms,
         step_ms: history.step_ms,
+        interval_ms: history.interval_ms,
         series: history.metrics.into_iter().collect(),
         is_filtered: history.is_filtered,
     })
