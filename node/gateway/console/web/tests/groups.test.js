@@ -82,6 +82,26 @@ test('each kind of target gives its offsets, and an edit discards the preview', 
   await apply.waitFor({ state: 'detached' });
 });
 
+test('a preview is not applied after the offsets have changed', async (t) => {
+  create('moved', 'orders');
+  const page = await cluster.open(t, '/group?name=moved');
+  await button(page, 'Reset offsets').click();
+  await button(page, 'Preview').click();
+  await page.getByText('skip 0 records and read 0 records again').waitFor();
+  cluster.cli(['group', 'reset', 'moved', '--topic=orders', '--from=latest']);
+  await button(page, 'Apply to 3 partitions').click();
+  await page.getByText('skip 0 records and read 5,350 records again').waitFor();
+  await check(page, 'group-reset-renewed');
+  assert.deepEqual(offsets('moved'), [40, 5_010, 300]);
+
+  // The browser's history can lead straight to the page of another group.
+  await page.evaluate(() => {
+    history.pushState(null, '', '/group?name=replay');
+    dispatchEvent(new PopStateEvent('popstate'));
+  });
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+});
+
 test('a group with members shows them, and refuses a reset', async (t) => {
   create('shipping', 'orders');
   cluster.background(t, ['consume', 'orders', '--group=shipping']);
@@ -92,6 +112,7 @@ test('a group with members shows them, and refuses a reset', async (t) => {
   await page.getByRole('link', { name: 'Charts' }).click();
   await check(page, 'group-charts');
 
+  await eventually(() => assert.deepEqual(offsets('shipping'), [40, 5_010, 300]));
   await button(page, 'Reset offsets').click();
   await button(page, 'Preview').click();
   await button(page, 'Apply to 3 partitions').click();

@@ -52,7 +52,7 @@ test('a backlog that is gone is found by its peak', async (t) => {
   const page = await cluster.open(t, '/history');
   await page.getByRole('table', { name: 'Queue depth' }).waitFor();
   assert.deepEqual(await legend(page, 'Queue depth', 'Available'), ['0', '150']);
-  assert.deepEqual(await legend(page, 'Lag in records', 'Group lag'), ['500', '500']);
+  assert.deepEqual(await legend(page, 'Lag in records', 'Group'), ['500', '500']);
   assert.match((await legend(page, 'Messages per second', 'Sent'))[1], /[1-9]/);
   assert.match((await legend(page, 'Records per second', 'Produced'))[1], /[1-9]/);
   const groups = page.getByRole('region', { name: 'Groups furthest behind' });
@@ -60,7 +60,8 @@ test('a backlog that is gone is found by its peak', async (t) => {
   await check(page, 'history');
 
   await page.getByRole('link', { name: '24 h' }).click();
-  await page.getByText('highest sample in 180 s').waitFor();
+  await page.getByText('highest sample in 3 min').waitFor();
+  await page.getByRole('columnheader', { name: 'Last 3 min' }).first().waitFor();
   assert.equal(new URL(page.url()).search, '?range=24h');
   const queues = page.getByRole('region', { name: 'Deepest queues' });
   await queues.getByRole('row', { name: /emails.*deleted.* 30 / }).waitFor();
@@ -72,4 +73,16 @@ test('a backlog that is gone is found by its peak', async (t) => {
   await eventually(async () => {
     assert.equal((await legend(page, 'Queue depth', 'Available'))[1], '120');
   });
+});
+
+test("a group's peak links to its chart, which says when samples are far apart", async (t) => {
+  const page = await cluster.open(t, '/history?range=1h');
+  // Only thousands of objects make the node sample so rarely.
+  await page.route(/series\?kind=group/, async (route) => {
+    const json = await (await route.fetch()).json();
+    await route.fulfill({ json: { ...json, interval_ms: 300_000 } });
+  });
+  await page.getByRole('link', { name: MARKUP }).click();
+  await page.getByText('Samples are 5 min apart').waitFor();
+  assert.deepEqual(await legend(page, 'Lag in records', 'Group'), ['500', '500']);
 });

@@ -10,6 +10,8 @@ const ALL_CLEAR = 'Nothing needs attention';
 const card = (page, name) =>
   page.getByRole('listitem').filter({ has: page.getByRole('heading', { name, exact: true }) });
 
+const deadLetters = (page) => page.locator('dt:text-is("Dead letters") + dd');
+
 /** Creates a queue, and rejects one message in it. */
 function reject(queue, setting) {
   cluster.cli(['queue', 'create', queue, `--set=${setting}`]);
@@ -51,7 +53,7 @@ test('dead letters, backlogs and lag are listed with links', async (t) => {
   ]) {
     await card(page, title).getByText(`${name} ${amount}`).waitFor();
   }
-  assert.equal(await page.locator('dt:text-is("Dead letters") + dd').textContent(), '2');
+  await deadLetters(page).getByText('2', { exact: true }).waitFor();
   assert.equal(await page.getByText(ALL_CLEAR).count(), 0);
   const queue = page.getByRole('link', { name: 'failed-jobs' });
   assert.equal(await queue.getAttribute('href'), '/queue?name=failed-jobs');
@@ -68,6 +70,7 @@ test('a node that is down is reported with advice, and the figures as incomplete
   await page.getByRole('heading', { name: 'Cluster problems' }).waitFor();
   await page.getByText('no response from node 3').first().waitFor();
   await page.getByRole('row', { name: /^3 unreachable/ }).waitFor();
+  await deadLetters(page).getByText('≥ 2', { exact: true }).waitFor();
   await check(page, 'overview-node-down');
   await page.goto(cluster.url('/groups'));
   await page.getByRole('row', { name: /^billing.*5,000/ }).waitFor();

@@ -3,7 +3,7 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { useApi } from '../api';
-import { bytes, count, rate, time } from '../format';
+import { age, bytes, count, rate, time } from '../format';
 import { hrefWith, useQuery } from '../router';
 import { Loaded } from './page';
 import { type Color, Plot, type Values } from './plot';
@@ -15,6 +15,8 @@ interface History {
   state: 'recorded' | 'disabled' | 'dropped';
   start_ms: number;
   step_ms: number;
+  /** The time between samples. It grows with the number of objects. */
+  interval_ms: number | null;
   /** The values of the metrics that apply to the object and that the user may see. */
   series: Record<string, Values | undefined>;
   /** Whether the totals cover only the objects that the user may describe. */
@@ -43,8 +45,8 @@ const CHARTS: Definition[] = [
     title: 'Lag in records',
     format: count,
     lines: [
-      ['group_lag', 'Group lag', 'accent'],
-      ['subscription_lag', 'Subscription lag', 'warning'],
+      ['group_lag', 'Group', 'accent'],
+      ['subscription_lag', 'Subscription', 'warning'],
     ],
   },
   {
@@ -99,6 +101,8 @@ const RANGES: Record<string, [label: string, intervalMs: number]> = {
   '24h': ['24 h', 30_000],
 };
 const DEFAULT_RANGE = '15m';
+/** From this interval between samples, the charts state it. */
+const SPARSE_S_MIN = 30;
 
 const DISABLED = (
   <p class="empty">
@@ -146,6 +150,8 @@ function Chart({ definition, history, isCompact }: ChartProps): VNode | null {
   if (lines.length === 0) return null;
   const times = lines[0].values.map((_, at) => history.start_ms + at * history.step_ms);
   const clock = (at: number): string => time(times[at]).slice(11);
+  // A long slot holds its highest sample, which can be far from the current value.
+  const latest = history.step_ms < 60_000 ? 'Latest' : `Last ${age(history.step_ms / 1_000)}`;
   return (
     <figure class="chart">
       <figcaption>{title}</figcaption>
@@ -160,7 +166,7 @@ function Chart({ definition, history, isCompact }: ChartProps): VNode | null {
         <thead>
           <tr>
             <td />
-            <th scope="col">{cursor === null ? 'Latest' : clock(cursor)}</th>
+            <th scope="col">{cursor === null ? latest : clock(cursor)}</th>
             <th scope="col">Peak</th>
             {!isCompact && <th scope="col">Peak at</th>}
           </tr>
@@ -188,6 +194,8 @@ function Charts({ history, isCompact }: Omit<ChartProps, 'definition'>): VNode {
   if (Object.keys(history.series).length === 0) {
     return <p class="empty">Nothing is recorded that you have permission to describe.</p>;
   }
+  const interval = (history.interval_ms ?? 0) / 1_000;
+  const isSparse = interval >= SPARSE_S_MIN;
   return (
     <>
       {history.state === 'dropped' && (
@@ -206,10 +214,12 @@ function Charts({ history, isCompact }: Omit<ChartProps, 'definition'>): VNode {
           />
         ))}
       </div>
-      {!isCompact && (
+      {(!isCompact || isSparse) && (
         <p class="hint">
-          Each point is the highest sample in {history.step_ms / 1_000} s. A gap means that the
-          value is unknown.
+          {isSparse
+            ? `Samples are ${age(interval)} apart, so shorter backlogs and outages can be missing.`
+            : `Each point is the highest sample in ${age(history.step_ms / 1_000)}.`}{' '}
+          A gap means that the value is unknown.
           {history.is_filtered && ' Totals include only the objects that you may describe.'}
         </p>
       )}

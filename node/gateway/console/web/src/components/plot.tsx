@@ -65,7 +65,7 @@ function options({ lines, format, height, onCursor }: PlotProps, width: number):
       {
         ...axis,
         size: 24,
-        space: 60,
+        space: 48,
         incrs: MINUTES.map((minutes) => minutes * 60_000),
         values: (_plot, ticks) => ticks.map((ms) => time(ms).slice(11, 16)),
       },

@@ -46,8 +46,8 @@ function notes({ state, lag, member_count }: Group): Note[] {
   return [{ level: state === 'rebalancing' ? 'notice' : 'plain', text: state }];
 }
 
-export function GroupPage(): VNode {
-  const { name = '', search, sort, page } = useQuery();
+function Details({ name }: { name: string }): VNode {
+  const { search, sort, page } = useQuery();
   const [intervalMs, setIntervalMs] = useState(intervalFor(0));
   const params = { name, search, sort, page };
   const state = useApi<Group>('group', params, { intervalMs, keepsData: true });
@@ -84,4 +84,10 @@ export function GroupPage(): VNode {
       </Loaded>
     </Page>
   );
+}
+
+export function GroupPage(): VNode {
+  const { name = '' } = useQuery();
+  // The key keeps the figures and the previewed reset of one group from applying to another.
+  return <Details key={name} name={name} />;
 }

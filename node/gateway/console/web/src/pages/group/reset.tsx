@@ -75,24 +75,32 @@ function ScopeFields({ group }: { group: Group }): VNode {
 
 interface ResetState {
   changes?: Change[];
+  /** Whether `changes` replaces a preview that was out of date. */
+  isRenewed?: boolean;
   error?: Error;
   isBusy?: boolean;
   reset?: number;
 }
 
-async function preview(name: string, values: Values): Promise<ResetState> {
+function preview(name: string, values: Values): Promise<{ changes: Change[] }> {
   const topic = values.topic.trim() || null;
   const partition = values.partition ? Number(values.partition) : null;
   return post('group/preview-reset', { name, topic, partition, to: target(values) });
 }
 
-async function apply(name: string, changes: Change[]): Promise<ResetState> {
+const oldOffsets = (changes: Change[]): string =>
+  JSON.stringify(changes.map(({ topic, partition, before }) => [topic, partition, before]));
+
+async function apply(name: string, values: Values, changes: Change[]): Promise<ResetState> {
+  // After a further commit, the same offsets would skip or repeat other records than were shown.
+  const current = await preview(name, values);
+  if (oldOffsets(current.changes) !== oldOffsets(changes)) return { ...current, isRenewed: true };
   const offsets = changes.map(({ topic, partition, offset }) => ({ topic, partition, offset }));
   return post('group/reset', { name, offsets });
 }
 
 function ResetForm({ name, group }: ResetProps): VNode {
-  const [{ changes, error, isBusy, reset }, setState] = useState<ResetState>({});
+  const [{ changes, isRenewed, error, isBusy, reset }, setState] = useState<ResetState>({});
   // Counts edits, so that a preview of earlier values is discarded.
   const edits = useRef(0);
   const run = async (step: () => Promise<ResetState>): Promise<void> => {
@@ -123,6 +131,12 @@ function ResetForm({ name, group }: ResetProps): VNode {
       )}
       <TargetFields />
       <ScopeFields group={group} />
+      {isRenewed && (
+        <p class="caution" role="alert">
+          Nothing was reset, because the group's offsets changed after the preview. Check the new
+          one.
+        </p>
+      )}
       {changes && <Preview changes={changes} />}
       {reset !== undefined && <p role="status">Reset {plural(reset, 'offset')}.</p>}
       <ErrorText error={error} />
@@ -132,7 +146,13 @@ function ResetForm({ name, group }: ResetProps): VNode {
           Preview
         </button>
         {changes && (
-          <button type="button" class="destructive" onClick={() => run(() => apply(name, changes))}>
+          <button
+            type="button"
+            class="destructive"
+            onClick={({ currentTarget: { form } }) =>
+              form && run(() => apply(name, valuesOf(form), changes))
+            }
+          >
             Apply to {plural(changes.length, 'partition')}
           </button>
         )}

@@ -1,10 +1,9 @@
 // A group's partitions and members.
 
 import type { VNode } from 'preact';
-import { type Column, Search, Table } from '../../components/table';
+import { type Column, Pager, Search, Table } from '../../components/table';
 import { Name } from '../../components/text';
 import { age, count, plural, UNKNOWN } from '../../format';
-import { hrefWith } from '../../router';
 import type { Group, Member, Partition } from './types';
 
 const PARTITION_COLUMNS: Column<Partition>[] = [
@@ -37,8 +36,6 @@ const PARTITION_COLUMNS: Column<Partition>[] = [
 
 export function Partitions({ group }: { group: Group }): VNode {
   const { rows, total, page, pages } = group.partitions;
-  const link = (to: number, text: string): VNode =>
-    to >= 1 && to <= pages ? <a href={hrefWith({ page: to })}>{text}</a> : <span>{text}</span>;
   return (
     <>
       <Search label="Search topics" />
@@ -48,7 +45,7 @@ export function Partitions({ group }: { group: Group }): VNode {
           <code>kontiki group describe</code>.
         </p>
       )}
-      {rows.some((row) => row.lag === null) && (
+      {group.lag === null && total > 0 && !group.is_truncated && (
         <p class="caution">The lag is unknown, because a partition's leader did not respond.</p>
       )}
       <Table
@@ -60,15 +57,7 @@ export function Partitions({ group }: { group: Group }): VNode {
           total > 0 ? 'Nothing matches.' : 'The group has no offsets in topics that you may see.'
         }
       />
-      {pages > 1 && (
-        <nav class="pager" aria-label="Pages of the list">
-          {link(page - 1, 'Previous')}
-          <span>
-            Page {count(page)} of {count(pages)}
-          </span>
-          {link(page + 1, 'Next')}
-        </nav>
-      )}
+      <Pager page={page} pages={pages} />
     </>
   );
 }

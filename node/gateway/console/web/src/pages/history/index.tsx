@@ -72,31 +72,31 @@ function PeakTables({ peaks, range }: { peaks: Peaks; range: string }): VNode {
           lowest peaks. Raise <code>console.history_bytes_max</code> to keep more.
         </p>
       )}
-      <div class="pair">
+      <PeakTable
+        title="Deepest queues"
+        noun="Queue"
+        rows={peaks.queues}
+        empty="No queue had available messages in any sample of this period."
+        link={({ name, is_deleted }) =>
+          is_deleted ? null : href('/queue', { name, tab: 'overview', range })
+        }
+      />
+      <PeakTable
+        title="Groups furthest behind"
+        noun="Group"
+        rows={peaks.groups}
+        empty="No group had lag in any sample of this period."
+        link={({ name }) => href('/group', { name, tab: 'history', range })}
+      />
+      {peaks.subscriptions.length > 0 && (
         <PeakTable
-          title="Deepest queues"
-          noun="Queue"
-          rows={peaks.queues}
-          empty="No queue had available messages in any sample of this period."
-          link={({ name, is_deleted }) => (is_deleted ? null : href('/queue', { name, range }))}
+          title="Subscriptions furthest behind"
+          noun="Subscription"
+          rows={peaks.subscriptions}
+          empty=""
+          link={({ name }) => href('/subscriptions', { search: name, name, range })}
         />
-        <PeakTable
-          title="Groups furthest behind"
-          noun="Group"
-          rows={peaks.groups}
-          empty="No group had lag in any sample of this period."
-          link={({ name }) => href('/group', { name, range })}
-        />
-        {peaks.subscriptions.length > 0 && (
-          <PeakTable
-            title="Subscriptions furthest behind"
-            noun="Subscription"
-            rows={peaks.subscriptions}
-            empty=""
-            link={({ name }) => href('/subscriptions', { search: name })}
-          />
-        )}
-      </div>
+      )}
       {memory && (
         <p class="hint">
           The history uses {bytes(memory[0])} of {bytes(memory[1])} in this node's memory. It is

@@ -5,7 +5,7 @@ import { useApi } from '../../api';
 import { HistoryCharts } from '../../components/chart';
 import { Loaded, Page, Section } from '../../components/page';
 import { Figures, Unresponsive } from '../../components/text';
-import { count, rate } from '../../format';
+import { count, rate, UNKNOWN } from '../../format';
 import { useSession } from '../../session';
 import { Attention } from './attention';
 import { type BacklogLists, Backlogs } from './backlogs';
@@ -44,29 +44,35 @@ function Verdict({ overview, isFresh }: { overview: Overview; isFresh: boolean }
   );
 }
 
-function Summary({ overview: { topics, queues, groups } }: { overview: Overview }): VNode {
+function Summary({
+  overview: { topics, queues, groups, is_complete },
+}: {
+  overview: Overview;
+}): VNode {
+  // A sum covers only the objects that were reported.
+  const atLeast = (text: string): string => (is_complete || text === UNKNOWN ? text : `≥ ${text}`);
   // Without any topic or queue, a missing sum is 0, not unknown.
-  const of = (totals: Totals, sum?: number | null): number | null | undefined =>
-    totals.count === 0 ? 0 : sum;
+  const of = (totals: Totals, sum?: number | null, format = count): string =>
+    totals.count === 0 ? '0' : atLeast(format(sum));
   return (
     <Section title="Activity">
       <Figures
         figures={[
           ['Topics', count(topics.count)],
-          ['Produced/s', rate(of(topics, topics.flow?.records_in))],
-          ['Read/s', rate(of(topics, topics.flow?.records_out))],
-          ['Groups', count(groups)],
+          ['Produced/s', of(topics, topics.flow?.records_in, rate)],
+          ['Read/s', of(topics, topics.flow?.records_out, rate)],
+          ['Groups', atLeast(count(groups))],
         ]}
       />
       <Figures
         figures={[
           ['Queues', count(queues.count)],
-          ['Sent/s', rate(of(queues, queues.flow?.records_in))],
-          ['Delivered/s', rate(of(queues, queues.flow?.records_out))],
-          ['Available', count(of(queues, queues.available))],
-          ['Leased', count(of(queues, queues.leased))],
-          ['Scheduled', count(of(queues, queues.scheduled))],
-          ['Dead letters', count(of(queues, queues.dead_letters))],
+          ['Sent/s', of(queues, queues.flow?.records_in, rate)],
+          ['Delivered/s', of(queues, queues.flow?.records_out, rate)],
+          ['Available', of(queues, queues.available)],
+          ['Leased', of(queues, queues.leased)],
+          ['Scheduled', of(queues, queues.scheduled)],
+          ['Dead letters', of(queues, queues.dead_letters)],
         ]}
       />
     </Section>

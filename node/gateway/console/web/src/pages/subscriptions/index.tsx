@@ -5,7 +5,7 @@ import { HistoryCharts } from '../../components/chart';
 import { Page, Section } from '../../components/page';
 import { type Column, List } from '../../components/table';
 import { Badges, Name, type Note } from '../../components/text';
-import { age, count } from '../../format';
+import { age, count, UNKNOWN } from '../../format';
 import { href, useQuery } from '../../router';
 
 export interface Subscription {
@@ -53,9 +53,10 @@ const COLUMNS: Column<Subscription>[] = [
   {
     title: 'Consumer',
     sort: '-attached',
-    cell: ({ is_feed, attached }) => {
+    cell: ({ is_feed, attached, behind }) => {
       if (is_feed) return 'feed to a queue';
-      return attached === null ? 'none' : `on node ${attached}`;
+      if (attached !== null) return `on node ${attached}`;
+      return behind === null ? UNKNOWN : 'none';
     },
   },
 ];
