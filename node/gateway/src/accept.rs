@@ -180,6 +180,12 @@ impl Acceptor {
         Ok(self.listener.address())
     }
 
+    /// Returns the maximum number of concurrent connections.
+    #[must_use]
+    pub fn connections_max(&self) -> usize {
+        self.options.connections_max.min(self.budget.connections_max())
+    }
+
     /// Returns the TLS configuration, if the listener uses TLS.
     #[must_use]
     pub fn tls(&self) -> Option<Arc<Tls>> {

@@ -30,6 +30,8 @@ pub async fn serve(
         header_bytes_max: limits.header_bytes_max,
         header_timeout: Some(limits.header_timeout),
         idle_timeout: None,
+        // Each browser keeps up to six connections open. Leave room for health probes and scrapes.
+        keep_alive_max: Some(acceptor.connections_max().div_ceil(2)),
         shutdown_timeout: Duration::from_secs(1),
         memory: None,
     };

@@ -86,6 +86,7 @@ pub async fn serve(
         header_bytes_max: 32 << 10,
         header_timeout: Some(Duration::from_millis(options.read_timeout_ms)),
         idle_timeout: None,
+        keep_alive_max: None,
         shutdown_timeout: Duration::from_secs(5),
         memory: None,
     };

@@ -52,6 +52,7 @@ pub async fn serve(
         header_bytes_max: 32 << 10,
         header_timeout: Some(READ_TIMEOUT),
         idle_timeout: None,
+        keep_alive_max: None,
         shutdown_timeout: Duration::from_secs(5),
         memory: Some(broker.memory()),
     };

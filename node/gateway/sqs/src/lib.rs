@@ -63,6 +63,7 @@ pub fn serve<'a>(
             header_bytes_max: 64 << 10,
             header_timeout: None,
             idle_timeout: Some(Duration::from_millis(options.idle_ms)),
+            keep_alive_max: None,
             shutdown_timeout: Duration::from_secs(2),
             memory: Some(Arc::clone(&gateway.memory)),
         };

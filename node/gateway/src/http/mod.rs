@@ -64,6 +64,8 @@ pub struct Limits {
     /// A connection is closed once it has been idle this long, or at most twice as long. This is
     /// cheaper than `header_timeout`, which resets a timer for each request.
     pub idle_timeout: Option<Duration>,
+    /// A connection that is accepted while this many are open is closed after its first response.
+    pub keep_alive_max: Option<usize>,
     /// Time allowed for an in-flight request to finish at shutdown.
     pub shutdown_timeout: Duration,
     /// The memory budget that the connection's buffers count against.
@@ -84,7 +86,9 @@ pub async fn serve(
         tokio::select! {
             Some(Ok(connection)) = accepted.next() => {
                 let (handler, limits) = (Arc::clone(&handler), limits.clone());
-                connections.spawn(serve_connection(connection, handler, limits, stopped.clone()));
+                let keeps_alive = limits.keep_alive_max.is_none_or(|max| connections.len() < max);
+                let stop = stopped.clone();
+                connections.spawn(serve_connection(connection, handler, limits, keeps_alive, stop));
             }
             Some(_) = connections.join_next() => {}
             () = stop.wait_for(|stop| *stop).map(drop) => break,
@@ -98,6 +102,7 @@ async fn serve_connection(
     connection: Connection,
     handler: Arc<dyn Handler>,
     limits: Limits,
+    keeps_alive: bool,
     mut stop: watch::Receiver<bool>,
 ) {
     let _share = limits.memory.as_ref().map(|memory| memory.force_reserve(CONNECTION_BYTES));
@@ -115,6 +120,7 @@ async fn serve_connection(
     // poll of a killed consumer could still lease a message.
     let served = http1::Builder::new()
         .half_close(false)
+        .keep_alive(keeps_alive)
         .timer(TokioTimer::new())
         .header_read_timeout(limits.header_timeout)
         .max_buf_size(limits.header_bytes_max)

@@ -30,8 +30,14 @@ async fn start(idle: Duration, shutdown_timeout: Duration) -> (TcpStream, watch:
     let head = b"PUT / HTTP/1.1\r\nexpect: 100-continue\r\ncontent-length: 4\r\n\r\n";
     client.write_all(head).await.unwrap();
     let (header_timeout, idle_timeout, memory) = (None, Some(idle), None);
-    let limits =
-        Limits { header_bytes_max: 8_192, header_timeout, idle_timeout, shutdown_timeout, memory };
+    let limits = Limits {
+        header_bytes_max: 8_192,
+        header_timeout,
+        idle_timeout,
+        keep_alive_max: None,
+        shutdown_timeout,
+        memory,
+    };
     let (stop, stopped) = watch::channel(false);
     tokio::spawn(serve(acceptor, Arc::new(Echo), limits, stopped));
     let mut interim = [0; 25];

@@ -29,6 +29,7 @@ use tokio::task::JoinHandle;
 
 use crate::{HttpEndpoint, Limits, serve};
 
+const CONNECTIONS_MAX: usize = 128;
 const LIMITS: Limits =
     Limits { header_timeout: Duration::from_secs(10), header_bytes_max: 16 << 10 };
 
@@ -37,7 +38,8 @@ async fn listen(
     endpoint: HttpEndpoint,
     limits: Limits,
 ) -> (SocketAddr, watch::Sender<bool>, JoinHandle<()>) {
-    let options = AcceptOptions { connections_max: 128, first_byte: limits.header_timeout };
+    let options =
+        AcceptOptions { connections_max: CONNECTIONS_MAX, first_byte: limits.header_timeout };
     let acceptor =
         Acceptor::bind("http", "127.0.0.1:0", options, ConnectionMetrics::default()).await;
     let acceptor = acceptor.expect("a free port is available");

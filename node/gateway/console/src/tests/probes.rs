@@ -92,6 +92,22 @@ async fn slow_and_oversized_headers_are_rejected() {
 }
 
 #[tokio::test]
+async fn persistent_connections_leave_room_for_probes() {
+    let node = node(Limits { header_timeout: Duration::from_secs(3_600), ..LIMITS }).await;
+    let mut browsers = Vec::new();
+    for _ in 0..CONNECTIONS_MAX {
+        let mut stream = TcpStream::connect(node.address).await.expect("the server is listening");
+        stream
+            .write_all(b"GET / HTTP/1.1\r\nHost: k\r\n\r\n")
+            .await
+            .expect("the request is written");
+        stream.read_u8().await.expect("the request is answered");
+        browsers.push(stream);
+    }
+    assert!(get(node.address, "/livez", "").await.0.starts_with("HTTP/1.1 200 "));
+}
+
+#[tokio::test]
 async fn server_stops_on_signal() {
     let node = node(LIMITS).await;
     node.stop.send(true).expect("the server is running");
