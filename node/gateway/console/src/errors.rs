@@ -9,6 +9,8 @@ use crate::endpoint::{BODY_LIMITS, TEXT, build_response};
 
 /// Authentication challenge that makes a browser prompt for a user name and password.
 const CHALLENGE: &str = "Basic realm=\"Kontiki\", charset=\"UTF-8\"";
+/// Maximum length of an error message, which can quote a name as long as the request body.
+const DETAIL_CHARS_MAX: usize = 4_096;
 
 pub(crate) fn error_response(error: &Error) -> Response<Bytes> {
     let status = match error.kind {
@@ -21,7 +23,8 @@ pub(crate) fn error_response(error: &Error) -> Response<Bytes> {
         Kind::NotLeader | Kind::Unavailable | Kind::Unknown => StatusCode::SERVICE_UNAVAILABLE,
         Kind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
     };
-    let mut response = build_response(status, TEXT, format!("{}\n", error.detail));
+    let text = format!("{:.DETAIL_CHARS_MAX$}\n", error.detail);
+    let mut response = build_response(status, TEXT, text);
     let headers = response.headers_mut();
     if status == StatusCode::UNAUTHORIZED {
         headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));

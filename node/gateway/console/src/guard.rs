@@ -25,14 +25,15 @@ pub(crate) fn refusal(
         return Some(if needed == Mode::Full {
             "changes in the console are disabled: set console.mode to \"full\"".to_owned()
         } else {
-            "message contents are hidden in the console: set console.mode to \"read\" or \"full\""
+            "message contents, connections and users are hidden: set console.mode to \"read\" or \
+             \"full\""
                 .to_owned()
         });
     }
     let host = text(headers, header::HOST.as_str()).unwrap_or_default();
     if !is_allowed_host(host, allowed_hosts) {
         return Some(format!(
-            "the host {host:?} is not allowed for message contents and changes: add its name to \
+            "the host {host:?} is not allowed for this request: add its name to \
              console.allowed_hosts"
         ));
     }

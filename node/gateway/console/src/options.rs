@@ -8,8 +8,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// The console's features: "status" shows names, settings and statistics; "read" also shows the
-    /// contents of messages; "full" also makes changes. The user's permissions apply in every mode.
-    /// Default "auto": "full" with `access.enabled`, otherwise "status".
+    /// contents of messages, connections and users; "full" also makes changes. The user's
+    /// permissions apply in every mode. Default "auto": "full" with `access.enabled`, otherwise
+    /// "status".
     pub mode: Mode,
     /// Further host names under which browsers may read messages and make changes, such as that of
     /// an ingress: a list, or "a.example,*.b.example". IP addresses, `localhost` and the node's
@@ -37,7 +38,7 @@ pub enum Mode {
     Auto,
     /// Names, settings and statistics.
     Status,
-    /// The contents of messages.
+    /// The contents of messages, connections and users.
     Read,
     /// Changes.
     Full,

@@ -11,6 +11,10 @@ use serde::de::DeserializeOwned;
 use crate::endpoint::ReadinessCheck;
 use crate::options::Mode;
 
+/// Maximum number of values in a request body. A parsed value can need 30 times the memory of its
+/// text, and bodies are parsed before permissions are checked. An offset reset has up to 30,000.
+const VALUES_MAX: usize = 50_000;
+
 /// A request for a view or a change, with the user's session.
 pub(crate) struct ViewRequest<'a> {
     pub(crate) node: u32,
@@ -35,8 +39,29 @@ impl ViewRequest<'_> {
 
     /// Parses the JSON body.
     pub(crate) fn input<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        let count = count_values(self.body);
+        if count > VALUES_MAX {
+            let expected = format!("at most {VALUES_MAX}: send less at once");
+            return Err(Error::invalid("the number of values in the request", count, &expected));
+        }
         serde_json::from_slice(self.body).map_err(|error| invalid("the request body", &error))
     }
+}
+
+/// Counts the values of a JSON text, without the arrays and objects that contain them.
+fn count_values(json: &[u8]) -> usize {
+    let (mut count, mut is_in_string, mut bytes) = (1, false, json.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => {
+                bytes.next();
+            }
+            b',' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
 }
 
 fn invalid(part: &str, error: &dyn std::error::Error) -> Error {

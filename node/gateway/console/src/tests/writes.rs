@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use kontiki_broker::access::Options as AccessOptions;
 use kontiki_broker::testing::AuditFile;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::node::{ANN, ROOT, TestNode, node, node_in_mode};
 use super::{get, send, transactions};
@@ -41,7 +41,7 @@ async fn prepared_node(audit: &AuditFile) -> (TestNode, String) {
 }
 
 #[tokio::test]
-async fn a_reader_is_refused_every_change_and_the_refusal_is_audited() {
+async fn a_reader_is_refused_every_change_and_each_outcome_is_audited() {
     let mut tested = BTreeSet::new();
     for script in SCRIPTS {
         let mut audit = AuditFile::default();
@@ -58,6 +58,9 @@ async fn a_reader_is_refused_every_change_and_the_refusal_is_audited() {
             assert_eq!(node.post(path, "", &input).await.0, 401, "{line}");
             let (status, body) = node.post(path, ROOT, &input).await;
             assert_eq!(status, 200, "{line}: {body}");
+            let entries = audit.take(&node.broker);
+            let is_audited = entries.iter().any(|entry| entry.starts_with("root"));
+            assert!(is_audited || path == "/api/group/preview-reset", "{line}: {entries:?}");
             tested.insert(path.to_owned());
         }
     }
@@ -105,4 +108,20 @@ async fn requests_that_another_site_can_cause_change_nothing() {
     }
     assert_eq!(status("POST", &format!("Host: localhost\r\n{json}")).await, "200");
     assert!(node.session().queue_info("jobs").is_err());
+}
+
+#[tokio::test]
+async fn the_values_of_a_request_and_the_length_of_an_error_are_limited() {
+    let node = node(AccessOptions::default()).await;
+    node.create_queue("jobs").await;
+    let input = json!({ "name": "jobs", "reset": vec![""; 50_000] });
+    let (status, body) = node.post("/api/queue/alter", "", &input).await;
+    assert!(status == 400 && body.contains("is 50001, expected at most 50000"), "{body}");
+
+    let input = json!({ "name": "jobs", "content": { "value": "\",".repeat(110_000) } });
+    assert_eq!(node.post("/api/queue/send", "", &input).await.0, 200, "a text is one value");
+
+    let input = json!({ "name": "x".repeat(100_000) });
+    let (status, body) = node.post("/api/topic/delete", "", &input).await;
+    assert!(status >= 400 && body.len() < 5_000, "{status}: {} bytes", body.len());
 }

@@ -165,9 +165,10 @@ pub(super) async fn publish(request: &ViewRequest<'_>) -> Result<String, Error> 
     let message =
         NewMessage { key, body: value.unwrap_or_default(), headers, ..NewMessage::default() };
     let messages = vec![Publication { routing_key, message, ..Publication::default() }];
-    let publish = Publish { exchange: name, messages, timeout: PUBLISH_TIMEOUT };
+    let publish = Publish { exchange: name.clone(), messages, timeout: PUBLISH_TIMEOUT };
     let mut results = Box::pin(request.session.publish(publish)).await?;
     let copies = results.pop().transpose()?.unwrap_or_default().copies;
+    request.session.audit_change("publish", "exchange", &name);
     let ids: Vec<&str> = copies.iter().take(IDS_MAX).map(|it| it.message_id.as_str()).collect();
     Ok(json!({ "copies": copies.len(), "ids": ids }).to_string())
 }

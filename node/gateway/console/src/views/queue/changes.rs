@@ -63,9 +63,10 @@ pub(super) async fn send(request: &ViewRequest<'_>) -> Result<String, Error> {
     let body = value.unwrap_or_default();
     let message =
         NewMessage { key, body, headers, delay_ms, priority, group, ..NewMessage::default() };
-    let send = Send { queue: name, messages: vec![message], timeout: SEND_TIMEOUT };
+    let send = Send { queue: name.clone(), messages: vec![message], timeout: SEND_TIMEOUT };
     let outcome = Box::pin(request.session.send(send)).await?.pop();
     let outcome = outcome.ok_or_else(|| Error::internal("a send returned no result"))?;
+    request.session.audit_change("send", "queue", &name);
     to_json(&json!({ "id": outcome.message_id, "is_duplicate": outcome.duplicate }))
 }
 

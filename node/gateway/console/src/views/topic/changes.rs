@@ -86,9 +86,10 @@ pub(super) async fn send(request: &ViewRequest<'_>) -> Result<String, Error> {
         acks: Acks::Quorum,
         timeout: SEND_TIMEOUT,
         routing: Routing::Forward,
-        partitions: vec![PartitionRecords { topic: name, partition, data }],
+        partitions: vec![PartitionRecords { topic: name.clone(), partition, data }],
     })?;
     let ack = Box::pin(produced).await.pop().transpose()?;
+    request.session.audit_change("produce", "topic", &name);
     let offset = ack.and_then(|ack| ack.base_offset).map(|offset| offset.to_string());
     json(&json!({ "partition": partition, "offset": offset }))
 }
