@@ -268,6 +268,14 @@ impl Grants {
         self.masks().any(|(name, masks)| masks.denied[kind as usize].has(right) && is_in_host(name))
     }
 
+    /// Whether a rule grants `right` on some name, or a permission might. Deny rules may apply.
+    pub(crate) fn is_granted_any(&self, right: Right, kind: Kind) -> bool {
+        let has_permissions = VHOST_KINDS.contains(&kind) && !self.permissions.is_empty();
+        self.everything
+            || has_permissions
+            || self.masks().any(|(_, masks)| masks.allowed[kind as usize].has(right))
+    }
+
     /// Whether a single rule grants `right` on all names in `host`. Deny rules may still apply.
     pub(crate) fn is_granted_all(&self, right: Right, kind: Kind, host: &str) -> bool {
         let covers = |prefix: &str| {

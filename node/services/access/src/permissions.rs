@@ -70,6 +70,12 @@ impl Client {
         self.identity.grants.is_denied_any(right, kind, host)
     }
 
+    /// Whether a rule grants `right` on some name, or a permission might. Deny rules may apply.
+    #[must_use]
+    pub fn is_granted_any(&self, right: Right, kind: Kind) -> bool {
+        self.identity.grants.is_granted_any(right, kind)
+    }
+
     /// Whether a single rule grants `right` on all names in `host`. Deny rules may still apply.
     #[must_use]
     pub fn is_granted_all(&self, right: Right, kind: Kind, host: &str) -> bool {

@@ -54,13 +54,15 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Params { name, search } = request.params()?;
     let graph = request.session.exchange_graph(&name, search.trim()).await?;
     let may = |right| request.session.client().allowed(right, Kind::Exchange, &name);
+    let may_write = |kind| request.session.client().is_granted_any(Right::Write, kind);
+    let has_destination = [Kind::Queue, Kind::Topic, Kind::Exchange].into_iter().any(may_write);
     json(&GraphView {
         exchanges: graph.exchanges.values().map(ExchangeRow::of).collect(),
         bindings: graph.edges.into_iter().map(|edge| row(request, edge)).collect(),
         has_more_sources: graph.has_more_sources,
         is_search_incomplete: graph.is_search_incomplete,
         can: Permissions {
-            bind: may(Right::Read),
+            bind: may(Right::Read) && has_destination,
             publish: may(Right::Write),
             delete: may(Right::Delete) && Exchange::built_in(&name).is_none(),
         },
