@@ -1,15 +1,16 @@
 // Users, roles and rules.
 
-import type { VNode } from 'preact';
+import type { ComponentChildren, VNode } from 'preact';
 import { useApi } from '../../api';
 import { Contents, Loaded, Page, Tabs } from '../../components/page';
 import { Name } from '../../components/text';
 import { useQuery } from '../../router';
+import { useSession } from '../../session';
 import type { Access } from './model';
 import { CreateRole, Roles } from './roles';
 import { AddRule, Rules } from './rules';
-import { UserDetails } from './user';
-import { CreateUser } from './user-actions';
+import { UserDetails, type UserView } from './user';
+import { CreateUser, UserActions } from './user-actions';
 import { Users } from './users';
 import './access.css';
 
@@ -35,51 +36,53 @@ function NotPermitted({ roles }: { roles: string[] }): VNode {
 function Lists({ access }: { access: Access }): VNode {
   const { role } = useQuery();
   return (
-    <>
-      <div class="actions">
-        <CreateUser access={access} />
-        <CreateRole access={access} />
-        <AddRule access={access} role={role} />
-      </div>
-      <Tabs
-        tabs={{
-          users: ['Users', () => <Users />],
-          roles: ['Roles', () => <Roles access={access} />],
-          rules: ['Rules', () => <Rules access={access} role={role} />],
-        }}
-      />
-    </>
-  );
-}
-
-function Body({ user }: { user?: string }): VNode {
-  const state = useApi<Access>('access');
-  const content = (access: Access): VNode => {
-    if (!access.can.describe) return <NotPermitted roles={access.own_roles} />;
-    return user ? (
-      <UserDetails key={user} name={user} access={access} />
-    ) : (
-      <Lists access={access} />
-    );
-  };
-  return (
-    <Loaded state={state}>
-      {(access) => (
-        <>
-          {!access.has_logins && <NotEnforced />}
-          {content(access)}
-        </>
-      )}
-    </Loaded>
+    <Tabs
+      tabs={{
+        users: ['Users', () => <Users />],
+        roles: ['Roles', () => <Roles access={access} />],
+        rules: ['Rules', () => <Rules access={access} role={role} />],
+      }}
+    />
   );
 }
 
 export function AccessPage(): VNode {
-  const { user } = useQuery();
+  const { user: name, role } = useQuery();
+  const { session } = useSession();
+  const state = useApi<Access>(session && !session.read_refusal ? 'access' : null);
+  const details = useApi<UserView>(name && state.data?.can.describe ? 'access/user' : null, {
+    name,
+  });
+  const actions = (access: Access): ComponentChildren =>
+    name ? (
+      details.data?.is_stored && <UserActions user={details.data} access={access} />
+    ) : (
+      <>
+        <CreateUser access={access} />
+        <CreateRole access={access} />
+        <AddRule access={access} role={role} />
+      </>
+    );
+  const content = (access: Access): VNode => {
+    if (!access.can.describe) return <NotPermitted roles={access.own_roles} />;
+    if (!name) return <Lists access={access} />;
+    return <Loaded state={details}>{(user) => <UserDetails user={user} access={access} />}</Loaded>;
+  };
   return (
-    <Page title={user || 'Access'} kind={user && 'User'}>
+    <Page
+      title={name || 'Access'}
+      kind={name && 'User'}
+      actions={state.data?.can.describe && actions(state.data)}
+    >
       <Contents>
-        <Body user={user} />
+        <Loaded state={state}>
+          {(access) => (
+            <>
+              {!access.has_logins && <NotEnforced />}
+              <div class="access-content">{content(access)}</div>
+            </>
+          )}
+        </Loaded>
       </Contents>
     </Page>
   );

@@ -77,7 +77,7 @@ export function UserActions({ user, access }: { user: User; access: Access }): V
     navigate('/access');
   };
   return (
-    <div class="actions">
+    <>
       <Action
         label="Change roles"
         confirm="Save"
@@ -122,6 +122,6 @@ export function UserActions({ user, access }: { user: User; access: Access }): V
           user with this name.
         </p>
       </Action>
-    </div>
+    </>
   );
 }

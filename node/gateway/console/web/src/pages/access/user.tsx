@@ -1,19 +1,17 @@
 // One user: their properties, the check of a permission, and everything that grants or denies one.
 
 import type { VNode } from 'preact';
-import { useApi } from '../../api';
-import { Loaded, Section } from '../../components/page';
+import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Facts, Name, Unresponsive } from '../../components/text';
 import { Check } from './check';
 import type { Access, User } from './model';
 import { AddRule, Rules } from './rules';
-import { UserActions } from './user-actions';
 import { connections, credentials, limits, roles } from './users';
 
 type Permission = [host: string, patterns: Record<string, string> | null];
 
-interface View extends User {
+export interface UserView extends User {
   permissions: Permission[];
   silent: number[];
 }
@@ -28,10 +26,9 @@ const PERMISSION_COLUMNS: Column<Permission>[] = [
   ),
 ];
 
-function Summary({ user, access }: { user: View; access: Access }): VNode {
+function Summary({ user }: { user: UserView }): VNode {
   return (
     <>
-      {user.is_stored && <UserActions user={user} access={access} />}
       {user.is_disabled && <p class="caution">This user is disabled and cannot log in.</p>}
       {user.is_file_administrator && (
         <p class="hint">This administrator is defined in the node's administrator file.</p>
@@ -57,32 +54,28 @@ function Summary({ user, access }: { user: View; access: Access }): VNode {
   );
 }
 
-export function UserDetails({ name, access }: { name: string; access: Access }): VNode {
-  const state = useApi<View>('access/user', { name });
+export function UserDetails({ user, access }: { user: UserView; access: Access }): VNode {
+  const { name } = user;
   return (
-    <Loaded state={state}>
-      {(user) => (
-        <>
-          <Summary user={user} access={access} />
-          <Section title="Check a permission">
-            <Check user={name} />
-          </Section>
-          <Section title="Rules that apply" actions={<AddRule access={access} user={name} />}>
-            <Rules access={access} user={name} />
-          </Section>
-          {user.permissions.length > 0 && (
-            <Section title="Permissions in virtual hosts">
-              <Table
-                label="Permissions"
-                columns={PERMISSION_COLUMNS}
-                rows={user.permissions}
-                rowKey={([host]) => host}
-                empty={null}
-              />
-            </Section>
-          )}
-        </>
+    <>
+      <Summary user={user} />
+      <Section title="Check a permission">
+        <Check user={name} />
+      </Section>
+      <Section title="Rules that apply" actions={<AddRule access={access} user={name} />}>
+        <Rules access={access} user={name} />
+      </Section>
+      {user.permissions.length > 0 && (
+        <Section title="Permissions in virtual hosts">
+          <Table
+            label="Permissions"
+            columns={PERMISSION_COLUMNS}
+            rows={user.permissions}
+            rowKey={([host]) => host}
+            empty={null}
+          />
+        </Section>
       )}
-    </Loaded>
+    </>
   );
 }

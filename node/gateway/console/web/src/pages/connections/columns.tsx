@@ -94,7 +94,7 @@ export const columns = (canClose: boolean): Column<Connection>[] => [
     hint: 'Kafka client id, AMQP connection name or user agent, as the client reports it',
     cell: ({ client_name }) =>
       client_name ? (
-        <span class="connections-client">
+        <span class="connections-client" title={client_name}>
           <Name name={client_name} />
         </span>
       ) : (
