@@ -96,6 +96,21 @@ impl Topics {
         Command::CreateTopicOn { create, preferred }
     }
 
+    /// Checks that the cluster's feature level supports these settings.
+    async fn require_level(&self, overrides: &Overrides, deadline: Instant) -> Result<(), Error> {
+        let node = &self.node;
+        let check_level = || node.check_level(|level| overrides.check_level(level));
+        if let Err(error) = check_level() {
+            if error.code == Code::NOT_READY {
+                return Err(error);
+            }
+            // This node's copy of the catalog may be outdated.
+            node.catalog_barrier(deadline).await?;
+            check_level()?;
+        }
+        Ok(())
+    }
+
     async fn create(
         &self,
         create: NewTopic,
@@ -113,15 +128,7 @@ impl Topics {
         let request = RequestId(node.random());
         let mut overrides = settings::parse(&create.settings)?;
         overrides.set(&Overrides { kafka_configs, ..Overrides::default() });
-        let check_level = || node.check_level(|level| overrides.check_level(level));
-        if let Err(error) = check_level() {
-            if error.code == Code::NOT_READY {
-                return Err(error);
-            }
-            // This node's copy of the catalog may be outdated.
-            node.catalog_barrier(deadline).await?;
-            check_level()?;
-        }
+        self.require_level(&overrides, deadline).await?;
         let command = CreateTopic {
             name: create.topic.clone(),
             partitions,

@@ -130,7 +130,7 @@ test('the versions of a schema are compared', async (t) => {
 
 test('unfinished transactions are committed and aborted', async (t) => {
   const page = await cluster.open(t, '/transactions');
-  await page.getByText('No transaction that you may see').waitFor();
+  await page.getByText('No unfinished transactions found').waitFor();
   await check(page, 'transactions-empty');
 
   cluster.cli(['queue', 'create', 'shipping']);

@@ -252,7 +252,7 @@ test('a topic is created, written to, edited, purged and deleted', async (t) => 
   await confirm('Delete records');
   assert.deepEqual(consume('letters'), []);
 
-  await openDialog(page, 'Delete');
+  await openDialog(page, 'Delete topic');
   await dialog.getByLabel('to confirm').fill('letters');
   await confirm('Delete topic');
   await page.getByRole('heading', { name: 'Topics' }).waitFor();

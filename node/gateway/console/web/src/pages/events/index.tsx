@@ -19,7 +19,7 @@ function Store({ stores, default: defaultStore }: Stores): VNode {
   if (store === undefined) {
     return (
       <p class="empty">
-        There is no event store that you may see. The first event creates one:{' '}
+        No event stores found. The first event creates one:{' '}
         <code>echo '{'{}'}' | kontiki event append order-1 --type OrderPlaced</code>
       </p>
     );

@@ -148,7 +148,7 @@ export function Delete({ exchange: { name, bindings }, isAllowed }: Props): VNod
   };
   return (
     <Action
-      label="Delete"
+      label="Delete exchange"
       title="Delete exchange"
       isAllowed={isAllowed}
       isDestructive

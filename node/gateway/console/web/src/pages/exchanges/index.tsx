@@ -28,6 +28,7 @@ export function ExchangesPage(): VNode {
       </p>
       <List
         path="exchanges"
+        intervalMs={10_000}
         label="Exchanges"
         columns={COLUMNS}
         rowKey={(exchange) => exchange.name}

@@ -50,12 +50,13 @@ export function SchemasPage(): VNode {
     <Page title="Schemas">
       <List
         path="schemas"
+        intervalMs={10_000}
         label="Subjects"
         columns={COLUMNS}
         rowKey={(subject) => subject.name}
         empty={
           <>
-            There is no subject that you may see. Add one with{' '}
+            No subjects found. Add one with{' '}
             <code>kontiki schema register orders-value order.avsc</code>.
           </>
         }

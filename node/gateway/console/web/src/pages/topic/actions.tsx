@@ -104,7 +104,7 @@ export function DeleteTopic({ name, topic }: TopicProps): VNode {
   };
   return (
     <Action
-      label="Delete"
+      label="Delete topic"
       title="Delete topic"
       confirm="Delete topic"
       isAllowed={topic.can.delete}

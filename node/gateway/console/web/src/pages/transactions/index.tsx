@@ -53,7 +53,7 @@ const COLUMNS: Column<Transaction>[] = [
 function emptyText({ list, unavailable }: Unfinished): string {
   if (list.total > 0) return 'Nothing matches.';
   if (unavailable.length > 0) return 'The other shards have no unfinished transaction.';
-  return 'No transaction that you may see is unfinished. Most finish within milliseconds.';
+  return 'No unfinished transactions found. Most finish within milliseconds.';
 }
 
 function Rows(unfinished: Unfinished): VNode {
