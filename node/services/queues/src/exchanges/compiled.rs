@@ -19,7 +19,7 @@ use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::TopicId;
 
 use crate::exchanges::errors::unknown_exchange;
-use crate::exchanges::preview::{Hop, RouteTrace};
+use crate::exchanges::trace::{Hop, RouteTrace};
 
 /// The routing table knows nothing of filters, so a binding with a filter is entered with a fake
 /// queue id: the binding's id with this bit set. Real queue ids never have this bit.

@@ -8,7 +8,7 @@
 //! * `publish`: routes messages and sends them to their queues; `keys`: routing, CC and BCC keys
 //! * `router`: adds the routing headers to a published message and finds its destinations
 //! * `route`: default, built-in and declared exchanges; `streams`: topics as destinations
-//! * `preview`: the path that a message would take
+//! * `preview`, `trace`: the path that a message would take
 //! * `publisher`: pipelines one client's publishes in order
 //! * `subscribers`: SNS subscriptions that are blocked or have a dead-letter queue
 //! * `compiled`: the routing table and the binding filters
@@ -27,6 +27,7 @@ mod route;
 mod router;
 mod streams;
 mod subscribers;
+mod trace;
 
 pub use kontiki_state::catalog::{
     AlterExchange, Argument, BUILT_IN_EXCHANGES, Bind, BindingId, CreateExchange, Exchange,
@@ -36,9 +37,9 @@ pub use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 pub use self::admin::Description;
 pub use self::bindings::{BindingInfo, BindingQuery, BindingSpec, BindingTarget};
-pub use self::preview::{Hop, RouteTrace};
 pub use self::publish::{Publication, Publish, PublishOutcome};
 pub use self::publisher::Publisher;
 pub use self::router::PublishRouter;
 pub use self::streams::stream_outcomes;
 pub use self::subscribers::{SUBSCRIBER_HEADER, Subscriber};
+pub use self::trace::{Hop, RouteTrace};

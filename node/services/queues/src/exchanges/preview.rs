@@ -3,35 +3,15 @@
 use std::time::Duration;
 
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::catalog::Destination;
 use tokio::time::{Instant, timeout_at};
 
 use crate::exchanges::compiled::Content;
 use crate::exchanges::publish::Publication;
 use crate::exchanges::router::add_routing_headers;
+use crate::exchanges::trace::RouteTrace;
 use crate::state::Queues;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
-
-/// One step of a message's path.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Hop {
-    /// The exchange that the message leaves.
-    pub source: String,
-    /// The queue, topic or exchange that it reaches.
-    pub to: Destination,
-    /// Whether no binding matched, so that `to` is the alternate exchange.
-    pub is_alternate: bool,
-}
-
-/// The path of a message.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RouteTrace {
-    /// The steps. One repeats if several bindings with the same destination match.
-    pub hops: Vec<Hop>,
-    /// The number of binding filters that failed to evaluate.
-    pub filter_errors: u64,
-}
 
 impl Queues {
     /// Returns the path that a message would take from an exchange, which may be internal.

@@ -55,10 +55,11 @@ export function Bulk({ queue, selection, scope, onChange, children }: BulkProps)
     );
   };
   const isRunning = queue.redrives?.some((task) => task.is_active && !task.dry_run);
+  const conflict = isRunning ? 'a redrive is running' : undefined;
   return (
     <>
       <div class="toolbar">
-        {button('Redrive', isRunning ? 'a redrive is running' : undefined)}
+        {button('Redrive', queue.can.write ? conflict : 'permission required')}
         {button('Delete', queue.can.delete ? undefined : 'permission required')}
         {children}
       </div>
