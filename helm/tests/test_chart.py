@@ -64,6 +64,7 @@ def test_the_console_allows_the_services_and_given_hosts(tmp_path: Path) -> None
     printed = run_in_pod(objects, tmp_path, "config", "print", "--output=json")
     assert json.loads(printed.stdout)["console"] == {
         "mode": "read",
+        "history_bytes_max": 32 << 20,
         "allowed_hosts": [
             "kontiki",
             "kontiki.queues.svc",
