@@ -26,7 +26,7 @@ function register(subject, format, schema, ...options) {
 
 test('an order is found among the events, and read as a timeline', async (t) => {
   const page = await cluster.open(t, '/events');
-  await page.getByText('There is no event store').waitFor();
+  await page.getByText('No event stores found').waitFor();
   await check(page, 'events-empty');
 
   const customer = '--tag=customer:ann';
@@ -88,7 +88,7 @@ test('an order is found among the events, and read as a timeline', async (t) => 
 
 test('the versions of a schema are compared', async (t) => {
   const page = await cluster.open(t, '/schemas');
-  await page.getByText('There is no subject').waitFor();
+  await page.getByText('No subjects found').waitFor();
   await check(page, 'schemas-empty');
 
   const record = (name, fields) => ({ type: 'record', name, fields });
