@@ -111,6 +111,7 @@ def test_a_node_that_fails_verification_gets_no_request(secured, files, ca, tls_
         {"tls_cert": __file__},
         {"tls_ca": __file__},
         {"token_file": f"{__file__}.missing"},
+        {"user": "system:serviceaccount:shop:worker", "password": "correct horse"},
     ],
 )
 def test_incomplete_settings_are_refused(settings):

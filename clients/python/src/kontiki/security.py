@@ -82,6 +82,11 @@ class Login:
             password = _read(security.password_file).partition("\n")[0].removesuffix("\r")
         if bool(security.user) != (password is not None):
             raise InvalidError("a login needs both user and password (or password_file)")
+        if security.user and ":" in security.user:
+            raise InvalidError(
+                f"user {security.user!r} has no password, because its name contains a colon: "
+                "use a token, a certificate or an access key"
+            )
         self._token_file = security.token_file
         self._read_at = time.monotonic()
         self._header = ""

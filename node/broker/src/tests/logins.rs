@@ -78,3 +78,20 @@ async fn a_deleted_user_loses_open_connections() {
     assert_eq!(ann.changed().now_or_never(), Some(()));
     assert!(auth.renew(&certified).is_ok(), "a certificate login needs no user row");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_name_with_colons_logs_in_with_a_certificate_or_an_access_key() {
+    let node = node().await;
+    let (name, role) = ("spiffe://example.org/worker", "system:serviceaccounts:shop");
+    node.session.create_role(role.to_owned()).await.unwrap();
+    let user = NewUser { name: name.into(), roles: vec![role.into()], ..NewUser::default() };
+    node.session.create_user(user).await.unwrap();
+    let (id, secret) = node.session.create_access_key(name.to_owned()).await.unwrap();
+    let auth = authenticator(&node);
+    let key = Credentials::Password { name: &id, password: &secret };
+    for credentials in [Credentials::Certificate(name), key] {
+        let client = auth.authenticate(credentials, None).await.unwrap().client;
+        assert_eq!(client.principal().name(), name);
+        assert_eq!(client.roles(), [role]);
+    }
+}

@@ -115,6 +115,12 @@ impl SecurityArgs {
     }
 
     fn password(&self, user: &str) -> Result<String, CommandError> {
+        if user.contains(':') {
+            return Err(CommandError::usage(format!(
+                "user {user:?} has no password, because its name contains a colon: use a token, a \
+                 certificate or an access key"
+            )));
+        }
         if let Some(path) = &self.password_file {
             return read_password(path);
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kontiki_broker::access::{NewUser, User, UserChange, parse_imported};
+use kontiki_broker::access::{NewUser, User, UserChange, can_have_password, parse_imported};
 use kontiki_broker::{Component, Kind};
 use serde_json::{Value, json};
 
@@ -55,6 +55,11 @@ pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Resu
         return Err(ApiError::bad_request("specify either password or password_hash, not both"));
     }
     check_hash(hash)?;
+    if !hash.is_empty() && !can_have_password(name) {
+        return Err(ApiError::bad_request(
+            "a user whose name contains a colon cannot have a password",
+        ));
+    }
     if !hash.is_empty() {
         // Check up front that the caller may set a password hash. A later failure would leave a
         // newly created user without its password.

@@ -6,6 +6,7 @@
 use kontiki_shards::Error;
 use kontiki_state::catalog::access::{
     AclOperation, Kind, PRINCIPAL_BYTES_MAX, ResourceNames, Right, Rights, Rule, RuleSubject,
+    is_user_pattern,
 };
 use kontiki_state::catalog::kafka::Acl;
 
@@ -105,15 +106,16 @@ pub(crate) fn check(acl: &Acl) -> Result<(), Error> {
 /// Rejects a user name that no client can have, because its ACLs and quotas would have no effect.
 pub(crate) fn check_user(name: &str) -> Result<(), Error> {
     let is_common_name = |part: &str| part.trim_start().to_ascii_uppercase().starts_with("CN=");
-    let expected = if !(1..=PRINCIPAL_BYTES_MAX).contains(&name.len())
-        || name.contains(|character: char| character.is_control() || character == ':')
-    {
-        "1 to 255 bytes without colons or control characters"
-    } else if name.split(',').any(is_common_name) {
-        "only the value of CN: a certificate's common name is the user name"
-    } else {
-        return Ok(());
-    };
+    let expected =
+        if !(1..=PRINCIPAL_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
+            "1 to 255 bytes without control characters"
+        } else if is_user_pattern(name) {
+            "an exact name without \"*\""
+        } else if name.split(',').any(is_common_name) {
+            "only the value of CN: a certificate's common name is the user name"
+        } else {
+            return Ok(());
+        };
     Err(Error::invalid("user", format_args!("{:?}", format!("{name:.255}")), expected))
 }
 

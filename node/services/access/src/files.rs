@@ -94,6 +94,14 @@ fn parse_administrators(file: &[u8]) -> Result<BTreeMap<String, String>, String>
         if name.is_empty() || password.len() < crate::admin::PASSWORD_BYTES_MIN {
             return Err(malformed());
         }
+        if password.starts_with("//") || line.starts_with("system:serviceaccount:") {
+            tracing::warn!(
+                line = number,
+                "a name in access.administrator_file ends at the first colon, and the rest is the \
+                 password; to make a service account or SPIFFE ID an administrator, remove the \
+                 line and run `kontiki user create NAME --role administrator`"
+            );
+        }
         all.insert(name.to_owned(), password.to_owned());
     }
     if all.is_empty() {

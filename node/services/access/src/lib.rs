@@ -8,6 +8,7 @@
 //! * `credential`: identifies the password, key or token of a login, to detect its revocation
 //! * `scram`: SCRAM logins, which do not transmit the password
 //! * `password`, `tokens`: verify passwords and JWTs; `files`: the administrator and JWKS files
+//! * `claims`: finds the user and the roles in a token's claims
 //! * `grants`: a principal's effective rights; `scope`: cluster-wide rights; `rules`: validation
 //! * `permissions`, `pattern`, `pcre`: RabbitMQ-style permissions and their regular expressions
 //! * `usage`: enforces per-user quotas on connections, requests and bytes
@@ -20,6 +21,7 @@ mod acls;
 mod admin;
 mod audit;
 mod authenticator;
+mod claims;
 mod client;
 mod credential;
 mod explain;
@@ -41,7 +43,7 @@ mod usage;
 
 pub use kontiki_state::catalog::access::{
     ADMINISTRATOR, AclOperation, Kind, Quota, QuotaChange, ROLES, ResourceNames, Right, Rights,
-    Role, Rule, RuleRow, RuleSubject, ScramHash, USERS_MAX, User,
+    Role, Rule, RuleRow, RuleSubject, ScramHash, USERS_MAX, User, can_have_password,
 };
 pub use kontiki_state::catalog::client_quota::{
     ClientQuota, EntityName, QuotaEntity, RateChange, Traffic,

@@ -27,11 +27,15 @@ pub struct Options {
     pub token_audience: Option<String>,
     /// Expected issuer of tokens (the `iss` claim). Default: any issuer with a key in `jwks_file`.
     pub token_issuer: Option<String>,
-    /// The token claim that contains the user name. Default `sub`.
+    /// The token claim that contains the user name. Dots separate nested claims, as in
+    /// `kubernetes.io.serviceaccount.name`. Default `sub`.
     pub token_name_claim: String,
     /// The token claim that lists the user's roles. Roles that do not exist in the cluster are
-    /// ignored. Default `roles`.
+    /// ignored. Dots separate nested claims, as in `realm_access.roles`. Default `roles`.
     pub token_roles_claim: String,
+    /// Further claims that list roles, such as `groups`. The user has the roles of all of them and
+    /// of `token_roles_claim`. Default: none.
+    pub token_additional_roles_claims: Vec<String>,
     /// File for the audit log, one JSON object per line. Default: audit events go to the node's
     /// log.
     pub audit_file: Option<PathBuf>,
@@ -59,6 +63,7 @@ impl Default for Options {
             token_issuer: None,
             token_name_claim: "sub".to_owned(),
             token_roles_claim: "roles".to_owned(),
+            token_additional_roles_claims: Vec::new(),
             audit_file: None,
             password_iterations: 15_000,
             connections_max: 0,

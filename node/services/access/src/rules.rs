@@ -16,6 +16,7 @@ const SYNTAX: &str = "use an exact name, or a prefix followed by a single *";
 pub fn format_rule(rule: &Rule) -> String {
     let decision = if rule.allow { "allow" } else { "deny" };
     let subject = match &rule.subject {
+        RuleSubject::User(name) if needs_user_prefix(name) => format!("user:{name}"),
         RuleSubject::User(name) => name.clone(),
         RuleSubject::Role(name) => format!("role:{name}"),
         RuleSubject::AllUsers => "everybody".to_owned(),
@@ -24,6 +25,12 @@ pub fn format_rule(rule: &Rule) -> String {
     let rights: Vec<&str> = if rule.rights == Rights::ALL { vec!["all"] } else { rights.collect() };
     let kind = rule.kind.map_or("any", Kind::name);
     format!("{decision} {subject} {} {kind} {}", rights.join(","), pattern(&rule.names))
+}
+
+/// Whether the command line would read a user name as another principal.
+fn needs_user_prefix(name: &str) -> bool {
+    let prefix = name.split_once(':').map(|(prefix, _)| prefix.to_ascii_lowercase());
+    name == "everybody" || matches!(prefix.as_deref(), Some("user" | "role"))
 }
 
 fn pattern(names: &ResourceNames) -> String {
@@ -160,5 +167,14 @@ mod tests {
             (RuleSubject::Role("crew".into()), Rights::of(&[Right::Read, Right::Write]));
         let rule = Rule { subject, allow: true, rights, ..deny("topic", "a") };
         assert_eq!(format_rule(&rule), "allow role:crew read,write topic a");
+        for (name, shown) in [
+            ("system:node:a", "system:node:a"),
+            ("role:crew", "user:role:crew"),
+            ("User:ann", "user:User:ann"),
+            ("everybody", "user:everybody"),
+        ] {
+            let rule = Rule { subject: RuleSubject::User(name.into()), ..deny("any", "a") };
+            assert_eq!(format_rule(&rule), format!("deny {shown} all any a"));
+        }
     }
 }

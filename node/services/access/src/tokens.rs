@@ -10,6 +10,7 @@ use ring::signature::{self as sign, UnparsedPublicKey};
 use serde_json::{Map, Value};
 
 use crate::Options;
+use crate::claims::ClaimPaths;
 
 /// Allowed clock skew, in seconds, when checking a token's `nbf` claim.
 const LEEWAY_S: u64 = 60;
@@ -31,8 +32,7 @@ pub(crate) struct TokenVerifier {
     keys: JwkSet,
     audience: String,
     issuer: Option<String>,
-    name_claim: String,
-    roles_claim: String,
+    paths: ClaimPaths,
 }
 
 /// The supported RSA algorithms. HMAC algorithms are deliberately unsupported: a public key could
@@ -77,8 +77,7 @@ impl TokenVerifier {
             keys,
             audience: options.token_audience.clone().unwrap_or_default(),
             issuer: options.token_issuer.clone(),
-            name_claim: options.token_name_claim.clone(),
-            roles_claim: options.token_roles_claim.clone(),
+            paths: ClaimPaths::new(options),
         })
     }
 
@@ -115,10 +114,7 @@ impl TokenVerifier {
         }
         let checked = jsonwebtoken::decode::<Map<String, Value>>(token, &key, &validation);
         let claims = checked.map_err(|error| describe_error(&error))?.claims;
-        let name = claims.get(&self.name_claim).and_then(Value::as_str).unwrap_or_default();
-        if name.is_empty() {
-            return Err(format!("claim {} is missing or empty", self.name_claim));
-        }
+        let name = self.paths.name(&claims)?;
         let expires_s = claims.get("exp").and_then(Value::as_f64).unwrap_or_default() as u64;
         if expires_s <= now_s {
             return Err("it has expired; get a new token".to_owned());
@@ -129,30 +125,13 @@ impl TokenVerifier {
                 return Err("not valid yet (claim nbf)".to_owned());
             }
         }
-        let (roles, key) = (self.roles(&claims), jwk.algorithm.clone());
+        let (roles, key) = (self.paths.roles(&claims), jwk.algorithm.clone());
         Ok(VerifiedToken { name: name.to_owned(), roles, expires_s, key })
     }
 
     /// Whether the JWKS file contains this public key.
     pub(crate) fn has_key(&self, key: &AlgorithmParameters) -> bool {
         self.keys.keys.iter().any(|jwk| jwk.algorithm == *key)
-    }
-
-    /// Returns the roles claim, which is a JSON array or a space-separated string.
-    fn roles(&self, claims: &Map<String, Value>) -> Vec<String> {
-        let texts = |values: &Vec<Value>| {
-            values.iter().filter_map(Value::as_str).map(str::to_owned).collect::<Vec<_>>()
-        };
-        let mut roles = match claims.get(&self.roles_claim) {
-            Some(Value::Array(values)) => texts(values),
-            Some(Value::String(words)) => words.split_whitespace().map(str::to_owned).collect(),
-            None | Some(Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_)) => {
-                Vec::new()
-            }
-        };
-        roles.sort_unstable();
-        roles.dedup();
-        roles
     }
 }
 

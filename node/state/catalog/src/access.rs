@@ -32,6 +32,20 @@ pub const WRITER: &str = "writer";
 /// The built-in roles.
 pub const ROLES: [&str; 3] = [ADMINISTRATOR, READER, WRITER];
 
+/// Whether a user can have a password. HTTP Basic authentication (RFC 7617), which gRPC clients use
+/// too, ends the name at the first colon.
+#[must_use]
+pub fn can_have_password(user: &str) -> bool {
+    !user.contains(':')
+}
+
+/// Whether a user name is meant as a pattern, such as `system:serviceaccount:shop:*`. Names are
+/// compared exactly, so a deny rule with such a name would have no effect.
+#[must_use]
+pub fn is_user_pattern(user: &str) -> bool {
+    user.contains(':') && user.contains('*')
+}
+
 macro_rules! named {
     ($(#[$meta:meta])* $type:ident {
         $($(#[doc = $doc:literal])* $variant:ident = $number:literal $name:literal,)*

@@ -301,7 +301,7 @@ pub enum Command {
 /// See [`Command::CreateUser`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CreateUser {
-    /// The user name: 1 to 255 bytes, without colons.
+    /// The user name: 1 to 255 bytes. A name with a colon cannot have a password.
     #[n(0)]
     pub name: String,
     /// The password, as SCRAM credentials.

@@ -44,6 +44,8 @@ impl FeatureLevel {
     /// The feature level that introduces Kafka's ACLs, SCRAM credentials and client quotas, and
     /// stores the topic configs of Kafka clients as they were given.
     pub const KAFKA_ADMIN: Self = Self(8);
+    /// The feature level from which the names of users and roles can contain colons.
+    pub const NAMES_WITH_COLONS: Self = Self(8);
     /// The feature level from which an append command can carry the wall-clock time.
     pub const WALL_TIME: Self = Self(8);
     /// The feature level from which a Kafka producer can continue with any sequence in a partition

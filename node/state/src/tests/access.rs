@@ -8,8 +8,9 @@ use super::frozen::hex;
 use super::{Shard, spec};
 use crate::catalog::access::{
     ADMINISTRATOR, Kind, Password, Quota, ResourceNames, Right, Rights, Rule, RuleSubject,
-    ScramKeys,
+    ScramHash, ScramKeys,
 };
+use crate::catalog::kafka::KafkaCommand;
 use crate::catalog::{self, AlterUser, Command, CreateUser, FeatureLevel, InitCluster, Limits};
 use crate::rejection::{AccessRejection, Rejection};
 use crate::shard::{self, encode_outcome};
@@ -83,6 +84,45 @@ fn creating_a_user_is_idempotent_and_validated() {
         !debug_output.contains("stored_key") && !debug_output.contains("salt"),
         "{debug_output}"
     );
+}
+
+const WORKER: &str = "system:serviceaccount:shop:worker";
+
+fn create_without_password(name: &str) -> Command {
+    let name = name.to_owned();
+    Command::CreateUser(CreateUser { name, password: None, roles: Vec::new(), quota: None })
+}
+
+fn add_user_rule(name: &str) -> Command {
+    Command::AddRule { rule: rule(RuleSubject::User(name.to_owned())) }
+}
+
+#[test]
+fn names_with_colons_need_their_feature_level() {
+    for (level, expected) in [(FeatureLevel(7), 3), (FeatureLevel::NAMES_WITH_COLONS, 0)] {
+        let mut shard = bootstrapped(level);
+        for name in [WORKER, "spiffe://example.org/ns/shop/sa/worker"] {
+            let role = Command::CreateRole { name: name.to_owned() };
+            for command in [create_without_password(name), role, add_user_rule(name)] {
+                assert_eq!(code(&mut shard, command), expected, "{name} at level {level}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_name_with_a_colon_has_no_password_and_is_no_pattern() {
+    let mut shard = bootstrapped(FeatureLevel::NAMES_WITH_COLONS);
+    assert_eq!(code(&mut shard, create(WORKER, 1, &[])), 3);
+    assert_eq!(code(&mut shard, create_without_password(WORKER)), 0);
+    let with_password = AlterUser { password: Some(password(1)), ..alter(WORKER) };
+    assert_eq!(code(&mut shard, Command::AlterUser(with_password)), 3);
+    let changes = vec![(ScramHash::Sha256, Some(password(1).sha256))];
+    let scram = KafkaCommand::AlterScram { user: WORKER.to_owned(), changes };
+    assert_eq!(code(&mut shard, Command::Kafka(Box::new(scram))), 3);
+    let add_key = Some(("K1".to_owned(), "secret".to_owned()));
+    assert_eq!(code(&mut shard, Command::AlterUser(AlterUser { add_key, ..alter(WORKER) })), 0);
+    assert_eq!(code(&mut shard, add_user_rule("system:serviceaccount:shop:*")), 3);
 }
 
 #[test]

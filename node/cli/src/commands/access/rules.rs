@@ -30,7 +30,7 @@ pub enum RuleCommand {
 /// Arguments of `rule allow` and `rule deny`.
 #[derive(Debug, Args)]
 pub struct RuleArgs {
-    /// Principal that the rule applies to: a user name, role:NAME, or everybody
+    /// Principal that the rule applies to: a user name, user:NAME, role:NAME, or everybody
     #[arg(value_parser = who)]
     who: Who,
     /// Comma-separated permissions: read (includes receive), write (includes send and publish),
@@ -49,10 +49,15 @@ pub struct RuleArgs {
 type Who = Option<v1::rule::Who>;
 
 fn who(text: &str) -> Result<Who, Infallible> {
-    Ok(match (text, text.strip_prefix("role:")) {
-        ("everybody", _) => None,
-        (_, Some(role)) => Some(v1::rule::Who::Role(role.to_owned())),
-        (user, None) => Some(v1::rule::Who::User(user.to_owned())),
+    Ok(match text.split_once(':') {
+        None if text == "everybody" => None,
+        Some((prefix, name)) if prefix.eq_ignore_ascii_case("role") => {
+            Some(v1::rule::Who::Role(name.to_owned()))
+        }
+        Some((prefix, name)) if prefix.eq_ignore_ascii_case("user") => {
+            Some(v1::rule::Who::User(name.to_owned()))
+        }
+        Some(_) | None => Some(v1::rule::Who::User(text.to_owned())),
     })
 }
 
@@ -146,9 +151,10 @@ fn rule(args: RuleArgs, deny: bool) -> v1::Rule {
 
 /// Formats a rule as its command-line words: decision, principal, permissions, type and name.
 fn rule_words(rule: &v1::Rule) -> [String; 5] {
-    let who = match &rule.who {
+    let principal = match &rule.who {
         None => "everybody".to_owned(),
-        Some(v1::rule::Who::User(name)) => name.clone(),
+        Some(v1::rule::Who::User(name)) if who(name).as_ref() == Ok(&rule.who) => name.clone(),
+        Some(v1::rule::Who::User(name)) => format!("user:{name}"),
         Some(v1::rule::Who::Role(name)) => format!("role:{name}"),
     };
     let decision = if rule.deny { "deny" } else { "allow" };
@@ -156,7 +162,7 @@ fn rule_words(rule: &v1::Rule) -> [String; 5] {
     let star = if rule.prefix { "*" } else { "" };
     // `Rule::kind` would show a type that it does not know as `any`.
     let kind = v1::ResourceKind::try_from(rule.kind).map_or_else(|_| "?".to_owned(), Kind::shown);
-    [decision.to_owned(), who, rights.join(","), kind, format!("{}{star}", rule.name)]
+    [decision.to_owned(), principal, rights.join(","), kind, format!("{}{star}", rule.name)]
 }
 
 async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
@@ -207,6 +213,10 @@ mod tests {
             ["ann", "write,alter", "transaction", "orders-*"],
             ["ann", "read,write", "subject", "orders-value"],
             ["everybody", "describe", "any", "*"],
+            ["system:serviceaccount:shop:worker", "all", "queue", "jobs"],
+            ["role:system:serviceaccounts", "all", "queue", "jobs"],
+            ["user:role:crew", "all", "queue", "jobs"],
+            ["user:everybody", "all", "queue", "jobs"],
         ] {
             assert_eq!(rule_words(&parse_rule(&words))[1..], words);
         }
@@ -214,6 +224,7 @@ mod tests {
             parse_rule(&["ann", "alter", "cluster"]),
             parse_rule(&["ann", "alter", "cluster", "*"])
         );
+        assert_eq!(who("User:a:b"), Ok(Some(v1::rule::Who::User("a:b".to_owned()))));
         assert!(TestCli::try_parse_from(["rule", "ann", "fly", "topic"]).is_err());
     }
 

@@ -82,6 +82,7 @@ pub struct CreateArgs {
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
     /// Do not set a password; the user authenticates with a certificate, token or access key
+    /// (always so for a name with a colon)
     #[arg(long, conflicts_with = "new_password_file")]
     no_password: bool,
     #[command(flatten)]
@@ -230,6 +231,8 @@ fn print_with_password(
 
 async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), CommandError> {
     let CreateArgs { name, roles, no_password, password, quota } = args;
+    // A name with a colon cannot have a password, so do not generate one.
+    let no_password = no_password || (name.contains(':') && password.new_password_file.is_none());
     let (password, is_generated) =
         if no_password { (String::new(), false) } else { password.password()? };
     let request = v1::CreateUserRequest {

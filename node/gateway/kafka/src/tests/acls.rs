@@ -147,6 +147,18 @@ async fn acls_are_described_as_they_were_created_and_deleted_one_by_one() {
 }
 
 #[tokio::test]
+async fn a_principal_may_contain_colons() {
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    let lines = [
+        "allow User:spiffe://example.org/worker read topic literal orders",
+        "allow User:system:serviceaccount:shop:worker read topic literal orders",
+    ];
+    assert_eq!(add(&mut client, &lines).await, [0, 0]);
+    assert_eq!(list(&mut client, ANY, None).await.unwrap(), lines);
+}
+
+#[tokio::test]
 async fn acls_that_would_not_be_enforced_are_refused() {
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
@@ -164,6 +176,7 @@ async fn acls_that_would_not_be_enforced_are_refused() {
         ("allow User:ann read topic match orders", 42),
         ("allow User:ann read topic prefixed ", 42),
         ("deny User:* read topic literal orders", 54),
+        ("deny User:system:serviceaccount:shop:* read topic literal orders", 42),
     ];
     assert_eq!(add(&mut client, &rows.map(|row| row.0)).await, rows.map(|row| row.1));
     assert_eq!(list(&mut client, ANY, None).await.unwrap(), [rows[5].0]);

@@ -4,7 +4,8 @@ use kontiki_storage::batch::WriteBatch;
 
 use crate::access::{
     ADMINISTRATOR, Access, AccessKey, KEYS_MAX, Kind, PRINCIPAL_BYTES_MAX, ROLES, ROLES_MAX,
-    RULES_MAX, ResourceNames, Role, Rule, RuleRow, RuleSubject, USERS_MAX, User,
+    RULES_MAX, ResourceNames, Role, Rule, RuleRow, RuleSubject, USERS_MAX, User, can_have_password,
+    is_user_pattern,
 };
 use crate::command::{AlterUser, CreateUser};
 use crate::rejection::{AccessRejection, Rejection};
@@ -18,7 +19,10 @@ pub(super) fn create_user(
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
     let access = require_access(catalog)?;
-    check_name("user", &create.name)?;
+    check_user(catalog, &create.name)?;
+    if create.password.is_some() {
+        check_password_owner(&create.name)?;
+    }
     let roles = validate_roles(access, &create.roles)?;
     if let Some(existing) = access.user(&create.name) {
         // A password hash has a random salt, so an identical hash means that this command is a
@@ -55,6 +59,7 @@ pub(super) fn alter_user(
     let existing = access.user(&alter.name).ok_or_else(|| not_found("user", &alter.name))?;
     let mut user = User::clone(existing);
     if let Some(password) = &alter.password {
+        check_password_owner(&alter.name)?;
         user.password = Some(password.clone());
     }
     if let Some(requested) = &alter.roles {
@@ -119,7 +124,7 @@ pub(super) fn create_role(
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
     let access = require_access(catalog)?;
-    check_name("role", name)?;
+    check_name(catalog, "role", name)?;
     if access.has_role(name) {
         return Err(already_exists("role", name));
     }
@@ -169,7 +174,7 @@ pub(super) fn add_rule(
         require_level(catalog, FeatureLevel::SCHEMAS)?;
     }
     match &rule.subject {
-        RuleSubject::User(name) => check_name("user", name)?,
+        RuleSubject::User(name) => check_user(catalog, name)?,
         RuleSubject::Role(name) if name == ADMINISTRATOR => {
             let expected = "another role: administrators may do everything, regardless of rules";
             return Err(Rejection::invalid("role", name, expected));
@@ -232,18 +237,40 @@ fn validate_roles(access: &Access, requested: &[String]) -> Result<Vec<String>, 
     Ok(roles)
 }
 
-/// Validates a user or role name. Colons are not allowed because they separate the name from the
-/// password in credentials.
-pub(super) fn check_name(field: &str, name: &str) -> Result<(), Rejection> {
+/// Validates a user or role name.
+fn check_name(catalog: &Catalog, field: &str, name: &str) -> Result<(), Rejection> {
     let has_valid_length = (1..=PRINCIPAL_BYTES_MAX).contains(&name.len());
-    if has_valid_length
-        && !name.contains(|character: char| character.is_control() || character == ':')
-        && name != "*"
-    {
+    if !has_valid_length || name.contains(char::is_control) || name == "*" {
+        let expected = "1 to 255 bytes without control characters, and not \"*\"";
+        return Err(Rejection::invalid(field, name, expected));
+    }
+    let needed = FeatureLevel::NAMES_WITH_COLONS;
+    if name.contains(':') && catalog.require_cluster()?.feature_level < needed {
+        let expected = format!(
+            "no colons below feature level {needed}: upgrade all nodes, then run `kontiki cluster \
+             raise-feature-level`"
+        );
+        return Err(Rejection::invalid(field, name, &expected));
+    }
+    Ok(())
+}
+
+pub(super) fn check_user(catalog: &Catalog, name: &str) -> Result<(), Rejection> {
+    check_name(catalog, "user", name)?;
+    if is_user_pattern(name) {
+        let expected = "an exact name without \"*\": use a role for a set of users";
+        return Err(Rejection::invalid("user", name, expected));
+    }
+    Ok(())
+}
+
+pub(super) fn check_password_owner(name: &str) -> Result<(), Rejection> {
+    if can_have_password(name) {
         return Ok(());
     }
-    let expected = "1 to 255 bytes without colons or control characters, and not \"*\"";
-    Err(Rejection::invalid(field, name, expected))
+    let expected = "no colon in the name of a user with a password: omit the password, and use a \
+                    token, a certificate or an access key";
+    Err(Rejection::invalid("user", name, expected))
 }
 
 pub(super) fn check_count(resource: &str, count: usize, max: usize) -> Result<(), Rejection> {

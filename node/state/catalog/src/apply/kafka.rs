@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kontiki_storage::batch::WriteBatch;
 
-use super::access::{check_count, check_name, not_found, require_level};
+use super::access::{check_count, check_password_owner, check_user, not_found, require_level};
 use crate::access::{Password, RULES_MAX, Rights, RuleRow, ScramHash, ScramKeys, USERS_MAX, User};
 use crate::client_quota::{CLIENT_QUOTAS_MAX, ClientQuota, QuotaEntity, RateChange, Traffic};
 use crate::kafka::{Acl, KafkaCommand};
@@ -81,7 +81,8 @@ fn alter_scram(
     changes: &[(ScramHash, Option<ScramKeys>)],
     batch: &mut WriteBatch,
 ) -> Result<(), Rejection> {
-    check_name("user", name)?;
+    check_user(catalog, name)?;
+    check_password_owner(name)?;
     let access = catalog.access();
     let existing = access.user(name).map(|user| User::clone(user));
     let current = existing.as_ref().and_then(|user| user.password.clone()).unwrap_or_default();
