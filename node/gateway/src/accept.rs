@@ -27,6 +27,7 @@ use crate::connection::{Connection, Transport};
 use crate::connections::{ConnectionMetrics, OpenConnectionGuard};
 use crate::peer_info::PeerInfo;
 use crate::secret::{self, Secret};
+use crate::tls::refusals::{RefusalLimit, refusal};
 use crate::tls::{ListenerKind, PlainText, Tls};
 
 /// Backoff after a failed accept, such as when file descriptors or memory are exhausted.
@@ -62,6 +63,7 @@ pub struct Acceptor {
     slots: Arc<Semaphore>,
     budget: ConnectionBudget,
     warned_at: Option<Instant>,
+    refusals: Arc<RefusalLimit>,
     connections: ConnectionMetrics,
     memory: Option<Arc<Memory>>,
     /// The registry that lists the connections, and the name of their protocol.
@@ -116,6 +118,7 @@ impl Acceptor {
             slots,
             budget: ConnectionBudget::new(usize::MAX),
             warned_at: None,
+            refusals: Arc::default(),
             connections,
             memory: None,
             registry: None,
@@ -237,6 +240,7 @@ impl Acceptor {
                 first_byte: self.options.first_byte,
                 security: self.security.clone(),
                 name: Arc::clone(&self.name),
+                refusals: Arc::clone(&self.refusals),
                 registry: self.registry.clone(),
                 resources: ConnectionResources {
                     _metrics: self.connections.opened(&self.name),
@@ -345,6 +349,7 @@ pub struct PendingConnection {
     first_byte: Duration,
     security: ListenerSecurity,
     name: Arc<str>,
+    refusals: Arc<RefusalLimit>,
     registry: Option<(ConnectionRegistry, &'static str)>,
     resources: ConnectionResources,
 }
@@ -362,15 +367,18 @@ impl PendingConnection {
     /// logs the reason and returns `None`.
     pub async fn handshake(self) -> Option<Connection> {
         let (from, name, timeout) = (self.from, Arc::clone(&self.name), self.first_byte);
-        let why = match tokio::time::timeout(timeout, self.try_handshake()).await {
+        let refusals = Arc::clone(&self.refusals);
+        let error = match tokio::time::timeout(timeout, self.try_handshake()).await {
             Ok(Ok(connection)) => return Some(connection),
             Ok(Err(error)) => error,
             Err(_) => io::Error::new(io::ErrorKind::TimedOut, "handshake timed out"),
         };
-        if why.kind() == io::ErrorKind::PermissionDenied {
-            tracing::warn!(listener = &*name, %from, %why, "connection rejected");
+        if let Some(why) = refusal(&error)
+            && let Some(suppressed) = refusals.admit(&from.ip().to_string(), &why)
+        {
+            tracing::warn!(listener = &*name, %from, %why, suppressed, "connection rejected");
         } else {
-            tracing::debug!(listener = &*name, %from, %why, "connection rejected");
+            tracing::debug!(listener = &*name, %from, why = %error, "connection rejected");
         }
         None
     }
@@ -387,7 +395,7 @@ impl PendingConnection {
                     let denied = |why| io::Error::new(io::ErrorKind::PermissionDenied, why);
                     tls.check_node(presented).map_err(denied)?;
                 }
-                certificate = presented.and_then(Tls::subject);
+                certificate = presented.and_then(|der| tls.client_name(der));
                 valid_for =
                     presented.filter(|_| purpose != ListenerKind::Nodes).and_then(Tls::valid_for);
                 Transport::Tls(Box::new(stream))

@@ -21,8 +21,23 @@ pub struct TlsOptions {
     /// peer port rejects a certificate that has none of them. Default: the names in this node's
     /// certificate.
     pub node_names: Vec<String>,
+    /// The field of a client certificate that is the user name: `common_name`, or `uri` for the
+    /// first URI among its alternative names, such as a SPIFFE ID. Default `common_name`.
+    pub client_name: ClientName,
     /// Policy for plain-text connections, used while migrating a cluster to TLS. Default `refused`.
     pub plain_text: PlainText,
+}
+
+/// The field of a client certificate that is the user name.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ClientName {
+    /// The common name. Without one, the first email address or URI among the alternative names,
+    /// or else the first DNS name or IP address.
+    #[default]
+    CommonName,
+    /// The first URI among the alternative names. A certificate without one identifies no user.
+    Uri,
 }
 
 /// Whether connections without TLS are allowed. To migrate a running cluster to TLS, do three

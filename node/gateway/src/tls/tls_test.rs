@@ -1,4 +1,7 @@
+use std::path::PathBuf;
+
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rustls::pki_types::pem::PemObject as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio_rustls::{client, server};
 
@@ -87,7 +90,7 @@ async fn nodes_with_the_same_authority_authenticate() {
     let (_, accepted) =
         handshake(&two, &one, ListenerKind::Nodes).await.expect("both trust the authority");
     let presented = accepted.get_ref().1.peer_certificates().expect("a certificate")[0].clone();
-    assert_eq!(Tls::subject(&presented).as_deref(), Some("two"));
+    assert_eq!(one.client_name(&presented).as_deref(), Some("two"));
     assert_eq!(one.check_node(&presented), Ok(()));
     let untrusted = load(&Authority::new().issue("one", &["one.example"], 2040));
     assert!(handshake(&untrusted, &one, ListenerKind::Nodes).await.is_err());
@@ -107,21 +110,66 @@ fn a_client_certificate_is_not_a_node_certificate() {
 }
 
 #[test]
+fn a_uri_is_the_user_name_without_a_common_name_or_if_configured() {
+    const ID: &str = "spiffe://example.org/ns/shop/sa/worker";
+    let authority = Authority::new();
+    let options = authority.issue("one", &["one.example"], 2040);
+    let by_default = load(&options);
+    let by_uri = load(&TlsOptions { client_name: ClientName::Uri, ..options });
+    for (common_name, uri, expected) in [
+        (None, Some(ID), [Some(ID), Some(ID)]),
+        (Some("ann"), Some(ID), [Some("ann"), Some(ID)]),
+        (Some("ann"), None, [Some("ann"), None]),
+    ] {
+        let mut params = CertificateParams::new(vec!["worker.example".to_owned()]).unwrap();
+        params.distinguished_name = rcgen::DistinguishedName::new();
+        if let Some(name) = common_name {
+            params.distinguished_name.push(DnType::CommonName, name);
+        }
+        params.subject_alt_names.extend(uri.map(|it| rcgen::SanType::URI(it.try_into().unwrap())));
+        let signed = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let names = [&by_default, &by_uri].map(|tls| tls.client_name(signed.der()));
+        assert_eq!(names, expected.map(|name| name.map(str::to_owned)));
+    }
+}
+
+#[tokio::test]
+async fn both_sides_know_why_a_certificate_was_refused() {
+    let authority = Authority::new();
+    let valid = load(&authority.issue("one", &["one.example"], 2100));
+    let expired = load(&authority.issue("old", &["one.example"], 2001));
+    let reasons = async |dialer: &Tls, listener: &Tls| {
+        let (here, there) = tokio::io::duplex(64 << 10);
+        let accepted = listener.acceptor(ListenerKind::Nodes).accept(there);
+        let (dialed, accepted) = tokio::join!(dialer.connect("one.example", here), accepted);
+        [dialed.err(), accepted.err()].map(|error| error.as_ref().and_then(refusal))
+    };
+    let why = "certificate refused: a certificate in the chain expired at Jan  1 00:00:00 2001 \
+               +00:00";
+    assert_eq!(reasons(&expired, &valid).await[1].as_deref(), Some(why));
+    let [dialer, listener] = reasons(&valid, &expired).await;
+    assert_eq!(dialer.as_deref(), Some(why));
+    assert!(listener.unwrap().contains("refused this node's certificate: CertificateExpired"));
+    assert_eq!(valid.refusals.admit("one.example", why), None, "the dialer has logged it");
+}
+
+#[test]
 fn a_new_certificate_is_loaded_and_an_invalid_one_is_not() {
     let authority = Authority::new();
     let options = authority.issue("one", &["one.example"], 2040);
     let tls = load(&options);
-    assert_eq!(tls.reload(), Ok(false));
+    let reload = || tls.reload(Files::read(&options).unwrap().unwrap(), 1_700_000_000);
+    assert_eq!(reload(), Ok(false));
     authority.issue("one", &["one.example"], 2050);
-    assert_eq!(tls.reload(), Ok(true));
-    assert_eq!(tls.expires.get(), 2_524_608_000);
-    let key = options.key_file.unwrap();
+    assert_eq!(reload(), Ok(true));
+    assert_eq!(tls.expires_s(), 2_524_608_000);
+    let key = options.key_file.clone().unwrap();
     std::fs::write(&key, "no key").unwrap();
-    let error = tls.reload().expect_err("the key is invalid");
+    let error = reload().expect_err("the key is invalid");
     assert!(error.contains("tls.key_file") && !error.contains("no key"), "{error}");
-    assert_eq!(tls.expires.get(), 2_524_608_000);
+    assert_eq!(tls.expires_s(), 2_524_608_000);
     std::fs::write(&key, KeyPair::generate().unwrap().serialize_pem()).unwrap();
-    assert!(tls.reload().expect_err("a different key").contains("match the certificate"));
+    assert!(reload().expect_err("a different key").contains("match the certificate"));
 }
 
 #[test]

@@ -12,7 +12,6 @@ use kontiki_gateway::accept::ListenerSecurity;
 use kontiki_gateway::secret::Secret;
 use kontiki_gateway::tls::{PlainText, Tls};
 use kontiki_raft::Dialer;
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
@@ -99,10 +98,7 @@ async fn connect_secured(
     stream.set_nodelay(true)?;
     let mut stream: Box<dyn Stream> = match tls {
         None => Box::new(stream),
-        Some(tls) => {
-            let name = ServerName::try_from(host).map_err(io::Error::other)?;
-            Box::new(tls.connector().connect(name, stream).await?)
-        }
+        Some(tls) => Box::new(tls.connect(&host, stream).await?),
     };
     if let Some(secret) = secret {
         secret.dial(&mut stream).await?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kontiki_broker::access::Credentials;
 use kontiki_gateway::connections::ConnectionMetrics;
-use kontiki_gateway::tls::{Tls, TlsOptions};
+use kontiki_gateway::tls::{Tls, TlsOptions, register_expiry};
 use kontiki_raft::Status;
 use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_storage::files::Files;
@@ -52,7 +52,7 @@ async fn page() -> String {
     let authenticated = broker.authenticator().authenticate(Credentials::Missing, None).await;
     assert!(authenticated.is_err(), "a client without credentials is rejected");
     let tls = certificate(dir.path());
-    metrics.register(|registry| tls.register(registry));
+    metrics.register(|registry| register_expiry(registry, vec![Arc::clone(&tls)]));
     let connections = ConnectionMetrics::default();
     metrics.register(|registry| connections.register(registry));
     let _open = connections.opened(&"client".into());
