@@ -50,7 +50,7 @@ impl ClosableListener {
                 () = wait_for_value(&mut self.closed, true) => {}
                 accepted = socket.accept() => {
                     let (stream, from) = accepted?;
-                    return Ok((stream, from, self.register()));
+                    return Ok((stream, canonical(from), self.register()));
                 }
             }
             self.socket = None;
@@ -88,8 +88,29 @@ impl ClosableListener {
     }
 }
 
+/// A listener on `[::]` sees an IPv4 client as `::ffff:a.b.c.d`. Returns the IPv4 address, so that
+/// a client has the same address on all listeners, in the audit log and for login throttling.
+fn canonical(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
+}
+
 async fn wait_for_value(closed: &mut watch::Receiver<bool>, value: bool) {
     if closed.wait_for(|closed| *closed == value).await.is_err() {
         std::future::pending::<()>().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_ipv4_mapped_addresses_are_converted() {
+        let convert = |text: &str| canonical(text.parse().unwrap()).to_string();
+        assert_eq!(convert("[::ffff:10.0.0.1]:7"), "10.0.0.1:7");
+        for address in ["10.0.0.1:7", "[::1]:7", "[fe80::1%2]:7"] {
+            assert_eq!(convert(address), address);
+        }
     }
 }
