@@ -158,6 +158,10 @@ pub struct SettingArgs {
     /// Further host names under which browsers use the console [console.allowed_hosts]
     #[arg(long, env = "KONTIKI_CONSOLE_HOSTS", value_name = "NAME,...")]
     pub console_hosts: Option<String>,
+    /// Whether a client certificate can log in as an administrator
+    /// [access.certificate_administrators]
+    #[arg(long, env = "KONTIKI_CERTIFICATE_ADMINISTRATORS", value_name = "true|false")]
+    pub certificate_administrators: Option<String>,
     /// Override any setting, such as raft.heartbeat_ms=100 or server.stop_timeout_ms=1min
     /// (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
@@ -204,6 +208,11 @@ impl SettingArgs {
             ("--join", "node.join", &self.join),
             ("--rack", "node.rack", &rack),
             ("--console-hosts", "console.allowed_hosts", &self.console_hosts),
+            (
+                "--certificate-administrators",
+                "access.certificate_administrators",
+                &self.certificate_administrators,
+            ),
         ];
         for (flag, key, value) in flags {
             if let Some(value) = value {

@@ -14,6 +14,7 @@ mod batching;
 mod between_exchanges;
 mod browse;
 mod cc_keys;
+mod certificate_administrators;
 mod clock_steps;
 mod cluster;
 mod compaction;

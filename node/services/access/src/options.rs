@@ -17,6 +17,10 @@ pub struct Options {
     /// permissions, even if the cluster has no users yet or is unavailable. Reloaded when it
     /// changes.
     pub administrator_file: Option<PathBuf>,
+    /// Whether a client certificate can log in as an administrator, or as a user who may change
+    /// users and rules. Set it to false if others can get certificates with any name from the CA
+    /// in `tls.authority_file`. Default true.
+    pub certificate_administrators: bool,
     /// File with a secret of at least 16 bytes, shared by all nodes of the cluster. Peers without
     /// it are rejected. Required if nodes have no certificates.
     pub peer_secret_file: Option<PathBuf>,
@@ -57,6 +61,7 @@ impl Default for Options {
         Self {
             enabled: false,
             administrator_file: None,
+            certificate_administrators: true,
             peer_secret_file: None,
             jwks_file: None,
             token_audience: None,

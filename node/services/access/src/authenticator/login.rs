@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 use kontiki_shards::Error;
-use kontiki_state::catalog::access::{ADMINISTRATOR, Quota};
+use kontiki_state::catalog::access::{ADMINISTRATOR, Kind, Quota, Right};
 
 use super::{Authenticator, CACHE_ENTRIES_MAX, not_authenticated};
 use crate::client::{Client, Identity, Principal};
@@ -63,6 +63,17 @@ impl Authenticator {
             true => self.file_administrator(name),
             false => self.resolve_identity(name, token_roles)?,
         };
+        // A user who may change users and rules can give itself every other permission.
+        if matches!(*credential, Credential::Certificate)
+            && !self.0.options.certificate_administrators
+            && identity.grants.allow(Right::Alter, Kind::Access, "")
+        {
+            return Err(not_authenticated(format!(
+                "user {name:?} is an administrator and cannot log in with a client certificate, \
+                 because access.certificate_administrators is false: use a password, an access key \
+                 or a token"
+            )));
+        }
         Ok(Arc::new(Login { identity, credential, verified }))
     }
 
