@@ -15,16 +15,20 @@ image:
   # Names of image pull Secrets.
   pullSecrets: []
 
+# Replaces "kontiki" in names and selector labels, so that one release can contain this chart under
+# several aliases. Cannot be changed after installation.
+nameOverride: ""
 # Base name of all objects. Default: the release name, with "-kontiki" appended unless it already
 # contains "kontiki".
 fullnameOverride: ""
 
 # Node settings in the form SECTION.NAME: VALUE, as listed by `kontiki config print`. Durations and
-# sizes accept units. A change triggers a rolling restart.
+# sizes accept units; a value can also be a list or a table. A change triggers a rolling restart.
 settings: {}
 #  cluster.shards: 8             # cannot be changed after installation
 #  console.mode: read            # default: full with access.enabled, otherwise status
 #  console.allowed_hosts: kontiki.example.com   # an ingress; the Services' names are included
+#  node.labels: {tier: gold}
 #  telemetry.otlp_endpoint: http://collector.monitoring:4317   # or OTEL_* in containerSpec.env
 
 # TLS for all ports.
@@ -37,6 +41,7 @@ tls:
   secretName: ""
   # A cert-manager issuer, instead of secretName. Example: {kind: ClusterIssuer, name: internal}.
   # If neither is set, the chart generates a CA and a certificate, and keeps them across upgrades.
+  # With either, administrators cannot log in with client certificates (see docs/kubernetes.md).
   issuerRef: {}
   # Additional DNS names for the certificate. The names of the Services are always included.
   dnsNames: []
@@ -79,6 +84,15 @@ scheduling:
   tolerations: []
   priorityClassName: ""
 
+# Whether OpenShift assigns the user and group ids of all pods. Default: true for a new release on a
+# cluster that has OpenShift's API.
+openshift: null
+
+# IP families of all Services: [IPv6], [IPv4, IPv6] and so on. An IPv6-only cluster requires [IPv6].
+ipFamilies: []
+# SingleStack, PreferDualStack or RequireDualStack. Default: RequireDualStack with two ipFamilies.
+ipFamilyPolicy: ""
+
 # Service for clients and the console inside the Kubernetes cluster.
 service:
   type: ClusterIP
@@ -118,11 +132,52 @@ monitoring:
   # Additional labels for the monitoring objects, such as {release: prometheus}.
   labels: {}
 
+# Scheduled backups, to either s3Url or claimName.
+backup:
+  enabled: false
+  # Schedule in cron format.
+  schedule: "0 2 * * *"
+  # Time zone of the schedule, such as Etc/UTC. Requires Kubernetes 1.27 or later.
+  timeZone: ""
+  # Location in an S3-compatible store: s3://BUCKET/PREFIX.
+  s3Url: ""
+  # Name of an existing Secret whose keys become environment variables: AWS_ACCESS_KEY_ID,
+  # AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL.
+  secretName: ""
+  # Name of an existing PersistentVolumeClaim.
+  claimName: ""
+  # Number of backups to keep. Older ones are deleted after a successful backup. 0: keep all.
+  keep: 7
+  # Age of the last backup at which the alert KontikiBackupOld fires; must exceed the interval of
+  # the schedule. "": no alert. This is a node setting, so a change triggers a rolling restart.
+  alertAfter: 26h
+  # Time after which an unfinished backup is stopped.
+  timeoutSeconds: 21600
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
+    limits:
+      memory: 1Gi
+  # Additional Kubernetes fields for the backup pods and their container, applied after `jobs`.
+  podSpec: {}
+  containerSpec: {}
+
+# Annotations and labels for all pods: nodes, jobs and tests.
 podAnnotations: {}
 podLabels: {}
 # Additional Kubernetes fields for the node pods and their container. Lists, such as `volumes` or
-# `env`, are appended to the chart's lists.
+# `env`, are appended to the chart's lists, and null removes a field. Jobs and tests also get
+# securityContext, hostUsers, serviceAccountName, imagePullSecrets, dnsPolicy and dnsConfig.
 podSpec: {}
 containerSpec: {}
+# Additions for the Jobs, the CronJob, their pods and the test pod. They override the values above.
+jobs:
+  annotations: {}
+  labels: {}
+  podAnnotations: {}
+  podLabels: {}
+  podSpec: {}
+  containerSpec: {}
 serviceAccount:
   annotations: {}

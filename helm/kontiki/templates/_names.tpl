@@ -1,9 +1,32 @@
+{{/* Value of the label app.kubernetes.io/name. Not the chart's name, which an alias changes: that
+would rename the objects of existing releases. */}}
+{{- define "kontiki.application" -}}
+{{ .Values.nameOverride | default "kontiki" }}
+{{- end }}
+
 {{/* Base name of all objects. At most 52 characters: a StatefulSet appends 11 to form a label
 value, which is limited to 63. */}}
 {{- define "kontiki.name" -}}
 {{- $name := .Release.Name -}}
-{{- if not (contains "kontiki" $name) }}{{ $name = printf "%s-kontiki" $name }}{{ end -}}
+{{- $application := include "kontiki.application" . -}}
+{{- if or .Values.nameOverride (not (contains "kontiki" $name)) -}}
+{{- $name = printf "%s-%s" $name $application -}}
+{{- end -}}
 {{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" -}}
+{{- end }}
+
+{{/* Fails if two aliases of this chart in one release would share names or select each other's
+pods. The subcharts of a release share only the .Release map. */}}
+{{- define "kontiki.unique" -}}
+{{- $claims := dict "nameOverride" (include "kontiki.application" .) "fullnameOverride" (include "kontiki.name" .) }}
+{{- range $value, $name := $claims }}
+{{- $key := printf "kontiki/%s/%s" $value $name }}
+{{- $owner := get $.Release $key | default $.Template.BasePath }}
+{{- if ne $owner $.Template.BasePath }}
+{{- fail (printf "the subcharts %s and %s both use the name %q: set a different %s for the one that you are adding" (dir $owner) (dir $.Template.BasePath) $name (ternary "nameOverride" "nameOverride and fullnameOverride" (not $.Values.fullnameOverride))) }}
+{{- end }}
+{{- $_ := set $.Release $key $owner }}
+{{- end }}
 {{- end }}
 
 {{/* Name of the headless Service that provides a DNS name for each node. */}}
@@ -25,22 +48,27 @@ settings. NAME.NAMESPACE is left out, because it can be a public domain, such as
 {{- range list (printf "%s.%s.svc" $name .Release.Namespace) (printf "*.%s" (include "kontiki.domain" .)) }}
 {{- $hosts = concat $hosts (list . (printf "%s.cluster.local" .)) }}
 {{- end }}
-{{- append $hosts (get .Values.settings "console.allowed_hosts") | compact | join "," }}
+{{- $given := get .Values.settings "console.allowed_hosts" | default list | join "," }}
+{{- append $hosts $given | compact | join "," }}
+{{- end }}
+
+{{/* Labels that all objects and pods of this Kontiki cluster have. */}}
+{{- define "kontiki.instance" -}}
+app.kubernetes.io/name: {{ include "kontiki.application" . | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{/* Selector labels. They must never change, because selectors and volume claim templates are
 immutable. */}}
 {{- define "kontiki.selector" -}}
-app.kubernetes.io/name: kontiki
-app.kubernetes.io/instance: {{ .Release.Name }}
+{{ include "kontiki.instance" . }}
 app.kubernetes.io/component: node
 {{- end }}
 
 {{/* Labels for all objects except the node pods, which would otherwise restart with every chart
 version. */}}
 {{- define "kontiki.labels" -}}
-app.kubernetes.io/name: kontiki
-app.kubernetes.io/instance: {{ .Release.Name }}
+{{ include "kontiki.instance" . }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
@@ -59,6 +87,13 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 --reuse-values from an older release. */}}
 {{- define "kontiki.tls.plain" -}}
 {{ ternary (.Values.tls.plainText | default "refused") "only" .Values.tls.enabled }}
+{{- end }}
+
+{{/* Whether to assume that others can get certificates with any name from the CA. True unless the
+chart generated the CA, or the settings decide. */}}
+{{- define "kontiki.tls.shared" -}}
+{{- $decided := kindIs "bool" (get .Values.settings "access.certificate_administrators") }}
+{{- if and .Values.tls.enabled (or .Values.tls.issuerRef .Values.tls.secretName) (not $decided) }}yes{{ end }}
 {{- end }}
 
 {{/* Whether the access Secret is mounted: credentials for the `kontiki` CLI, and the secret that

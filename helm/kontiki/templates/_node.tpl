@@ -1,19 +1,3 @@
-{{/* Merges overrides into a map. Arguments: list BASE CHANGES. Lists are concatenated, maps are
-merged, and other values are replaced. */}}
-{{- define "kontiki.patched" -}}
-{{- $base := index . 0 }}
-{{- range $key, $value := index . 1 }}
-{{- if kindIs "slice" $value }}
-{{- $_ := set $base $key (concat (get $base $key | default list) $value) }}
-{{- else if kindIs "map" $value }}
-{{- $_ := set $base $key (mergeOverwrite (get $base $key | default dict) $value) }}
-{{- else }}
-{{- $_ := set $base $key $value }}
-{{- end }}
-{{- end }}
-{{- toYaml $base }}
-{{- end }}
-
 {{/* Pod spec of a node. Must not depend on the number of replicas, or scaling would restart all
 pods. */}}
 {{- define "kontiki.node" -}}
@@ -75,6 +59,11 @@ env:
   # Not in kontiki.toml: an older image rejects an unknown setting, but ignores this variable.
   - name: KONTIKI_CONSOLE_HOSTS
     value: {{ include "kontiki.console.hosts" . | quote }}
+  {{- if include "kontiki.tls.shared" . }}
+  # Not in kontiki.toml, for the same reason.
+  - name: KONTIKI_CERTIFICATE_ADMINISTRATORS
+    value: "false"
+  {{- end }}
   - name: KONTIKI_INITIAL_MEMBERS
     valueFrom:
       configMapKeyRef:

@@ -1,3 +1,15 @@
+{{/* Whether OpenShift assigns the user and group ids. If it is only detected, an existing release
+keeps its ids, which own its data. */}}
+{{- define "kontiki.openshift" -}}
+{{- if kindIs "bool" .Values.openshift }}
+{{- if .Values.openshift }}yes{{ end }}
+{{- else if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+{{- $name := include "kontiki.name" . }}
+{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | default dict }}
+{{- if not (dig "spec" "template" "spec" "securityContext" "runAsUser" 0 $found) }}yes{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* Pod spec fields shared by nodes, jobs and tests. */}}
 {{- define "kontiki.pod" -}}
 automountServiceAccountToken: false
@@ -12,9 +24,11 @@ imagePullSecrets:
 {{- end }}
 securityContext:
   runAsNonRoot: true
+  {{- if not (include "kontiki.openshift" .) }}
   runAsUser: 65532
   runAsGroup: 65532
   fsGroup: 65532
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
@@ -85,22 +99,4 @@ changes. */}}
     secretName: {{ include "kontiki.access.secret" . }}
     defaultMode: 0440
 {{- end }}
-{{- end }}
-
-{{/* A container that runs one CLI command. Arguments: dict "root" . "name" ... "args" (list
-...). */}}
-{{- define "kontiki.command" -}}
-- name: {{ .name }}
-  {{- include "kontiki.container" .root | nindent 2 }}
-  args: {{- toYaml .args | nindent 4 }}
-  env:
-    - name: KONTIKI_BOOTSTRAP
-      value: {{ include "kontiki.name" .root }}.{{ .root.Release.Namespace }}.svc:9640
-    {{- include "kontiki.client.env" .root | nindent 4 }}
-  resources:
-    requests: {cpu: 50m, memory: 64Mi}
-    limits: {memory: 256Mi}
-  {{- with include "kontiki.secrets.mounts" .root }}
-  volumeMounts: {{- . | nindent 4 }}
-  {{- end }}
 {{- end }}

@@ -3,11 +3,12 @@
 clients connect to the advertised address, so the loopback listener, which `kubectl port-forward`
 reaches, advertises localhost. */}}
 {{- define "kontiki.settings" -}}
+{{- $any := ternary "[::]" "0.0.0.0" (not (empty (include "kontiki.ipv6" .))) }}
 {{- $settings := dict
   "node.data_dir" "/var/lib/kontiki"
-  "node.client_listen" "0.0.0.0:9640"
-  "node.peer_listen" "0.0.0.0:9641"
-  "node.http_listen" "0.0.0.0:9642"
+  "node.client_listen" (printf "%s:9640" $any)
+  "node.peer_listen" (printf "%s:9641" $any)
+  "node.http_listen" (printf "%s:9642" $any)
   "listen.forwarded.protocol" "kafka"
   "listen.forwarded.address" "127.0.0.1:9093"
   "listen.forwarded.advertise" "localhost:9092"
@@ -29,21 +30,63 @@ reaches, advertises localhost. */}}
 {{- $_ := set $settings "access.administrator_file" "/etc/kontiki/access/administrator" }}
 {{- end }}
 {{- if .Values.external.enabled }}
-{{- $_ := set $settings "listen.outside.address" (printf "0.0.0.0:%d" (int .Values.external.port)) }}
+{{- $_ := set $settings "listen.outside.address" (printf "%s:%d" $any (int .Values.external.port)) }}
 {{- $_ := set $settings "listen.outside_kafka.protocol" "kafka" }}
-{{- $_ := set $settings "listen.outside_kafka.address" "0.0.0.0:9094" }}
+{{- $_ := set $settings "listen.outside_kafka.address" (printf "%s:9094" $any) }}
 {{- range $name, $port := include "kontiki.gateways.outside" . | fromYaml }}
 {{- $_ := set $settings (printf "listen.outside_%s.protocol" $name) $name }}
-{{- $_ := set $settings (printf "listen.outside_%s.address" $name) (printf "0.0.0.0:%d" (int $port)) }}
+{{- $_ := set $settings (printf "listen.outside_%s.address" $name) (printf "%s:%d" $any (int $port)) }}
 {{- end }}
 {{- end }}
-{{- range $key, $value := merge (deepCopy .Values.settings) $settings }}
-{{- if kindIs "string" $value }}
-{{ $key }} = {{ $value | toJson }}
+{{- $backup := .Values.backup | default dict }}
+{{- if and $backup.enabled $backup.alertAfter }}
+{{- $_ := set $settings "cluster.backup_age_ms_max" $backup.alertAfter }}
+{{- end }}
+{{- range $key, $value := .Values.settings }}
+{{- include "kontiki.settings.add" (list $settings $key $value) }}
+{{- end }}
+{{- range $key, $value := $settings }}
+{{ $key }} = {{ include "kontiki.toml" (list $key $value) }}
+{{- end }}
+{{- end }}
+
+{{/* Adds a setting to a map of dotted keys. Arguments: list SETTINGS KEY VALUE. A table is added
+key by key, because TOML cannot extend an inline table with the chart's own keys. */}}
+{{- define "kontiki.settings.add" -}}
+{{- $settings := index . 0 }}
+{{- $key := index . 1 }}
+{{- $value := index . 2 }}
+{{- if kindIs "map" $value }}
+{{- range $name, $inner := $value }}
+{{- $part := ternary $name (toJson $name) (regexMatch "^[A-Za-z0-9_-]+$" $name) }}
+{{- include "kontiki.settings.add" (list $settings (printf "%s.%s" $key $part) $inner) }}
+{{- end }}
+{{- else if not (kindIs "invalid" $value) }}
+{{- $_ := set $settings $key $value }}
+{{- end }}
+{{- end }}
+
+{{/* A scalar or a list of scalars in TOML. Arguments: list KEY VALUE. Helm reads every number in a
+values file as a float, and would print large ones with an exponent. */}}
+{{- define "kontiki.toml" -}}
+{{- $key := first . }}
+{{- $value := index . 1 }}
+{{- if kindIs "slice" $value }}
+{{- $items := list }}
+{{- range $value }}
+{{- $items = append $items (include "kontiki.toml" (list $key .)) }}
+{{- end }}
+{{- printf "[%s]" (join ", " $items) }}
 {{- else if and (kindIs "float64" $value) (eq (floor $value) $value) }}
-{{ $key }} = {{ int64 $value }}
-{{- else }}
-{{ $key }} = {{ $value }}
+{{- /* The largest integer of TOML is rounded up to 2^63 as a float. */}}
+{{- $largest := 9223372036854775807 }}
+{{- if or (gt $value (float64 $largest)) (lt $value (float64 (sub 0 $largest))) }}
+{{- fail (printf "settings: %s = %.0f is out of range: an integer must be at most %d in magnitude" $key $value $largest) }}
 {{- end }}
+{{- ternary $largest (int64 $value) (eq $value (float64 $largest)) }}
+{{- else if kindIs "string" $value }}
+{{- toJson $value }}
+{{- else }}
+{{- $value }}
 {{- end }}
 {{- end }}

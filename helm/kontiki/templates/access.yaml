@@ -6,6 +6,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
   annotations:
     # Kept on uninstall, like the volumes, whose data contains the administrator account.

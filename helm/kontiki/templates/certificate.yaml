@@ -5,6 +5,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ include "kontiki.name" . }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
 spec:
   secretName: {{ include "kontiki.tls.secret" . }}
@@ -42,6 +43,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $keeper }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
@@ -54,6 +56,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep

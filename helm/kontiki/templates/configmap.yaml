@@ -7,6 +7,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
 data:
   # The nodes that bootstrap the cluster; later, the nodes that an empty node contacts to join. Kept

@@ -4,6 +4,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "kontiki.labels" . | nindent 4 }}
     {{- with .Values.monitoring.labels }}
@@ -13,12 +14,16 @@ spec:
   jobLabel: app.kubernetes.io/name
   selector:
     matchLabels:
-      app.kubernetes.io/name: kontiki
-      app.kubernetes.io/instance: {{ .Release.Name }}
+      {{- include "kontiki.instance" . | nindent 6 }}
       app.kubernetes.io/component: nodes
   endpoints:
     - port: page
       path: /metrics
+      {{- if .Values.nameOverride }}
+      # The alert rules expect this job name.
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: kontiki}
+      {{- end }}
       {{- if .Values.tls.enabled }}
       scheme: https
       tlsConfig:
@@ -35,6 +40,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}-{{ base $path | trimSuffix ".yml" }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "kontiki.labels" $ | nindent 4 }}
     {{- with $.Values.monitoring.labels }}
@@ -49,6 +55,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-{{ base $path | trimSuffix ".json" }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "kontiki.labels" $ | nindent 4 }}
     grafana_dashboard: "1"

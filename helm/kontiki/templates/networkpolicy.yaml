@@ -3,6 +3,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "kontiki.name" . }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
 spec:
   podSelector:
@@ -16,6 +17,14 @@ spec:
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
+    # A policy applies to the port of the pod, not of the Service. OpenShift's DNS pods use 5353.
+    - ports:
+        - {port: 5353, protocol: UDP}
+        - {port: 5353, protocol: TCP}
+      to:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: openshift-dns
     {{- with .Values.networkPolicy.monitoring }}
     - to: {{- toYaml . | nindent 8 }}
     {{- end }}
@@ -39,9 +48,7 @@ spec:
       from:
         # The chart's own pods: nodes, jobs, tests.
         - podSelector:
-            matchLabels:
-              app.kubernetes.io/name: kontiki
-              app.kubernetes.io/instance: {{ $.Release.Name }}
+            matchLabels: {{- include "kontiki.instance" $ | nindent 14 }}
         {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- with .Values.networkPolicy.monitoring }}

@@ -5,11 +5,13 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
   {{- with .Values.service.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
+  {{- with include "kontiki.ipFamilies" $ }}{{ trim . | nindent 2 }}{{ end }}
   type: {{ .Values.service.type }}
   selector: {{- include "kontiki.selector" . | nindent 4 }}
   ports:
@@ -33,10 +35,12 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "kontiki.nodes" . }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "kontiki.labels" . | nindent 4 }}
     app.kubernetes.io/component: nodes
 spec:
+  {{- with include "kontiki.ipFamilies" $ }}{{ trim . | nindent 2 }}{{ end }}
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {{- include "kontiki.selector" . | nindent 4 }}
@@ -65,6 +69,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-{{ $i }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "kontiki.labels" $ | nindent 4 }}
   annotations:
     external-dns.alpha.kubernetes.io/hostname: {{ $name }}-{{ $i }}.{{ $.Values.external.domain }}
@@ -72,6 +77,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
+  {{- with include "kontiki.ipFamilies" $ }}{{ trim . | nindent 2 }}{{ end }}
   type: {{ $.Values.external.type }}
   {{- if eq $.Values.external.type "LoadBalancer" }}
   externalTrafficPolicy: Local

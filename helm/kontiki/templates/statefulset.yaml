@@ -1,9 +1,11 @@
 {{- include "kontiki.check" . }}
+{{- include "kontiki.unique" . }}
 {{- $name := include "kontiki.name" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
   annotations:
     kontiki/fixed: {{ include "kontiki.fixed" . | fromYaml | toJson | quote }}

@@ -4,10 +4,13 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $thing }}
-  labels:
-    {{- include "kontiki.labels" . | nindent 4 }}
-    app.kubernetes.io/component: test
+  namespace: {{ $.Release.Namespace | quote }}
+  {{- $labels := include "kontiki.job.podLabels" (list . "test") | fromYaml }}
+  labels: {{- include "kontiki.patched" (list $labels (include "kontiki.labels" . | fromYaml)) | nindent 4 }}
   annotations:
+    {{- with include "kontiki.job.podAnnotations" . | fromYaml }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:

@@ -1,0 +1,3 @@
+openshift: true
+networkPolicy: {restrictEgress: true}
+backup: {enabled: true, claimName: backups}
