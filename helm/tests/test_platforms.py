@@ -353,3 +353,13 @@ def test_values_that_an_older_release_lacks_are_optional(tmp_path: Path) -> None
     assert render({}, chart).pods() == render().pods()
     with pytest.raises(ValueError, match="--reset-then-reuse-values"):
         render({"backup": VOLUME}, chart)
+
+
+def test_jobs_get_a_namespace_labels_and_annotations(tmp_path: Path) -> None:
+    jobs = {"labels": {"team": "a"}, "annotations": {"owner": "b"}}
+    objects = with_every_job(tmp_path, {"jobs": jobs})
+    owners = [each for each in objects.values() if each["kind"].endswith("Job")]
+    assert {each["metadata"]["namespace"] for each in owners} == {NAMESPACE}
+    for each in [*owners, backup_job(objects)]:
+        assert labels(each)["team"] == "a"
+        assert each["metadata"]["annotations"]["owner"] == "b"

@@ -8,8 +8,9 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-scale-out
-  labels: {{- include "kontiki.labels" . | nindent 4 }}
-  annotations:
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "kontiki.job.labels" . | nindent 4 }}
+  annotations: {{- include "kontiki.job.annotations" . }}
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:

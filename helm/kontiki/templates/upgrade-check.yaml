@@ -6,8 +6,9 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ include "kontiki.name" . }}-healthy
-  labels: {{- include "kontiki.labels" . | nindent 4 }}
-  annotations:
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "kontiki.job.labels" . | nindent 4 }}
+  annotations: {{- include "kontiki.job.annotations" . }}
     helm.sh/hook: pre-upgrade
     helm.sh/hook-weight: "-1"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
