@@ -140,6 +140,7 @@ verbs! {
     KeepNode "keep_node" [Alter Cluster],
     MoveShard "move_shard" [Alter Cluster],
     TransferLeadership "transfer_leadership" [Alter Cluster],
+    AddShards "add_shards" [Alter Cluster],
     Rebalance "rebalance" [Alter Cluster],
     RaiseFeatureLevel "raise_feature_level" [Alter Cluster],
     BeginBackup "begin_backup" [Read Cluster],

@@ -256,8 +256,9 @@ pub struct TimerOptions {
     /// their target queues or exchanges do not exist. At least 1,000; default 600,000 (10 minutes).
     pub drain_missing_ms: u64,
     /// Maximum number of deleted queues that are kept until their dead letters and other outgoing
-    /// messages are delivered. Each shard gets an equal part of the limit, at least one. Beyond it,
-    /// the queues that have been stuck longest are discarded. 1 ..= 100,000; default 100,000.
+    /// messages are delivered. Each initial shard gets an equal part of the limit, at least one,
+    /// and each added shard gets as much. Beyond it, the queues that have been stuck longest are
+    /// discarded. 1 ..= 100,000; default 100,000.
     pub drain_queues_max: u32,
 }
 

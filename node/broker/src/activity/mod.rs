@@ -24,7 +24,7 @@ use std::sync::{Arc, OnceLock};
 
 use kontiki_queues::BreakerState;
 use kontiki_shards::NameFilter;
-use kontiki_state::catalog::{Catalog, Topic};
+use kontiki_state::catalog::{Catalog, Cluster, Topic};
 
 pub use self::groups::{GroupActivity, TopicLag};
 pub(crate) use self::local::stream_report;
@@ -246,7 +246,7 @@ impl Activity {
         }
         dead_letters::classify(&services.node, &mut activity.queues, &settings_by_queue);
         activity.groups = groups::from_sample(&services.node, now, &flows);
-        let shards = services.node.catalog.read(|it| it.cluster().map(|one| one.shard_count));
+        let shards = services.node.catalog.read(|it| it.cluster().map(Cluster::hashed_shards));
         activity.has_all_groups =
             shards.is_some_and(|count| (1..=count).all(|shard| now.has_groups_of(shard)));
         activity.subscriptions = services.node.catalog.read(|catalog| {

@@ -44,6 +44,7 @@ impl Verb {
             | Self::KeepNode
             | Self::MoveShard
             | Self::TransferLeadership
+            | Self::AddShards
             | Self::Rebalance
             | Self::RaiseFeatureLevel
             | Self::BeginRestore

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kontiki_access::{Kind, Right};
-use kontiki_cluster::{ClusterDescription, DiskSpace, Rebalance, ReplicaState};
+use kontiki_cluster::{
+    AddShards, AddedShards, ClusterDescription, DiskSpace, Rebalance, ReplicaState,
+};
 use kontiki_shards::{Error, Options};
 use kontiki_storage::id::{NodeId, ShardId};
 use kontiki_topics::LocalTopicSize;
@@ -126,6 +128,28 @@ impl Session {
         let detail = || format!("shard={} node={}", shard.0, to.0);
         let call = self.caller.start_with(Verb::TransferLeadership, "", detail)?;
         let result = self.cluster.transfer_leadership(shard, to).await;
+        call.finish(result)
+    }
+
+    /// Adds shards until the cluster has `total` data shards, and waits until they serve. Returns
+    /// that number. Idempotent.
+    ///
+    /// # Errors
+    /// As [`add_shards_with`](Self::add_shards_with).
+    pub async fn add_shards(&self, total: u32) -> Result<u32, Error> {
+        Ok(self.add_shards_with(AddShards { total, ..AddShards::default() }).await?.total)
+    }
+
+    /// Adds shards and waits until they serve, or only returns the plan. Idempotent.
+    ///
+    /// # Errors
+    /// The number is out of range, the feature level is too low, nodes or the catalog are
+    /// unavailable, or the shards do not start in time.
+    pub async fn add_shards_with(&self, request: AddShards) -> Result<AddedShards, Error> {
+        let AddShards { total, per_node, dry_run } = request;
+        let detail = || format!("total={total} per_node={per_node} dry_run={dry_run}");
+        let call = self.caller.start_with(Verb::AddShards, "", detail)?;
+        let result = Box::pin(self.cluster.add_shards(request)).await;
         call.finish(result)
     }
 

@@ -3,7 +3,7 @@
 //! has all earlier writes, on every shard.
 //!
 //! The attempt is retried if a leader change or a slow node kept the shards from being paused at
-//! the same time.
+//! the same time, or if shards were added meanwhile.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -89,7 +89,11 @@ impl Backups {
         // Resume the shards on all nodes, even if pausing failed on one of them.
         let released = by_leader.keys().map(|node| self.release_on(*node, backup));
         let released: Result<Vec<Duration>, Error> = join_all(released).await.into_iter().collect();
-        match held.and(released) {
+        let mut paused = held.and(released);
+        if paused.is_ok() && cluster.feature_level >= FeatureLevel::ADD_SHARDS {
+            paused = Box::pin(self.check_shard_count(cluster.shard_count)).await.and(paused);
+        }
+        match paused {
             Ok(paused) => Ok(BackupInfo {
                 backup,
                 cluster_id: cluster.cluster_id,
@@ -106,6 +110,18 @@ impl Backups {
                 Err(why)
             }
         }
+    }
+
+    /// Checks that no shard was added since the attempt began. The copy of the catalog would
+    /// otherwise name shards that the backup lacks.
+    async fn check_shard_count(&self, expected: u32) -> Result<(), Error> {
+        self.node.catalog_barrier(Instant::now() + PEER_TIMEOUT).await?;
+        let count = self.node.catalog.read(|catalog| catalog.cluster().map(|one| one.shard_count));
+        if count == Some(expected) {
+            return Ok(());
+        }
+        let detail = "shards were added while the backup began: retry";
+        Err(Error::new(Kind::Unavailable, Code::BACKUP_FAILED, detail))
     }
 
     async fn hold_on(

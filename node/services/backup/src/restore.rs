@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::catalog::{Cluster, FeatureLevel};
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::restore::{
@@ -47,9 +47,14 @@ impl Backups {
         let conflict = |detail: String| Err(Error::new(Kind::Conflict, Code(291), detail));
         let BackupContents { backup, shard_count, feature_level } = contents;
         if cluster.shard_count != shard_count {
+            let alternative = if cluster.shard_count < shard_count {
+                format!(", or run `kontiki cluster add-shards --total {shard_count}`")
+            } else {
+                String::new()
+            };
             return conflict(format!(
                 "the backup has {shard_count} shards, but this cluster has {}: bootstrap a new \
-                 cluster with cluster.shards = {shard_count}",
+                 cluster with cluster.shards = {shard_count}{alternative}",
                 cluster.shard_count
             ));
         }
@@ -157,6 +162,15 @@ impl Backups {
         // interrupted call may have stored a different one in the catalog.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let era = self.node.catalog.read(|catalog| Some(catalog.cluster()?.lineage.as_ref()?.era));
+        let has_added_shards = self.node.catalog.read(|catalog| {
+            let counts = |one: &Cluster| one.bootstrap_shard_count.or(one.hashed_shard_count);
+            catalog.cluster().and_then(counts).is_some()
+        });
+        if has_added_shards {
+            // The restore may have changed the shard that a group's name maps to. Every node must
+            // know that before the shards accept writes.
+            self.node.sync_catalog_all().await;
+        }
         let finish = |(shard, parts): (&ShardId, &u64)| {
             let era = era.map(|era| NewEra { era, ends: QueueEnds::new() });
             self.propose_restore(*shard, RestoreCommand::Finish { backup, parts: *parts, era })

@@ -41,6 +41,11 @@ impl Cluster {
             {
                 continue;
             }
+            // A replaced Raft group must not act for its shard before its replicas are dropped.
+            let voters = shard.status().voters;
+            if self.with_catalog(|catalog| catalog.is_abandoned_group(shard.id(), &voters)) {
+                continue;
+            }
             self.spawn(shard, move |cluster, shard| async move {
                 let version = placement.version;
                 let changed = tokio::select! {

@@ -12,9 +12,11 @@
 //! * `leader`: changes the Raft groups that the node leads
 //! * `disks`: reacts to low disk space
 //! * `admin`: operator commands
+//! * `add_shards`: adds shards to a running cluster
 //! * `member_state`: lets a removed node join again
 //! * `health`, `describe`: the cluster's health and state
 
+mod add_shards;
 mod admin;
 mod admission;
 mod bootstrap;
@@ -42,6 +44,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub use self::add_shards::{AddShards, AddedShards};
 pub use self::admin::{Move, Rebalance, Transfer};
 pub use self::describe::{
     ClusterDescription, DiskSpace, NodeDescription, ReplicaDescription, ReplicaState,
@@ -56,8 +59,8 @@ use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// Number of data shards in a new cluster; cannot be changed after bootstrap. 1 ..= 4,096;
-    /// default 4.
+    /// Number of data shards in a new cluster. After bootstrap it has no effect: use `kontiki
+    /// cluster add-shards`. 1 ..= 4,096; default 4.
     pub shards: u32,
     /// Number of replicas of each shard. 1 ..= 9; default 3.
     pub replication_factor: u32,

@@ -4,6 +4,7 @@ use futures_util::future::join_all;
 use kontiki_coordinator::{CoordinatorRequest, CoordinatorResponse, GroupDescription};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, NameFilter, Routing};
+use kontiki_state::catalog::Cluster;
 use kontiki_state::group::GroupSummary;
 use kontiki_storage::id::ShardId;
 
@@ -50,7 +51,7 @@ impl Groups {
 
     /// Returns a page of consumer groups, without filtering by the client's permissions.
     async fn list_page(&self, after: &str, limit: u32) -> Result<GroupPage, Error> {
-        let count = self.node.catalog.read(|catalog| catalog.cluster().map(|one| one.shard_count));
+        let count = self.node.catalog.read(|catalog| catalog.cluster().map(Cluster::hashed_shards));
         let shards = 1..=count.ok_or_else(Error::not_ready)?;
         let requests = shards.map(|shard| async move {
             let request = GroupRequest {

@@ -41,6 +41,7 @@ pub use kontiki_coordinator as coordinator;
 use kontiki_log::Log;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Node};
+use kontiki_state::catalog::Cluster;
 use kontiki_state::group;
 use kontiki_storage::id::{NodeId, ShardId};
 use prometheus_client::collector::Collector;
@@ -118,7 +119,8 @@ impl Groups {
             let expected = format!("1 to {} bytes", bounds::GROUP_NAME_BYTES_MAX);
             return Err(Error::invalid("the length of the group name", name.len(), &expected));
         }
-        let shards = self.node.catalog.read(|catalog| catalog.cluster().map(|one| one.shard_count));
+        let shards =
+            self.node.catalog.read(|catalog| catalog.cluster().map(Cluster::hashed_shards));
         Ok(group::shard_of(name, shards.ok_or_else(Error::not_ready)?))
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::Node;
-use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::catalog::{Cluster, FeatureLevel};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Command, Phase, read};
 use kontiki_state::queue::read as rows;
@@ -81,7 +81,8 @@ impl Drains {
     /// shard has too many (`drain_queues_max` / number of shards), those stalled longest are marked
     /// to discard their messages.
     pub(crate) fn poll(&self, node: &Node, shard: ShardId) -> Vec<PartitionId> {
-        let shards = node.catalog.read(|catalog| catalog.cluster().map_or(1, |it| it.shard_count));
+        // Added shards do not count: a smaller share would discard messages of the existing ones.
+        let shards = node.catalog.read(|it| it.cluster().map_or(1, Cluster::hashed_shards));
         let share = (node.options.timers.drain_queues_max / shards.max(1)).max(1);
         let mut all = self.lock();
         let of_shard = all.range_mut((shard, PartitionId(0))..=(shard, PartitionId(u64::MAX)));

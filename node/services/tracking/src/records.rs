@@ -196,9 +196,9 @@ pub(crate) async fn with_readers(
     let (node, visible) = (search.node, search.visible);
     let partitions = Vec::from_iter(located.iter().map(|it| it.partition).collect::<BTreeSet<_>>());
     // A group's name determines its shard, so any shard may have one.
-    let shards = node.catalog.read(|catalog| catalog.cluster().map_or(0, |it| it.shard_count));
-    let query = |shard| (ShardId(shard), ShardQuery::Readers(partitions.clone()));
-    let queries = (1..=shards).map(query).collect();
+    let shards: Vec<ShardId> = node.catalog.read(|catalog| catalog.serving_shards().collect());
+    let query = |shard| (shard, ShardQuery::Readers(partitions.clone()));
+    let queries = shards.into_iter().map(query).collect();
     let Matches::<FoundReader> { items, mut is_truncated } = search.request(queries).await;
     let mut readers: BTreeMap<u64, BTreeSet<Reader>> = BTreeMap::new();
     for FoundReader { partition, reader, next_offset } in items {

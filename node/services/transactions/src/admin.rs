@@ -8,7 +8,6 @@ use kontiki_shards::{Error, NameFilter};
 use kontiki_state::group::TopicPartition;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{Decider, KeyState, Origin, Transaction};
-use kontiki_storage::id::ShardId;
 
 use crate::finish::Finish;
 use crate::metrics::Form;
@@ -155,12 +154,14 @@ impl Transactions {
         list: ListTransactions,
         visible: &NameFilter,
     ) -> Result<(Vec<TransactionInfo>, bool), Error> {
-        let count = self.shard_count()?;
+        let shards = self.serving_shards()?;
+        // An outdated copy of the catalog may lack an added shard.
+        self.node.catalog.require_current()?;
         let limit = bounds::LIST_REMOTE.size(list.limit)? as usize;
         let mut found = Vec::new();
         // An id starts with its shard, so reading the shards in order yields the ids in order.
         let first = list.after.map_or(1, |id| id.coordinator().0.max(1));
-        for shard in (first..=count).map(ShardId) {
+        for shard in shards.into_iter().skip_while(|shard| shard.0 < first) {
             let mut after = list.after.filter(|id| id.coordinator() == shard);
             loop {
                 let rows = self.read_transactions(shard, Query::Unfinished(after)).await?;
@@ -205,7 +206,7 @@ impl Transactions {
         &self,
         visible: &NameFilter,
     ) -> Result<Vec<TransactionalIdInfo>, Error> {
-        self.shard_count()?;
+        self.hashed_shards()?;
         let mut found = Vec::new();
         for shard in self.node.led_shards() {
             let mut next = Some(String::new());
@@ -226,9 +227,13 @@ impl Transactions {
 
     /// Checks that a client's id names a data shard, before a request is routed there.
     fn check_id(&self, id: TransactionId) -> Result<(), Error> {
-        if (1..=self.shard_count()?).contains(&id.coordinator().0) {
+        self.hashed_shards()?;
+        let count = self.node.catalog.read(|it| it.cluster().map_or(0, |one| one.shard_count));
+        if (1..=count).contains(&id.coordinator().0) {
             return Ok(());
         }
+        // An outdated copy of the catalog may lack an added shard.
+        self.node.catalog.require_current()?;
         Err(rejection_error(TransactionRejection::Unknown(id)))
     }
 

@@ -79,7 +79,7 @@ impl Transactions {
     /// # Errors
     /// The cluster's feature level has no transactions.
     pub async fn oldest(&self, visible: &NameFilter) -> Result<Oldest, Error> {
-        let shards: Vec<u32> = (1..=self.shard_count()?).collect();
+        let shards: Vec<u32> = self.serving_shards()?.iter().map(|shard| shard.0).collect();
         let read = |shard| self.first_unfinished(shard);
         let (pages, unavailable) = read_shards(&shards, read).await;
         let has_more = pages.iter().any(|(_, has_more)| *has_more);

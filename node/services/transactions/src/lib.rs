@@ -96,10 +96,18 @@ impl Transactions {
         self.metrics.register(broker);
     }
 
-    /// Returns the number of data shards, after checking that all nodes support transactions.
-    fn shard_count(&self) -> Result<u32, Error> {
+    /// Returns the shards that may coordinate a transaction, after checking that all nodes support
+    /// transactions.
+    fn serving_shards(&self) -> Result<Vec<ShardId>, Error> {
+        self.hashed_shards()?;
+        Ok(self.node.catalog.read(|catalog| catalog.serving_shards().collect()))
+    }
+
+    /// Returns the number of shards that names are hashed to, after checking that all nodes support
+    /// transactions.
+    fn hashed_shards(&self) -> Result<u32, Error> {
         let cluster = self.node.catalog.read(|catalog| {
-            catalog.cluster().map(|cluster| (cluster.shard_count, cluster.feature_level))
+            catalog.cluster().map(|cluster| (cluster.hashed_shards(), cluster.feature_level))
         });
         let (count, current) = cluster.ok_or_else(Error::not_ready)?;
         let needed = FeatureLevel::TRANSACTIONS;
@@ -115,7 +123,7 @@ impl Transactions {
 
     /// Returns the shard of an idempotency key or a transactional id, which `noun` names in errors.
     fn shard_of(&self, noun: &str, name: &str) -> Result<ShardId, Error> {
-        let count = self.shard_count()?;
+        let count = self.hashed_shards()?;
         if name.is_empty() || name.len() > NAME_BYTES_MAX {
             let field = format!("the length of the {noun}");
             let expected = format!("1 to {NAME_BYTES_MAX} bytes");

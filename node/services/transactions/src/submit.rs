@@ -73,7 +73,7 @@ impl Transactions {
         key: Option<(ShardId, KeyClaim)>,
         timeout: Option<Duration>,
     ) -> Result<UnitOutcome, Error> {
-        self.shard_count()?;
+        self.hashed_shards()?;
         let longest = Duration::from_millis(self.node.options.transactions.timeout_ms_max);
         let timeout = timeout.unwrap_or(TIMEOUT_DEFAULT.min(longest));
         let timeout_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);

@@ -221,6 +221,12 @@ impl Code {
     pub const CONVERTER_NOT_FOUND: Self = Self(1150);
     /// A value does not match the schema that its topic or queue requires.
     pub const SCHEMA_VIOLATION: Self = Self(1151);
+    /// The requested number of shards is below the current one, or above the limit.
+    pub const SHARD_COUNT: Self = Self(1330);
+    /// Too many of the nodes that would host an added shard are unreachable.
+    pub const SHARD_NODES_UNREACHABLE: Self = Self(1331);
+    /// Added shards do not serve yet.
+    pub const SHARDS_STARTING: Self = Self(1332);
     /// An internal error, which indicates a bug.
     pub const INTERNAL: Self = Self(1060);
 }

@@ -33,7 +33,7 @@ pub struct Cluster {
     /// Bootstrap time, in milliseconds since the Unix epoch.
     #[n(1)]
     pub created_ms: i64,
-    /// Number of data shards, numbered `1..=shard_count`. Immutable.
+    /// Number of data shards, numbered `1..=shard_count`. Never decreases.
     #[n(2)]
     pub shard_count: u32,
     /// Target number of replicas per shard, reached once the cluster has enough nodes.
@@ -49,9 +49,23 @@ pub struct Cluster {
     /// [`FeatureLevel::RESTORE_ERAS`] or higher.
     #[n(6)]
     pub lineage: Option<Lineage>,
+    /// The number of data shards that this cluster was bootstrapped with; `None` until shards are
+    /// added. A restore does not change it.
+    #[n(7)]
+    pub bootstrap_shard_count: Option<u32>,
+    /// The result of [`hashed_shards`](Self::hashed_shards); `None` if it is `shard_count`. A
+    /// restore takes it from the backup.
+    #[n(8)]
+    pub hashed_shard_count: Option<u32>,
 }
 
 impl Cluster {
+    /// Returns the number of shards that the names of groups, transactional ids and idempotency
+    /// keys are hashed to. Adding shards does not change it, because their state does not move.
+    pub fn hashed_shards(&self) -> u32 {
+        self.hashed_shard_count.unwrap_or(self.shard_count)
+    }
+
     /// Returns the id of the cluster in which the data originated: this cluster's id, unless it was
     /// restored from a backup.
     pub fn origin_id(&self) -> &str {

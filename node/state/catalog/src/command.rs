@@ -103,7 +103,8 @@ pub enum Command {
         #[cbor(n(1), with = "crate::codec::id")]
         partitions: Vec<PartitionId>,
     },
-    /// Sets the nodes that should host a shard's replicas.
+    /// Sets the nodes that should host a shard's replicas. A
+    /// [starting](crate::Catalog::is_starting) shard gets a new Raft group on these nodes.
     #[n(12)]
     PlaceShard {
         /// The shard whose replicas are placed.
@@ -296,6 +297,16 @@ pub enum Command {
         #[cbor(n(1), with = "crate::codec::id")]
         preferred: Vec<ShardId>,
     },
+    /// Adds data shards on the nodes with the fewest replicas. Each is
+    /// [starting](crate::Catalog::is_starting) until its first
+    /// [`CommitPlacement`](Self::CommitPlacement). Requires feature level
+    /// [`ADD_SHARDS`](FeatureLevel::ADD_SHARDS).
+    #[n(60)]
+    AddShards {
+        /// The new number of data shards. If the cluster has at least as many, nothing changes.
+        #[n(0)]
+        total: u32,
+    },
 }
 
 /// See [`Command::CreateUser`].
@@ -389,7 +400,7 @@ pub struct InitCluster {
     /// The cluster id shown to clients: 1 to 64 characters from `[a-zA-Z0-9_-]`.
     #[n(0)]
     pub cluster_id: String,
-    /// Number of data shards. Immutable.
+    /// The initial number of data shards.
     #[n(1)]
     pub shard_count: u32,
     /// Target number of replicas per shard.

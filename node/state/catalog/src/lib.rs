@@ -6,6 +6,7 @@
 //! here.
 
 pub mod access;
+mod added_shards;
 mod apply;
 pub mod backup;
 mod changes;

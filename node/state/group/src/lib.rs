@@ -141,7 +141,8 @@ pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error
     }
 }
 
-/// Returns the shard in `1..=shard_count` that stores a group. The mapping never changes.
+/// Returns the shard in `1..=shard_count` that stores a group. The mapping never changes, so
+/// `shard_count` excludes the shards that were added after bootstrap.
 ///
 /// # Panics
 /// If `shard_count` is 0.

@@ -157,7 +157,11 @@ impl Cluster {
             let mut seen = describe(catalog, &view, &leaders, &clocks);
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             let newest = nodes.map(|node| node.spec.features.newest.0).min().unwrap_or_default();
+            // A starting shard stores nothing, so its missing leader and replicas are no failure.
+            let starting: Vec<_> =
+                seen.shards.extract_if(.., |shard| catalog.is_starting(shard.shard)).collect();
             seen.problems = problems::find_problems(&seen, newest);
+            seen.problems.extend(problems::starting_shards(&starting));
             seen.problems.extend(slow);
             seen.problems.sort_by_key(|problem| problem.kind);
             seen.time_ms = now_ms;
@@ -168,8 +172,11 @@ impl Cluster {
                 reason: problem_log::summary(&seen.problems, now_ms),
                 description: &seen,
             };
-            let placements: Vec<_> = catalog.placements().collect();
+            let placements: Vec<_> =
+                catalog.placements().filter(|at| !catalog.is_starting(at.shard)).collect();
             let ready = readiness.check(&placements, &served, &view, &leaders, now);
+            seen.shards.extend(starting);
+            seen.shards.sort_by_key(|shard| shard.shard);
             (Arc::new(seen), ready)
         });
         *health.latest() = CheckResult { description: Arc::clone(&description), ready };

@@ -88,6 +88,7 @@ fn key(problem: &Problem) -> ProblemKey {
         // change constantly.
         ProblemKind::NoLeader
         | ProblemKind::AtRisk
+        | ProblemKind::Starting
         | ProblemKind::TooFewReplicas
         | ProblemKind::Moving
         | ProblemKind::OldFeatureLevel => (*kind, Vec::new(), Vec::new()),

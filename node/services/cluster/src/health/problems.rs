@@ -43,6 +43,8 @@ pub enum ProblemKind {
     /// Shards have fewer replicas than the replication factor, although there are active nodes to
     /// host more.
     TooFewReplicas,
+    /// Added shards do not serve yet.
+    Starting,
     /// Shards are being moved to other nodes.
     Moving,
     /// A node is being removed.
@@ -67,6 +69,7 @@ impl ProblemKind {
             Self::Behind => "behind",
             Self::SlowLink => "slow_link",
             Self::TooFewReplicas => "too_few_replicas",
+            Self::Starting => "starting",
             Self::Moving => "moving",
             Self::Leaving => "leaving",
             Self::OldFeatureLevel => "old_feature_level",
@@ -86,7 +89,9 @@ impl ProblemKind {
             | Self::Behind
             | Self::SlowLink
             | Self::TooFewReplicas => Severity::Warning,
-            Self::Moving | Self::Leaving | Self::OldFeatureLevel => Severity::Notice,
+            Self::Starting | Self::Moving | Self::Leaving | Self::OldFeatureLevel => {
+                Severity::Notice
+            }
         }
     }
 }
@@ -125,6 +130,17 @@ pub(super) fn find_problems(description: &ClusterDescription, newest: u32) -> Ve
     }
     problems.sort_by_key(|problem| problem.kind);
     problems
+}
+
+/// Returns the notice about added shards that do not serve yet, if there are any.
+pub(super) fn starting_shards(starting: &[ShardDescription]) -> Option<Problem> {
+    let shards: Vec<ShardId> = starting.iter().map(|shard| shard.shard).collect();
+    let group =
+        (!shards.is_empty()).then_some(AffectedShards { shards, unreachable: Vec::new() })?;
+    let text = format!("{} starting", group.text("was added and is", "were added and are"));
+    let advice = "wait a few seconds; if this persists, start or remove the unreachable nodes. \
+                  These shards store nothing yet, but backups wait for them";
+    Some(group.problem(ProblemKind::Starting, text, advice))
 }
 
 fn problem(kind: ProblemKind, text: String, advice: impl Into<String>) -> Problem {

@@ -238,10 +238,9 @@ fn allocate_partitions(
     count: u32,
     preferred: &[ShardId],
 ) -> Vec<PartitionPlacement> {
-    let shard_count = catalog.cluster().map_or(0, |cluster| cluster.shard_count);
-    let mut order: BTreeSet<(usize, u32, ShardId)> = (1..=shard_count)
-        .map(|number| {
-            let shard = ShardId(number);
+    let mut order: BTreeSet<(usize, u32, ShardId)> = catalog
+        .serving_shards()
+        .map(|shard| {
             let of_topic = present.iter().filter(|partition| partition.shard == shard).count();
             let penalty = if preferred.contains(&shard) { 0 } else { PREFERRED_EXCESS_MAX };
             (of_topic, catalog.partitions_on(shard) + penalty, shard)

@@ -38,18 +38,8 @@ pub(super) fn apply(
     catalog.put_placement(catalog_shard, batch);
 
     let mut distribution = ReplicaDistribution::of(catalog);
-    let replicas = usize::try_from(init.replication_factor)
-        .expect("the replication factor is at most 9")
-        .min(distribution.node_count());
     for shard in (1..=init.shard_count).map(ShardId) {
-        let mut nodes = Vec::with_capacity(replicas);
-        while nodes.len() < replicas {
-            let node = distribution
-                .best_node(&nodes)
-                .expect("the replica count does not exceed the node count");
-            distribution.add_replica(node);
-            nodes.push(node);
-        }
+        let nodes = distribution.add_shard(init.replication_factor);
         catalog.put_placement(Placement::initial(shard, &nodes), batch);
     }
     let cluster = Cluster {
@@ -60,6 +50,8 @@ pub(super) fn apply(
         feature_level: init.feature_level,
         limits: init.limits,
         lineage: None,
+        bootstrap_shard_count: None,
+        hashed_shard_count: None,
     };
     catalog.put_cluster(cluster, batch);
     Ok(Reply::Done)

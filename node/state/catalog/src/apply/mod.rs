@@ -2,6 +2,7 @@
 //! before it writes, so a rejected command changes nothing.
 
 mod access;
+mod add_shards;
 mod alter_topic;
 mod bind;
 mod create_topic;
@@ -112,6 +113,7 @@ impl Catalog {
             Command::CommitPlacement { shard, version, voters } => {
                 place_shard::commit(self, *shard, *version, voters, batch)
             }
+            Command::AddShards { total } => add_shards::apply(self, *total, batch),
             Command::AllocateProducerIds { count } => producer_ids::apply(self, *count, batch),
             Command::SetFeatureLevel { level } => feature_level::raise(self, *level, batch),
             Command::SetLimits { limits } => feature_level::set_limits(self, *limits, batch),

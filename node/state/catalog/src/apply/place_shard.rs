@@ -18,7 +18,7 @@ pub(super) fn place(
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
     let placement = placement_at_version(catalog, shard, version)?;
-    if !placement.initialized {
+    if !placement.initialized && !catalog.is_starting(shard) {
         return Err(Rejection::ShardNotInitialized(shard));
     }
     let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
@@ -35,12 +35,16 @@ pub(super) fn place(
     let mut placement = placement.clone();
     let mut target: Vec<ReplicaId> = Vec::with_capacity(distinct.len());
     for node in distinct {
-        let existing = placement.replica_on(node);
+        // A starting shard keeps no replica, so that its old and new Raft groups cannot mix.
+        let existing = placement.replica_on(node).filter(|_| placement.initialized);
         target.push(existing.unwrap_or_else(|| placement.issue(node)));
     }
     target.sort_unstable();
     if placement.desired_voters() == target {
         return Ok(Reply::Placed { version, target });
+    }
+    if !placement.initialized {
+        placement.voters.clone_from(&target);
     }
     placement.target = (target != placement.voters).then(|| target.clone());
     placement.finish_change();
@@ -88,6 +92,9 @@ pub(super) fn commit(
     }
     if let Some(replica) = sorted.iter().find(|replica| !placement.was_issued(**replica)) {
         return Err(Rejection::UnknownReplica { shard, replica: *replica });
+    }
+    if catalog.is_abandoned_group(shard, &sorted) {
+        return Err(Rejection::UnknownReplica { shard, replica: sorted[0] });
     }
 
     let settled = placement.target.is_none() || placement.target.as_ref() == Some(&sorted);

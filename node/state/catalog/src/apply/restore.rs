@@ -29,6 +29,7 @@ pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejectio
             | Command::DeleteTopic { .. }
             | Command::AllocateProducerIds { .. }
             | Command::SetLimits { .. }
+            | Command::AddShards { .. }
             | Command::CreateExchange(_)
             | Command::DeleteExchange { .. }
             | Command::Bind(_)
@@ -58,7 +59,7 @@ pub(super) fn apply(
     let (step, progress) = Progress::step(previous, command)?;
     match step {
         Step::AlreadyApplied => return Ok(progress.done),
-        Step::Begin => check_unused(catalog)?,
+        Step::Begin => check_unused(catalog).and_then(|()| check_started(catalog))?,
         Step::StorePart => {}
         Step::Finish => finish(catalog, command.new_era(), batch)?,
     }
@@ -96,6 +97,15 @@ fn check_unused(catalog: &Catalog) -> Result<(), Rejection> {
     Err(Rejection::NotRestorable(text.to_owned()))
 }
 
+/// Checks that no shard is starting. Its Raft group may still be replaced, with all its rows.
+fn check_started(catalog: &Catalog) -> Result<(), Rejection> {
+    let Some(shard) = catalog.starting_shards().next() else { return Ok(()) };
+    Err(Rejection::NotRestorable(format!(
+        "shard {shard} was added and is still starting: wait for `kontiki cluster add-shards` to \
+         finish, then restore"
+    )))
+}
+
 /// Replaces the catalog with the rows received from the backup, and makes them visible to clients.
 fn finish(
     catalog: &mut Catalog,
@@ -128,7 +138,8 @@ fn finish(
         }
         catalog.put_schema_row(row, batch);
     }
-    catalog.put_cluster(Cluster { limits: backup.limits, lineage, ..current }, batch);
+    let Cluster { limits, hashed_shard_count, .. } = backup;
+    catalog.put_cluster(Cluster { limits, lineage, hashed_shard_count, ..current }, batch);
     contents.topics.into_values().for_each(|topic| catalog.put_topic(topic, batch));
     contents.exchanges.into_values().for_each(|exchange| catalog.put_exchange(exchange, batch));
     contents.bindings.into_values().for_each(|binding| catalog.put_binding(binding, batch));
@@ -170,6 +181,9 @@ fn check_compatible(current: &Cluster, backup: &Cluster) -> Result<(), Rejection
              cluster.shards = {}",
             backup.shard_count, current.shard_count, backup.shard_count
         )));
+    }
+    if !(1..=backup.shard_count).contains(&backup.hashed_shards()) {
+        return Err(crate::restore::invalid_row("inconsistent (cluster row)"));
     }
     if current.feature_level < backup.feature_level {
         return Err(Rejection::NotRestorable(format!(

@@ -34,9 +34,16 @@ impl ReplicaDistribution {
         distribution
     }
 
-    /// Returns the number of active nodes.
-    pub(crate) fn node_count(&self) -> usize {
-        self.loads.len()
+    /// Picks the nodes of a new shard, and counts its replicas. Returns fewer nodes than
+    /// `replication_factor` if fewer are active.
+    pub(crate) fn add_shard(&mut self, replication_factor: u32) -> Vec<NodeId> {
+        let mut nodes = Vec::new();
+        for _ in 0..replication_factor {
+            let Some(node) = self.best_node(&nodes) else { break };
+            self.add_replica(node);
+            nodes.push(node);
+        }
+        nodes
     }
 
     /// Whether the node is active.

@@ -6,6 +6,7 @@ mod drain;
 mod leaders;
 mod rebalance;
 mod repair;
+mod shards;
 
 use kontiki_storage::id::{NodeId, ShardId};
 
@@ -14,6 +15,7 @@ pub use self::drain::{DrainPlan, plan_drain};
 pub use self::leaders::leader_preferences;
 pub use self::rebalance::plan_rebalance;
 pub use self::repair::plan_repair;
+pub use self::shards::{NewShard, plan_shards};
 use super::{Command, Placement, PlacementVersion};
 
 /// A planned placement for one shard.

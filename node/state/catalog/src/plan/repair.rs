@@ -8,13 +8,17 @@ use crate::Catalog;
 /// Plans a replacement for each lost replica: on the same node if that node is active, otherwise on
 /// another. If no node is eligible, the lost replica is only removed.
 ///
-/// Skips shards that have lost all their replicas, because no move can repair them.
+/// Skips shards that have lost all their replicas, because no move can repair them. A starting
+/// shard has no data yet, and is always repaired.
 pub fn plan_repair(catalog: &Catalog) -> Vec<Move> {
     let mut distribution = ReplicaDistribution::of(catalog);
     let mut moves = Vec::new();
-    for placement in catalog.placements().filter(|placement| placement.initialized) {
+    for placement in
+        catalog.placements().filter(|at| at.initialized || catalog.is_starting(at.shard))
+    {
         let is_lost = |replica: &ReplicaId| placement.lost.contains(replica);
-        if !placement.desired_voters().iter().any(is_lost) || placement.voters.iter().all(is_lost) {
+        let has_lost_data = placement.initialized && placement.voters.iter().all(is_lost);
+        if !placement.desired_voters().iter().any(is_lost) || has_lost_data {
             continue;
         }
         let (lost, healthy): (Vec<_>, Vec<_>) =
