@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::catalog::{Cluster, FeatureLevel};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::restore::{
@@ -162,11 +162,12 @@ impl Backups {
         // interrupted call may have stored a different one in the catalog.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let era = self.node.catalog.read(|catalog| Some(catalog.cluster()?.lineage.as_ref()?.era));
-        let has_added_shards = self.node.catalog.read(|catalog| {
-            let counts = |one: &Cluster| one.bootstrap_shard_count.or(one.hashed_shard_count);
-            catalog.cluster().and_then(counts).is_some()
+        let may_be_remapped = self.node.catalog.read(|catalog| {
+            let backup_has_grown =
+                catalog.cluster().is_some_and(|cluster| cluster.hashed_shard_count.is_some());
+            backup_has_grown || catalog.has_added_shards()
         });
-        if has_added_shards {
+        if may_be_remapped {
             // The restore may have changed the shard that a group's name maps to. Every node must
             // know that before the shards accept writes.
             self.node.sync_catalog_all().await;

@@ -9,6 +9,11 @@ use super::placement::Placement;
 use super::state::Catalog;
 
 impl Catalog {
+    /// Whether any shard was added after bootstrap.
+    pub fn has_added_shards(&self) -> bool {
+        self.cluster().is_some_and(|cluster| cluster.bootstrap_shard_count.is_some())
+    }
+
     /// Whether a shard was added and cannot serve yet. Such a shard gets no partitions.
     pub fn is_starting(&self, shard: ShardId) -> bool {
         self.added(shard).is_some_and(|placement| !placement.initialized)

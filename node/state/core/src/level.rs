@@ -109,8 +109,7 @@ impl FeatureLevel {
     pub const MESSAGE_DELETION: Self = Self(8);
     /// A new queue can prefer the shards that the declaring node leads.
     pub const PREFERRED_SHARDS: Self = Self(8);
-    /// The feature level from which shards can be added, and the preferred leaders of the data
-    /// shards are balanced without counting the catalog's.
+    /// The feature level from which shards can be added.
     pub const ADD_SHARDS: Self = Self(8);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(8);

@@ -34,6 +34,12 @@ impl ReplicaDistribution {
         distribution
     }
 
+    /// Stops counting the catalog's replicas on `nodes`. The catalog carries no records, so
+    /// counting it would leave the other nodes with more than their share of them.
+    pub(super) fn exclude_catalog(&mut self, nodes: impl IntoIterator<Item = NodeId>) {
+        nodes.into_iter().for_each(|node| self.remove_replica(node));
+    }
+
     /// Picks the nodes of a new shard, and counts its replicas. Returns fewer nodes than
     /// `replication_factor` if fewer are active.
     pub(crate) fn add_shard(&mut self, replication_factor: u32) -> Vec<NodeId> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kontiki_storage::id::{NodeId, ShardId};
 
-use crate::{Catalog, FeatureLevel, NodeState};
+use crate::{Catalog, NodeState};
 
 /// Maximum number of improvements of the first assignment. It bounds the time for thousands of
 /// shards, where the remaining imbalance is a small part of a node's leaderships.
@@ -34,8 +34,9 @@ pub fn leader_preferences(catalog: &Catalog) -> BTreeMap<ShardId, NodeId> {
             candidates.insert(placement.shard, nodes);
         }
     }
-    // Older releases stop here. Nodes that disagreed would pass leaderships back and forth.
-    if catalog.cluster().is_some_and(|cluster| cluster.feature_level >= FeatureLevel::ADD_SHARDS) {
+    // Older releases stop here, and nodes that disagreed would pass leaderships back and forth. A
+    // cluster with added shards has no such node.
+    if catalog.has_added_shards() {
         // The catalog carries no records, so leading it is no substitute for a data shard.
         candidates.remove(&ShardId::CATALOG);
         for _ in 0..SHIFTS_MAX {

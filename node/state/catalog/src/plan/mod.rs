@@ -16,7 +16,13 @@ pub use self::leaders::leader_preferences;
 pub use self::rebalance::plan_rebalance;
 pub use self::repair::plan_repair;
 pub use self::shards::{NewShard, plan_shards};
-use super::{Command, Placement, PlacementVersion};
+use super::{Catalog, Command, Placement, PlacementVersion};
+
+/// Returns the nodes that host the catalog's voters after its current move.
+fn catalog_nodes(catalog: &Catalog) -> Vec<NodeId> {
+    let voters = catalog.placement(ShardId::CATALOG).map(Placement::desired_voters);
+    voters.unwrap_or_default().iter().map(|replica| replica.node()).collect()
+}
 
 /// A planned placement for one shard.
 #[derive(Debug, Clone, PartialEq, Eq)]

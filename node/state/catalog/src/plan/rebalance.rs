@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
-use super::{Move, ReplicaDistribution};
+use super::{Move, ReplicaDistribution, catalog_nodes};
 use crate::Catalog;
 
 /// The planned nodes of each shard that may be moved.
 type Layout = BTreeMap<ShardId, Vec<NodeId>>;
 
 /// Plans moves that bring each shard up to the replication factor, put its replicas in different
-/// racks, and balance the replica count per node, as far as the nodes allow.
+/// racks, and balance the replica count per node, as far as the nodes allow. Once shards have been
+/// added, only the data shards are balanced.
 ///
 /// Skips shards that are moving, not initialized yet, or have lost replicas: plan again later.
 pub fn plan_rebalance(catalog: &Catalog) -> Vec<Move> {
@@ -26,7 +27,13 @@ pub fn plan_rebalance(catalog: &Catalog) -> Vec<Move> {
         usize::try_from(cluster.replication_factor).expect("the replication factor is at most 9");
     add_missing_replicas(&mut layout, &mut distribution, replication_factor);
     spread_across_racks(&mut layout, &mut distribution);
+    let mut excluded = None;
+    if catalog.has_added_shards() {
+        excluded = layout.remove(&ShardId::CATALOG);
+        distribution.exclude_catalog(excluded.clone().unwrap_or_else(|| catalog_nodes(catalog)));
+    }
     while balance_once(&mut layout, &mut distribution) {}
+    layout.extend(excluded.map(|nodes| (ShardId::CATALOG, nodes)));
 
     let mut moves = Vec::new();
     for (shard, nodes) in layout {

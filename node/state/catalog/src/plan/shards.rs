@@ -2,7 +2,7 @@
 
 use kontiki_storage::id::{NodeId, ShardId};
 
-use super::ReplicaDistribution;
+use super::{ReplicaDistribution, catalog_nodes};
 use crate::Catalog;
 
 /// A shard to add.
@@ -15,10 +15,11 @@ pub struct NewShard {
 }
 
 /// Plans the shards that bring the cluster to `total` data shards. Each replica goes to the active
-/// node with the fewest replicas, in a rack that the shard does not use yet if there is one.
+/// node with the fewest data replicas, in a rack that the shard does not use yet if there is one.
 pub fn plan_shards(catalog: &Catalog, total: u32) -> Vec<NewShard> {
     let Some(cluster) = catalog.cluster() else { return Vec::new() };
     let mut distribution = ReplicaDistribution::of(catalog);
+    distribution.exclude_catalog(catalog_nodes(catalog));
     let plan = |shard| {
         let mut nodes = distribution.add_shard(cluster.replication_factor);
         nodes.sort_unstable();
