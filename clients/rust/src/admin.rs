@@ -209,6 +209,8 @@ calls! {
     /// Transfers the leadership of a shard to another of its replicas.
     ClusterClient IfNoEffect transfer_leadership(TransferLeadershipRequest)
         -> TransferLeadershipResponse;
+    /// Adds shards and waits until they serve, or only returns the plan.
+    ClusterClient Always add_shards(AddShardsRequest) -> AddShardsResponse;
     /// Spreads shards and leaderships evenly over the nodes, or only returns the plan.
     ClusterClient IfNoEffect rebalance(RebalanceRequest) -> RebalanceResponse;
     /// Raises the cluster's feature level. All nodes must run a release that supports it.

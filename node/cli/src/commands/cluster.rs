@@ -1,5 +1,6 @@
 //! `kontiki cluster`: cluster status and health, membership, shard placement and leadership.
 
+mod add_shards;
 mod describe;
 mod health;
 mod members;
@@ -31,6 +32,11 @@ pub enum ClusterCommand {
     /// Without `--wait`, returns as soon as the removal has started; follow its progress with
     /// `kontiki cluster describe`. Stop the nodes once they are removed.
     RemoveNode(members::RemoveArgs),
+    /// Add shards, so that more nodes can lead writes, and wait until they serve
+    ///
+    /// New partitions and queues go to the least loaded shards; existing ones do not move. Shards
+    /// cannot be removed. The command can be repeated safely.
+    AddShards(add_shards::AddShardsArgs),
     /// Move a shard's replicas to other nodes; new replicas catch up before old ones are removed
     MoveShard {
         /// Shard id
@@ -85,6 +91,7 @@ pub(super) async fn run(command: ClusterCommand, globals: &Globals) -> Result<()
             print_result(json, &format!("Added node {node}"), || json!({ "node_id": node }))
         }
         ClusterCommand::RemoveNode(args) => members::remove(&admin, args, globals).await,
+        ClusterCommand::AddShards(args) => add_shards::run(&admin, args, json).await,
         ClusterCommand::MoveShard { shard, to } => {
             admin.move_shard(v1::MoveShardRequest { shard, nodes: to.clone() }).await?;
             let text = format!("Moving shard {shard} to nodes {}", list(&to));

@@ -2,8 +2,8 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::cluster::{
-    ClusterDescription, NodeDescription, Problem, Rebalance, ReplicaDescription, ReplicaState,
-    Severity, ShardDescription,
+    AddShards, ClusterDescription, NodeDescription, Problem, Rebalance, ReplicaDescription,
+    ReplicaState, Severity, ShardDescription,
 };
 use kontiki_proto::v1;
 use kontiki_proto::v1::cluster_server::Cluster;
@@ -101,6 +101,25 @@ impl Cluster for Service {
         };
         transferred.await.map_err(|error| self.status(error))?;
         Ok(Response::new(v1::TransferLeadershipResponse {}))
+    }
+
+    async fn add_shards(
+        &self,
+        request: Request<v1::AddShardsRequest>,
+    ) -> RpcResult<v1::AddShardsResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        let v1::AddShardsRequest { total, per_node, dry_run, .. } = request.into_inner();
+        let added = self.session.add_shards_with(AddShards { total, per_node, dry_run });
+        let added = deadline.within("AddShards", added).await;
+        let added = added.map_err(|error| self.status(error))?;
+        let mut response = v1::AddShardsResponse::default();
+        response.total = added.total;
+        for planned in added.shards {
+            let mut wire = v1::AddedShard::default();
+            (wire.shard, wire.nodes) = (planned.shard.0, node_ids_to_wire(planned.nodes));
+            response.shards.push(wire);
+        }
+        Ok(Response::new(response))
     }
 
     async fn rebalance(
