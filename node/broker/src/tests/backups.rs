@@ -61,7 +61,7 @@ pub(super) async fn back_up(session: &Session) -> StoredBackup {
 }
 
 impl StoredBackup {
-    fn contents(&self) -> BackupContents {
+    pub(super) fn contents(&self) -> BackupContents {
         BackupContents {
             backup: self.begun.backup,
             shard_count: u32::try_from(self.parts.len() - 1).expect("few shards"),

@@ -6,6 +6,7 @@
 
 mod abandoned;
 mod activity;
+mod added_shards;
 mod aliases;
 mod audit;
 mod background;

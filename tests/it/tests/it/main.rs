@@ -23,6 +23,7 @@
 //! | `manual` | the commands in the documentation |
 //! | `guarantees` | the examples of delivery guarantees in the documentation |
 //! | `membership` | adding and removing nodes under load |
+//! | `added_shards` | adding shards under load, and restoring the grown cluster |
 //! | `health` | the reports of the last node after two of three are killed |
 //! | `self_recovery` | swapped addresses, and too many idle connections |
 //! | `invalid_requests` | invalid and malformed requests |
@@ -41,6 +42,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod access;
+mod added_shards;
 mod backups;
 mod command_line;
 mod compaction;

@@ -32,7 +32,7 @@ fn init() -> Command {
 
 fn command() -> impl Strategy<Value = Command> {
     let node = || (1..6_u32).prop_map(NodeId);
-    let shard = || (0..4_u32).prop_map(ShardId);
+    let shard = || (0..6_u32).prop_map(ShardId);
     let topic = || (1..8_u64).prop_map(TopicId);
     let version = || (1..6_u64).prop_map(PlacementVersion);
     let replica = || (1..6_u32, 1..3_u32).prop_map(|(node, i)| ReplicaId::new(NodeId(node), i));
@@ -77,6 +77,7 @@ fn command() -> impl Strategy<Value = Command> {
             |(shard, version, voters)| Command::CommitPlacement { shard, version, voters }
         ),
         1 => (0..9_u32).prop_map(|count| Command::AllocateProducerIds { count }),
+        1 => (2..6_u32).prop_map(|total| Command::AddShards { total }),
         6 => routing_command(),
         3 => subscription_command(),
     ]
@@ -214,7 +215,7 @@ fn planned_commands(shard: &Shard) -> Vec<Command> {
 
 /// Simulates the completion of all shard moves: tells the catalog that each shard now has its
 /// desired voters.
-fn settle(shard: &mut Shard) {
+pub(super) fn settle(shard: &mut Shard) {
     let placements: Vec<_> = shard.catalog.placements().cloned().collect();
     for at in placements {
         let voters = at.desired_voters().to_vec();

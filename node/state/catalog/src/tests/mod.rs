@@ -1,6 +1,7 @@
 //! Golden script tests of the catalog: see [`script`].
 
 mod any_order;
+mod balance;
 mod verbs;
 
 use kontiki_state_core::hash::state_hash;
@@ -76,4 +77,4 @@ macro_rules! scripts {
 }
 
 scripts!(found, nodes, topics, settings, compaction, event_stores, placement, plans);
-scripts!(preferred_shards);
+scripts!(preferred_shards, added_shards);

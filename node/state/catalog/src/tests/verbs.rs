@@ -115,6 +115,7 @@ pub(super) fn step(shard: &mut Shard, words: &ScriptLine<'_>) -> Vec<String> {
             version: version(shard, at(), words),
             voters: words.list::<String>("voters").iter().map(|text| replica(text)).collect(),
         },
+        "add_shards" => Command::AddShards { total: words.number("total").unwrap() },
         "producer_ids" => Command::AllocateProducerIds { count: words.arg(0) },
         "level" => Command::SetFeatureLevel { level: FeatureLevel(words.arg(0)) },
         _ => return query(&shard.catalog, words),
@@ -178,6 +179,12 @@ fn query(catalog: &Catalog, words: &ScriptLine<'_>) -> Vec<String> {
                 "version {version}, initialized {initialized}, voters {voters}, target {target}, \
                  lost {lost}"
             )]
+        }
+        "shards" => {
+            let cluster = catalog.cluster().unwrap();
+            let (total, hashed) = (cluster.shard_count, cluster.hashed_shards());
+            let starting: Vec<u32> = catalog.starting_shards().map(|shard| shard.0).collect();
+            vec![format!("total {total}, hashed {hashed}, starting {starting:?}")]
         }
         "nodes" => catalog
             .nodes()
