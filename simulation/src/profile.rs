@@ -1,6 +1,7 @@
 //! Profiles, and the parameters derived from a seed before a run starts: cluster size, settings,
 //! network and disk speeds, clients and fault kinds.
 
+mod growth;
 mod scenario;
 mod settings;
 
@@ -57,6 +58,8 @@ pub enum Profile {
     Events,
     /// Schemas and tracking only, with the faults of another profile that the seed selects.
     Schemas,
+    /// Shards and nodes are added, with the faults of another profile that the seed selects.
+    Growth,
 }
 
 /// The profiles that lend their faults and settings to a profile that runs only one suite.
@@ -94,6 +97,7 @@ impl Profile {
             Self::KafkaTransactions => "kafka-transactions",
             Self::Events => "events",
             Self::Schemas => "schemas",
+            Self::Growth => "growth",
         }
     }
 
@@ -121,11 +125,12 @@ impl Profile {
             Self::KafkaTransactions => "Kafka transactions only, with the faults of each profile",
             Self::Events => "an event store only, with the faults of each profile in turn",
             Self::Schemas => "schemas and tracking only, with the faults of each profile in turn",
+            Self::Growth => "shards and nodes are added, with the faults of each profile in turn",
         }
     }
 
     /// All profiles.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -144,20 +149,26 @@ impl Profile {
         Self::KafkaTransactions,
         Self::Events,
         Self::Schemas,
+        Self::Growth,
     ];
 
     /// Returns the profile to run for a seed. This is `self`, except that `swarm` runs a
-    /// specialized profile for about a third of its seeds, and that a profile with
-    /// [only one suite](Self::only_suite) runs each of the fault profiles in turn.
+    /// specialized profile for about a third of its seeds, and that `growth` and the profiles with
+    /// [only one suite](Self::only_suite) run each of the fault profiles in turn.
     fn for_seed(self, seed: u64) -> Self {
         match (self, seed % 20) {
             (Self::Swarm, 3 | 13) => Self::Conservation,
             (Self::Swarm, 7 | 17) => Self::Identity,
             (Self::Swarm, 8) => Self::Restore,
             (Self::Swarm, 5 | 15) => Self::Liveness,
-            (Self::Transactions | Self::KafkaTransactions | Self::Events | Self::Schemas, _) => {
-                FAULT_PROFILES[seed as usize % FAULT_PROFILES.len()]
-            }
+            (
+                Self::Transactions
+                | Self::KafkaTransactions
+                | Self::Events
+                | Self::Schemas
+                | Self::Growth,
+                _,
+            ) => FAULT_PROFILES[seed as usize % FAULT_PROFILES.len()],
             _ => self,
         }
     }
@@ -200,6 +211,8 @@ pub struct SeedParams {
     pub nodes: u32,
     /// Number of nodes that bootstrap the cluster; the others join it.
     pub bootstrap_nodes: u32,
+    /// Number of further nodes that join while faults are injected.
+    pub joining_nodes: u32,
     /// Whether nodes that were removed from the cluster keep running until fault injection ends.
     pub keeps_removed_nodes: bool,
     /// The workload of each client.
@@ -242,6 +255,7 @@ impl SeedParams {
         let params = Self::of_profile(seed, profile.for_seed(seed), node_count, duration_ms);
         match profile.only_suite() {
             Some(suite) => Self { clients: suite.clients().to_vec(), ..params },
+            None if profile == Profile::Growth => params.with_growth(duration_ms),
             None if params.profile.adds_suites(seed) => params.with_added_suites(),
             None if params.profile.adds_restartable_suites(seed) => {
                 params.with_restartable_suites(duration_ms)
@@ -280,7 +294,8 @@ impl SeedParams {
             | Profile::Transactions
             | Profile::KafkaTransactions
             | Profile::Events
-            | Profile::Schemas => params,
+            | Profile::Schemas
+            | Profile::Growth => params,
         }
     }
 
@@ -307,7 +322,8 @@ impl SeedParams {
             | Profile::Transactions
             | Profile::KafkaTransactions
             | Profile::Events
-            | Profile::Schemas => 2_000,
+            | Profile::Schemas
+            | Profile::Growth => 2_000,
             Profile::Swarm => rng.random_range(1_500..8_000),
         };
         let clients = clients(seed, &mut rng);
@@ -317,6 +333,7 @@ impl SeedParams {
             profile,
             nodes,
             bootstrap_nodes: nodes,
+            joining_nodes: 0,
             keeps_removed_nodes: false,
             clients,
             kinds,
@@ -457,7 +474,8 @@ impl SeedParams {
             | Profile::Transactions
             | Profile::KafkaTransactions
             | Profile::Events
-            | Profile::Schemas => 1,
+            | Profile::Schemas
+            | Profile::Growth => 1,
         }
     }
 }
@@ -484,7 +502,8 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
         | Profile::Transactions
         | Profile::KafkaTransactions
         | Profile::Events
-        | Profile::Schemas => all.collect(),
+        | Profile::Schemas
+        | Profile::Growth => all.collect(),
         Profile::Compaction => all.filter(|name| suits_compaction(name)).collect(),
         Profile::Nemesis | Profile::Groups => KINDS
             .iter()

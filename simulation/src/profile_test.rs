@@ -95,6 +95,23 @@ fn schemas_runs_under_every_fault_profile_and_in_no_other() {
 }
 
 #[test]
+fn growth_runs_under_every_fault_profile_and_in_no_other() {
+    for (seed, profile) in (0..).zip(FAULT_PROFILES) {
+        let params = SeedParams::new(seed, Profile::Growth, None, None);
+        assert_eq!(params.profile, profile, "seed {seed}");
+        let suites = crate::workload::Topics::of(&params.clients).suites;
+        assert_eq!(suites, [Suite::Groups, Suite::Units, Suite::KafkaTransactions, Suite::Growth]);
+    }
+    for profile in Profile::ALL.into_iter().filter(|it| *it != Profile::Growth) {
+        for seed in 0..20 {
+            let params = SeedParams::new(seed, profile, None, None);
+            let grows = params.joining_nodes > 0 || params.clients.contains(&Workload::ShardAdder);
+            assert!(!grows, "seed {seed} of {profile:?}");
+        }
+    }
+}
+
+#[test]
 fn regression_and_mutant_seeds_get_the_events_suite_only_in_its_profile() {
     let mut runs = Vec::new();
     for line in include_str!("../seeds.txt").lines().filter(|line| !line.starts_with('#')) {

@@ -1,6 +1,7 @@
 //! One run: bootstraps the cluster, runs clients and faults, repairs all faults, lets the clients
 //! finish, reads all data, and runs the checks on the collected evidence.
 
+mod growth;
 mod restore;
 
 use std::collections::BTreeMap;
@@ -112,6 +113,7 @@ struct Run {
     /// The clients that wait to be killed or restarted for a restore.
     restartable: Vec<RestartableClient>,
     decisions: Decisions,
+    growth_steps: watch::Sender<u32>,
     /// Each client's name and result; the result is `None` while the client is running.
     clients: Vec<(String, ClientResult)>,
 }
@@ -142,6 +144,7 @@ impl Run {
             restore: RestoreState::default(),
             restartable: Vec::new(),
             decisions: Decisions::default(),
+            growth_steps: watch::channel(0).0,
             clients: Vec::new(),
         }
     }
@@ -160,6 +163,7 @@ impl Run {
             let end = begin + self.cluster.params.work_ms;
             while self.cluster.now() < end {
                 self.step()?;
+                self.add_nodes();
             }
             self.wait_for_restart()?;
         }
@@ -206,6 +210,7 @@ impl Run {
             self.poll_cluster();
             self.check_identity()?;
             self.poll_restore();
+            self.poll_shards();
         }
         if now.is_multiple_of(COMPARE_MS) {
             self.samples.extend(self.cluster.replicas(false));
@@ -298,6 +303,7 @@ impl Run {
             is_restarted: self.evidence.restore.is_some(),
             has_scenario: self.cluster.params.scenario.is_some(),
             decisions: self.decisions.clone(),
+            growth_steps: self.growth_steps.clone(),
             rng,
         }
     }

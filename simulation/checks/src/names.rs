@@ -64,6 +64,11 @@ pub const GROUPS: [&str; 2] = ["readers", "others"];
 /// Time limit, after the faults end, for each partition to have an owner and be read to its end.
 pub const GROUP_SETTLE_MS: u64 = 30_000;
 
+/// The topic that is created after shards were added, with enough partitions to use every shard.
+pub const GROWN_TOPIC: (&str, u32) = ("grown", 8);
+/// The queues that are created after shards were added.
+pub const GROWN_QUEUES: [&str; 2] = ["grown-a", "grown-b"];
+
 /// The `delete_retention_ms` of compacted topics.
 pub const DELETE_RETENTION_MS: u64 = 2_000;
 /// Time limit, after the faults and the writes end, for a topic to be fully compacted.

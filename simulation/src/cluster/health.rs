@@ -38,7 +38,7 @@ impl Cluster {
             let mut others = status.matched.iter().filter(|(it, _)| it.node().0 != stopped);
             status.ready && others.all(|(_, matched)| *matched == status.last)
         };
-        (0..=self.params.cluster.shards)
+        (0..=self.shards)
             .all(|shard| statuses.iter().any(|it| it.shard.0 == shard && is_replicated(it)))
     }
 
@@ -49,7 +49,9 @@ impl Cluster {
     pub fn health_problems(&self, lag: u64) -> Vec<String> {
         let mut health_problems = Vec::new();
         let mut leaders: Vec<(u32, Status)> = Vec::new();
-        let mut shards = std::collections::BTreeSet::new();
+        // An added shard needs a leader even if no node has started a replica of it.
+        let added = self.params.cluster.shards + 1..=self.shards;
+        let mut shards: std::collections::BTreeSet<ShardId> = added.map(ShardId).collect();
         for id in self.members() {
             let Some(broker) = self.nodes[&id].broker() else {
                 health_problems.push(format!("n{id} is not running"));

@@ -59,6 +59,8 @@ pub enum StopMode {
 pub struct Cluster {
     /// Parameters derived from the seed.
     pub params: Arc<SeedParams>,
+    /// The current number of data shards. `params` has the initial number.
+    pub shards: u32,
     /// The trace of all events.
     pub trace: Trace,
     /// Collects events that Raft replicas report to the simulation, such as becoming leader or
@@ -114,6 +116,7 @@ impl Cluster {
             .max_message_latency(params.latency_max)
             .build();
         let mut cluster = Self {
+            shards: params.cluster.shards,
             operator: Operator::default(),
             probes: Probes::default(),
             nodes: BTreeMap::new(),

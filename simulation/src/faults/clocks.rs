@@ -67,7 +67,7 @@ impl Fault for ClockAhead {
     }
 
     fn tick(&mut self, cluster: &mut Cluster, _: usize) {
-        if self.shard <= cluster.params.cluster.shards && !cluster.operator.is_busy() {
+        if self.shard <= cluster.shards && !cluster.operator.is_busy() {
             cluster.operator.command(AdminCommand::Transfer {
                 shard: self.shard,
                 to: self.node,

@@ -46,8 +46,7 @@ impl Fault for DiskFull {
         }
         // The end of an overlapping fault of this kind has freed the same disk.
         set_full(cluster, self.node, true);
-        let led = (0..=cluster.params.cluster.shards)
-            .find(|shard| cluster.leader(*shard) == Some(self.node));
+        let led = (0..=cluster.shards).find(|shard| cluster.leader(*shard) == Some(self.node));
         match led {
             Some(shard) if cluster.others_are_healthy(self.node) => {
                 self.leader_ms += POLL_MS;

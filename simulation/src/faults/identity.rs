@@ -109,7 +109,7 @@ impl Fault for EmptyDisks {
     }
 
     fn tick(&mut self, cluster: &mut Cluster, _: usize) {
-        for shard in 0..=cluster.params.cluster.shards {
+        for shard in 0..=cluster.shards {
             if let Some(node) = cluster.leader(shard) {
                 cluster.observe(Observation::LeaderWithoutQuorum { node, shard });
             }

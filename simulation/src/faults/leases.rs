@@ -205,7 +205,7 @@ struct ShardVoters {
 
 /// Picks a random shard (the catalog 10% of the time). Fails if it has no leader or no other voter.
 fn pick_shard(cluster: &Cluster, rng: &mut SmallRng) -> Result<ShardVoters, String> {
-    let shards = cluster.params.cluster.shards;
+    let shards = cluster.shards;
     let shard = if rng.random_bool(0.1) { 0 } else { rng.random_range(1..=shards) };
     let leader = cluster.leader(shard).ok_or("the shard has no leader")?;
     let mut others = voters(cluster, leader, shard);

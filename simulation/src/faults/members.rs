@@ -94,7 +94,7 @@ impl Fault for MoveShard {
         let mut nodes: Vec<u32> = cluster.members().collect();
         nodes.shuffle(&mut self.rng);
         nodes.truncate(cluster.params.cluster.replication_factor as usize);
-        let shard = self.rng.random_range(0..=cluster.params.cluster.shards);
+        let shard = self.rng.random_range(0..=cluster.shards);
         let detail = format!("shard {shard} to {nodes:?}");
         cluster.operator.command(AdminCommand::MoveShard { shard, nodes });
         Ok(detail)
@@ -119,7 +119,7 @@ impl Fault for Transfer {
         require_idle_operator(cluster)?;
         let nodes: Vec<u32> = cluster.members().collect();
         let to = *nodes.choose(&mut self.rng).ok_or("the cluster has no nodes")?;
-        let shard = self.rng.random_range(0..=cluster.params.cluster.shards);
+        let shard = self.rng.random_range(0..=cluster.shards);
         cluster.operator.command(AdminCommand::Transfer { shard, to, through: None });
         Ok(format!("shard {shard} to n{to}"))
     }

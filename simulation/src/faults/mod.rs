@@ -232,7 +232,7 @@ fn pick_victim(cluster: &Cluster, rng: &mut SmallRng) -> Result<u32, String> {
     let up: Vec<u32> = cluster.running_nodes().collect();
     let node = *up.choose(rng).ok_or("no node is running")?;
     // Half of the time, pick a shard's leader, because leader failures expose more bugs.
-    let shard = rng.random_range(0..=cluster.params.cluster.shards);
+    let shard = rng.random_range(0..=cluster.shards);
     let node = if rng.random_bool(0.5) { cluster.leader(shard).unwrap_or(node) } else { node };
     if cluster.may_impair(node) {
         Ok(node)

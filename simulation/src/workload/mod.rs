@@ -11,6 +11,7 @@ mod direct;
 mod events;
 mod exchanges;
 mod groups;
+mod growth;
 mod kafka;
 mod ledger;
 mod load;
@@ -155,6 +156,12 @@ pub enum Workload {
     Events,
     /// Runs the clients of the schema registry and of a validated, tracked queue, all on one host.
     Schemas,
+    /// Adds shards, and creates topics and queues on them.
+    ShardAdder,
+    /// An idempotent producer for the topic that is created after shards were added.
+    GrownProducer,
+    /// A tailing consumer of the topic that is created after shards were added.
+    GrownConsumer,
 }
 
 impl Workload {
@@ -168,6 +175,7 @@ impl Workload {
                 | Self::OffsetProber
                 | Self::AllNodesReader
                 | Self::UnitReader
+                | Self::GrownConsumer
         )
     }
 }
@@ -183,6 +191,8 @@ pub struct Topics {
     pub trimmed: String,
     /// Topics that consumer groups read, with their initial partition counts.
     pub shared: Vec<(String, u32)>,
+    /// Topics that are created after shards were added, with their partition counts.
+    pub grown: Vec<(String, u32)>,
     /// Topics that are repeatedly created and deleted.
     pub churned: Vec<String>,
     /// Queues, with their settings.
@@ -237,6 +247,7 @@ impl Default for Topics {
             retained: name("retained"),
             trimmed: name("trimmed"),
             shared: Vec::new(),
+            grown: Vec::new(),
             churned: vec![name("churn-a"), name("churn-b")],
             queues: queues(),
             suites: Vec::new(),
@@ -251,13 +262,20 @@ impl Topics {
         let suites = Suite::DRAWN
             .into_iter()
             .chain(Suite::ADDED.iter().copied())
-            .chain([Suite::Schemas])
+            .chain([Suite::Schemas, Suite::Growth])
             .filter(|suite| clients.iter().any(|kind| suite.clients().contains(kind)));
         let suites: Vec<Suite> = suites.collect();
         let has_groups = suites.contains(&Suite::Groups);
         let shared = SHARED.into_iter().zip([3, 1]).filter(|_| has_groups);
         let shared = shared.map(|(topic, partitions)| (topic.to_owned(), partitions));
-        Self { shared: shared.collect(), suites, ..Self::default() }
+        let grown =
+            suites.contains(&Suite::Growth).then(|| (GROWN_TOPIC.0.to_owned(), GROWN_TOPIC.1));
+        Self {
+            shared: shared.collect(),
+            grown: grown.into_iter().collect(),
+            suites,
+            ..Self::default()
+        }
     }
 }
 
@@ -289,17 +307,20 @@ pub struct Context {
     pub has_scenario: bool,
     /// The outside database in which clients store their decisions on prepared units of work.
     pub decisions: Decisions,
+    /// The number of times that shards have been added and their topics and queues created.
+    pub growth_steps: watch::Sender<u32>,
 }
 
 /// Runs a workload until the client is stopped.
 ///
 /// # Errors
 /// Fails on behavior that no injected fault can explain.
-pub async fn run(kind: Workload, context: Context) -> Result<(), String> {
+pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
+    growth::wait_for_start(kind, &mut context).await;
     match kind {
-        Workload::IdempotentProducer => produce::run(context, true).await,
+        Workload::IdempotentProducer | Workload::GrownProducer => produce::run(context, true).await,
         Workload::PlainProducer => produce::run(context, false).await,
-        Workload::TailingConsumer => tail::run(context).await,
+        Workload::TailingConsumer | Workload::GrownConsumer => tail::run(context).await,
         Workload::RewindingConsumer => rewind::run(context).await,
         Workload::TopicChurn => churn::run(context).await,
         Workload::Retention => retention::run(context).await,
@@ -344,6 +365,7 @@ pub async fn run(kind: Workload, context: Context) -> Result<(), String> {
         Workload::OutlivingProducer => Box::pin(kafka::outlive_restore(context)).await,
         Workload::Events => Box::pin(events::run(context)).await,
         Workload::Schemas => Box::pin(schemas::run(context)).await,
+        Workload::ShardAdder => Box::pin(growth::run(context)).await?,
     }
     Ok(())
 }

@@ -44,7 +44,9 @@ pub async fn set_up(
         let response = OpResponse::Topic { id, partitions, settings: BTreeMap::new() };
         recorder.complete(trace.now(), op, Outcome::Ok(response));
     }
-    let suite_queues = topics.suites.iter().flat_map(|suite| suite.queues());
+    // A run that adds shards creates the topics and queues of two suites later, on those shards.
+    let suites = topics.suites.iter().filter(|suite| **suite != Suite::Growth);
+    let suite_queues = suites.flat_map(|suite| suite.queues());
     for queue in topics.queues.iter().cloned().chain(suite_queues) {
         with_retries(|| async {
             let request = v1::CreateQueueRequest {
@@ -68,7 +70,7 @@ pub async fn set_up(
             .await
             .map_err(|error| format!("failed to create the subscription: {error}"))?;
     }
-    if topics.suites.contains(&Suite::Units) {
+    if topics.suites.contains(&Suite::Units) && !topics.suites.contains(&Suite::Growth) {
         Box::pin(units::set_up(client))
             .await
             .map_err(|error| format!("failed to create the targets of units of work: {error}"))?;
@@ -95,7 +97,7 @@ pub async fn final_logs(
     topics: &Topics,
 ) -> Result<BTreeMap<String, BTreeMap<u32, FinalLog>>, String> {
     let mut logs: BTreeMap<String, BTreeMap<u32, FinalLog>> = BTreeMap::new();
-    for (topic, _) in topics.stable.iter().chain(&topics.shared) {
+    for (topic, _) in topics.stable.iter().chain(&topics.shared).chain(&topics.grown) {
         let request = v1::DescribeTopicRequest { topic: topic.clone() };
         let described =
             with_retries(|| async { client.admin().describe_topic(request.clone()).await }).await;

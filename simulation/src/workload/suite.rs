@@ -33,6 +33,8 @@ pub enum Suite {
     Events,
     /// The schema registry, and a queue that validates and tracks its messages.
     Schemas,
+    /// Added shards, with a topic and queues that are created on them during the run.
+    Growth,
 }
 
 /// The deduplication window: longer than a run, even with clock faults.
@@ -110,6 +112,13 @@ impl Suite {
             Self::KafkaTransactions => &[Workload::KafkaTransactions],
             Self::Events => &[Workload::Events],
             Self::Schemas => &[Workload::Schemas],
+            Self::Growth => &[
+                Workload::ShardAdder,
+                Workload::GrownProducer,
+                Workload::GrownConsumer,
+                Workload::SuiteSender(Self::Growth),
+                Workload::SuiteWorker(Self::Growth),
+            ],
             Self::Units => &[
                 Workload::UnitWriter,
                 Workload::UnitWriter,
@@ -168,6 +177,7 @@ impl Suite {
             | Self::KafkaTransactions
             | Self::Events
             | Self::Schemas => Vec::new(),
+            Self::Growth => GROWN_QUEUES.iter().map(|name| queue(name, &[], true)).collect(),
             Self::Streams => {
                 let attempts = BULKY_ATTEMPTS_MAX.to_string();
                 let settings = [("attempts_max", attempts.as_str()), ("dead_letter", BULKY_DEAD)];
@@ -204,6 +214,7 @@ impl Workload {
             | Self::QueueDeleter
             | Self::BindingPublisher
             | Self::LeaderOnlyProducer
+            | Self::ShardAdder
             | Self::Restorer => (300, 1_200),
             Self::SteadyWriter | Self::BallastWriter => (40, 160),
             Self::BusyWriter => (2, 20),
@@ -228,6 +239,8 @@ impl Workload {
             | Self::OutlivingProducer
             | Self::Events
             | Self::Schemas
+            | Self::GrownProducer
+            | Self::GrownConsumer
             | Self::QueueProcessor
             | Self::TopicProcessor
             | Self::AllNodesWriter
