@@ -52,7 +52,28 @@ struct Node {
     kafka: u16,
     sqs: u16,
     amqp: Option<u16>,
+    /// The peer address through which the node joins; `None` for an initial member.
+    join: Option<String>,
     child: Option<Child>,
+}
+
+impl Node {
+    /// Returns `count` stopped nodes with consecutive ids.
+    fn with_free_ports(first_id: u32, count: u32, amqp: bool) -> anyhow::Result<Vec<Self>> {
+        let ports = free_ports(6 * count as usize)?;
+        let node = |(id, ports): (u32, &[u16])| Self {
+            id,
+            client: ports[0],
+            peer: ports[1],
+            http: ports[2],
+            kafka: ports[3],
+            sqs: ports[4],
+            amqp: amqp.then_some(ports[5]),
+            join: None,
+            child: None,
+        };
+        Ok((first_id..).zip(ports.chunks_exact(6)).map(node).collect())
+    }
 }
 
 impl Cluster {
@@ -71,18 +92,7 @@ impl Cluster {
         fs::create_dir_all(&directory)
             .with_context(|| format!("failed to create {}", directory.display()))?;
         let directory = fs::canonicalize(&directory)?;
-        let ports = free_ports(6 * count as usize)?;
-        let node = |(id, ports): (u32, &[u16])| Node {
-            id,
-            client: ports[0],
-            peer: ports[1],
-            http: ports[2],
-            kafka: ports[3],
-            sqs: ports[4],
-            amqp: options.amqp.then_some(ports[5]),
-            child: None,
-        };
-        let nodes: Vec<Node> = (1..).zip(ports.chunks_exact(6)).map(node).collect();
+        let nodes = Node::with_free_ports(1, count, options.amqp)?;
         let member = |node: &Node| format!("{}=127.0.0.1:{}", node.id, node.peer);
         let members = nodes.iter().map(member).collect::<Vec<_>>().join(",");
         let (binary, config) = (binary.to_owned(), config.map(Path::to_owned));
@@ -93,6 +103,15 @@ impl Cluster {
         cluster.start_stopped_nodes().await?;
         cluster.credentials.create_user(&cluster.addresses(), READY_TIMEOUT).await?;
         Ok(cluster)
+    }
+
+    /// Starts `count` further nodes, and waits until they have joined and are ready.
+    pub async fn join(&mut self, count: u32) -> anyhow::Result<()> {
+        let last = self.nodes.last().context("the cluster has no nodes")?;
+        let join = format!("127.0.0.1:{}", last.peer);
+        let nodes = Node::with_free_ports(last.id + 1, count, last.amqp.is_some())?;
+        self.nodes.extend(nodes.into_iter().map(|node| Node { join: Some(join.clone()), ..node }));
+        self.start_stopped_nodes().await
     }
 
     /// Starts all stopped nodes and waits until every node is ready.
@@ -117,7 +136,10 @@ impl Cluster {
             .args(["--client-listen", &format!("127.0.0.1:{}", node.client)])
             .args(["--peer-listen", &format!("127.0.0.1:{}", node.peer)])
             .args(["--http-listen", &format!("127.0.0.1:{}", node.http)])
-            .args(["--initial-members", &self.members])
+            .args(match &node.join {
+                Some(address) => ["--join", address.as_str()],
+                None => ["--initial-members", self.members.as_str()],
+            })
             // Set through the environment: older releases used with `--compare` would reject these
             // flags.
             .env("KONTIKI_KAFKA_LISTEN", format!("127.0.0.1:{}", node.kafka))

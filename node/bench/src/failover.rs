@@ -93,7 +93,7 @@ async fn measure_failover(args: &BenchArgs, window: usize) -> anyhow::Result<Fai
     for (number, delivery) in pending {
         acknowledged.insert(number, delivery.await?.offset);
     }
-    let (lost, duplicated) = count_lost_and_duplicated(&client, &acknowledged).await?;
+    let (lost, duplicated) = count_lost_and_duplicated(&client, 0, &acknowledged).await?;
     Ok(FailoverResult { gap, lost, duplicated })
 }
 
@@ -104,14 +104,15 @@ async fn kill_leader(cluster: &mut Cluster, client: &Client) -> anyhow::Result<(
     cluster.kill(leader)
 }
 
-/// Reads the whole topic and returns the numbers of lost and duplicated records. A record at
+/// Reads a whole partition and returns the numbers of lost and duplicated records. A record at
 /// another offset than the acknowledged one counts as lost.
-async fn count_lost_and_duplicated(
+pub async fn count_lost_and_duplicated(
     client: &Client,
+    partition: u32,
     acknowledged: &BTreeMap<u64, Option<u64>>,
 ) -> anyhow::Result<(u64, u64)> {
     let mut consumer = client.consumer(ConsumerOptions::default())?;
-    consumer.assign(TOPIC, 0, Position::Earliest).await?;
+    consumer.assign(TOPIC, partition, Position::Earliest).await?;
     let mut found: BTreeMap<u64, u64> = BTreeMap::new();
     let mut duplicated = 0;
     loop {

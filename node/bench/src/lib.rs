@@ -15,6 +15,7 @@ mod disk;
 mod e2e;
 mod events;
 mod failover;
+mod growth;
 #[cfg(feature = "kafka-bench")]
 mod kafka;
 mod messages;
@@ -178,6 +179,9 @@ enum Workload {
     /// Measure the web console with 10,000 queues and 10 million records: response times, and the
     /// CPU time of an open page. Not part of `all`.
     Console,
+    /// Triple the number of nodes and add shards under load, then measure each node's share of the
+    /// bytes and CPU time of a new topic. Not part of `all`.
+    Growth,
     /// Run all standard workloads and print one table.
     All,
 }
@@ -232,6 +236,9 @@ pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Resul
     if let Workload::Console = &args.workload {
         return until_interrupted(Box::pin(console::run(&args, environment))).await;
     }
+    if let Workload::Growth = &args.workload {
+        return until_interrupted(Box::pin(growth::run(&args, environment))).await;
+    }
     let repetitions = args.repetitions();
     let systems = args.systems();
     let mut runs = Vec::new();
@@ -276,6 +283,7 @@ async fn run_once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
         | Workload::Tracking
         | Workload::Workers(_)
         | Workload::Console
+        | Workload::Growth
         | Workload::Soak(_) => {
             unreachable!("`run` handles the workloads that have their own baseline")
         }
