@@ -114,6 +114,7 @@ struct Run {
     restartable: Vec<RestartableClient>,
     decisions: Decisions,
     growth_steps: watch::Sender<u32>,
+    initial_voters: growth::InitialVoters,
     /// Each client's name and result; the result is `None` while the client is running.
     clients: Vec<(String, ClientResult)>,
 }
@@ -145,6 +146,7 @@ impl Run {
             restartable: Vec::new(),
             decisions: Decisions::default(),
             growth_steps: watch::channel(0).0,
+            initial_voters: BTreeMap::new(),
             clients: Vec::new(),
         }
     }
@@ -175,6 +177,7 @@ impl Run {
         self.evidence.probes = probes;
         self.evidence.replicas = std::mem::take(&mut self.samples);
         self.evidence.replicas.extend(self.cluster.replicas(true));
+        self.forget_replaced_groups();
         Ok(())
     }
 
@@ -205,12 +208,12 @@ impl Run {
         self.nemesis.tick(&mut self.cluster);
         let stepped = self.cluster.step();
         stepped.map_err(|error| violation_of("client", error, self.cluster.now()))?;
+        self.observe_shards();
         let now = self.cluster.now();
         if now.is_multiple_of(POLL_MS) {
             self.poll_cluster();
             self.check_identity()?;
             self.poll_restore();
-            self.poll_shards();
         }
         if now.is_multiple_of(COMPARE_MS) {
             self.samples.extend(self.cluster.replicas(false));

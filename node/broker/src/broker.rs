@@ -19,7 +19,7 @@ use kontiki_raft::{Clock, Committer, Dialer, FatalHook, RaftService, RecipientCh
 use kontiki_schemas::Schemas;
 use kontiki_shards::memory::Memory;
 use kontiki_shards::{Error, InvalidOption, Node, Options};
-use kontiki_state::catalog::{Catalog, NodeSpec, NodeState};
+use kontiki_state::catalog::{Catalog, NodeSpec, NodeState, Placement};
 use kontiki_storage::engine::Engine;
 use kontiki_storage::id::NodeId;
 use kontiki_storage::payload::Payloads;
@@ -309,6 +309,15 @@ impl Broker {
     pub fn has_left(&self, node: NodeId) -> bool {
         self.node().catalog.read(|catalog: &Catalog| {
             catalog.node(node).is_some_and(|node| node.state == NodeState::Removed)
+        })
+    }
+
+    /// Returns the placements of the added shards that cannot serve yet, according to this node's
+    /// copy of the catalog.
+    #[must_use]
+    pub fn starting_shards(&self) -> Vec<Placement> {
+        self.node().catalog.read(|catalog: &Catalog| {
+            catalog.placements().filter(|it| catalog.is_starting(it.shard)).cloned().collect()
         })
     }
 
