@@ -47,6 +47,7 @@ impl Bug {
                 | StateMutant::CatalogLeaseNeverEnds,
             ) => Profile::Conservation,
             Self::Queues(StateMutant::RestoreReusesIds) => Profile::Restore,
+            Self::Queues(StateMutant::GrowthRehashesGroups) => Profile::Growth,
             Self::Queues(StateMutant::CompactionDropsLatest | StateMutant::TombstoneGoesFirst) => {
                 Profile::Compaction
             }

@@ -43,6 +43,7 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Node};
 use kontiki_state::catalog::Cluster;
 use kontiki_state::group;
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::{NodeId, ShardId};
 use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;
@@ -115,6 +116,10 @@ impl Groups {
     /// # Errors
     /// The group name is invalid, or the catalog is not available yet.
     pub fn shard_of(&self, name: &str) -> Result<ShardId, Error> {
+        if mutant::is(Mutant::GrowthRehashesGroups) {
+            let all = self.node.catalog.read(|it| it.cluster().map(|one| one.shard_count));
+            return Ok(group::shard_of(name, all.ok_or_else(Error::not_ready)?));
+        }
         if name.is_empty() || name.len() > bounds::GROUP_NAME_BYTES_MAX {
             let expected = format!("1 to {} bytes", bounds::GROUP_NAME_BYTES_MAX);
             return Err(Error::invalid("the length of the group name", name.len(), &expected));

@@ -94,6 +94,8 @@ pub enum Mutant {
     SchemaIdsReused,
     /// A failed delivery leaves no step in the message's history.
     FailureUntracked,
+    /// Group names are hashed to all shards, so groups lose their state when shards are added.
+    GrowthRehashesGroups,
 }
 
 /// Whether this deliberate bug is enabled in this process.
@@ -109,7 +111,7 @@ pub use self::armed::{arm, is};
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 43] = [
+    pub const ALL: [Self; 44] = [
         Self::DeliverEarly,
         Self::AcknowledgedComesBack,
         Self::LeaseEndsEarly,
@@ -153,6 +155,7 @@ impl Mutant {
         Self::RegistrationUnconditional,
         Self::SchemaIdsReused,
         Self::FailureUntracked,
+        Self::GrowthRehashesGroups,
     ];
 
     /// Returns the mutant's command-line name.
@@ -202,6 +205,7 @@ impl Mutant {
             Self::RegistrationUnconditional => "schemas-registration-unconditional",
             Self::SchemaIdsReused => "schemas-ids-reused",
             Self::FailureUntracked => "schemas-failure-untracked",
+            Self::GrowthRehashesGroups => "growth-rehashes-groups",
         }
     }
 }
