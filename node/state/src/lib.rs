@@ -21,6 +21,8 @@
 //! * [`mutant`]: deliberate bugs, for the simulation
 //! * [`hash`]: a hash of a shard's whole state, to compare replicas
 
+#[cfg(feature = "faults")]
+pub mod fault;
 pub mod shard;
 
 pub use kontiki_catalog as catalog;

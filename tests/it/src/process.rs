@@ -12,6 +12,10 @@ use rustix::process::{Pid, Resource, Rlimit, Signal};
 
 use crate::{http, ports, wait};
 
+/// An environment variable of [`own_binary`]. Its state machines panic on a command that contains
+/// the variable's value, such as a topic name, or the value of a small, uncompressed record.
+pub const PANIC_ON: &str = "KONTIKI_TEST_PANIC_ON";
+
 /// The `kontiki` executable under test.
 ///
 /// This package builds its own copy, so cargo brings it up to date before every test run.
@@ -26,9 +30,15 @@ pub fn binary() -> PathBuf {
     path
 }
 
+/// This package's copy of the executable, the only one that supports [`PANIC_ON`].
+///
 /// `CARGO_BIN_EXE_*` is not set when a library is compiled, so the path is derived from that of the
 /// test, `<profile>/deps/<test>`.
-fn own_binary() -> PathBuf {
+///
+/// # Panics
+/// If the test's executable is not in a target directory.
+#[must_use]
+pub fn own_binary() -> PathBuf {
     let test = std::env::current_exe().expect("the test's executable has a path");
     let profile = test.ancestors().nth(2).expect("a test is inside the target directory");
     profile.join("kontiki-under-test")
@@ -135,9 +145,11 @@ impl Node {
         fs::create_dir_all(&self.spec.data).expect("the data directory can be created");
         let log = OpenOptions::new().create(true).append(true).open(&self.spec.log);
         let log = log.expect("the log can be opened");
+        let has_fault = self.environment.iter().any(|(name, _)| *name == PANIC_ON);
+        let program = if has_fault { own_binary() } else { binary() };
         let mut command = match self.spec.disk_bytes {
-            None => Command::new(binary()),
-            Some(bytes) => on_small_disk(bytes, &self.spec.data, &binary()),
+            None => Command::new(program),
+            Some(bytes) => on_small_disk(bytes, &self.spec.data, &program),
         };
         if let Some(limit) = self.spec.open_files_max {
             let mut shell = Command::new("sh");

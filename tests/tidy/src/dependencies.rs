@@ -344,9 +344,19 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-runner", &["kontiki-checks", "kontiki-report", "kontiki-simulation"]),
     (
         "kontiki-features",
-        &["kontiki", "kontiki-broker", "kontiki-raft", "kontiki-runner", "kontiki-storage"],
+        &[
+            "kontiki",
+            "kontiki-broker",
+            "kontiki-raft",
+            "kontiki-runner",
+            "kontiki-state",
+            "kontiki-storage",
+        ],
     ),
-    ("kontiki-it", &["kontiki", "kontiki-client", "kontiki-proto", "kontiki-records"]),
+    (
+        "kontiki-it",
+        &["kontiki", "kontiki-client", "kontiki-proto", "kontiki-records", "kontiki-state"],
+    ),
     ("kontiki-tidy", &["kontiki-proto"]),
 ];
 

@@ -134,6 +134,8 @@ impl ShardMachine {
                 Err(Rejection::WrongShard { shard: restoring.space.shard })
             }
         };
+        #[cfg(feature = "faults")]
+        crate::fault::check(command, payloads);
         Ok(encode_outcome(&outcome))
     }
 
