@@ -55,7 +55,7 @@ pub enum ProposeError {
     #[error("leadership was lost while the command was in flight; its outcome is unknown")]
     Unknown,
     /// This replica has failed. The command was not proposed.
-    #[error("shard {shard} has failed on this node; its replica must be rebuilt")]
+    #[error("shard {shard} has failed on this node; run `kontiki cluster health`")]
     Failed {
         /// The failed shard.
         shard: ShardId,

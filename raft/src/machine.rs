@@ -31,6 +31,10 @@ pub trait Machine: Send + Sync + 'static {
     /// Applies one command: adds its rows to `batch` and returns the reply. `view` does not include
     /// the contents of `batch`.
     ///
+    /// After a panic in this method, `batch` is discarded, the machine is reloaded, and the replica
+    /// [halts](crate::Shard::halted_at). A machine that shares its state with other tasks must
+    /// restore that state before it lets a panic through.
+    ///
     /// # Errors
     /// Storage errors only; they stop the replica. A rejected command returns a normal reply.
     fn apply(

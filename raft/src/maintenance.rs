@@ -67,6 +67,7 @@ fn update_metrics(node: &RaftNode, shards: &[Shard]) {
     metrics.replicas.set(count(shards.len()));
     metrics.leaders.set(count(shards.iter().filter(|shard| shard.role().leads).count()));
     metrics.failed.set(count(node.failed().len()));
+    metrics.halted.set(count(shards.iter().filter_map(Shard::halted_at).count()));
     metrics.applied.set(shards.iter().map(|shard| shard.applied().0).sum());
 }
 

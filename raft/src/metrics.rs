@@ -19,6 +19,7 @@ pub struct Metrics {
     pub(crate) leaders: Gauge,
     pub(crate) replicas: Gauge,
     pub(crate) failed: Gauge,
+    pub(crate) halted: Gauge,
     pub(crate) corrupt: Counter,
     pub(crate) disk_stalled: Gauge,
     pub(crate) applied: Gauge<u64, AtomicU64>,
@@ -42,6 +43,7 @@ impl Default for Metrics {
             leaders: Gauge::default(),
             replicas: Gauge::default(),
             failed: Gauge::default(),
+            halted: Gauge::default(),
             corrupt: Counter::default(),
             disk_stalled: Gauge::default(),
             applied: Gauge::default(),
@@ -74,6 +76,8 @@ impl Metrics {
         raft.register("replicas", "Replicas on this node", self.replicas.clone());
         let help = "Replicas that have failed and are waiting to be rebuilt";
         raft.register("failed_replicas", help, self.failed.clone());
+        let help = "Replicas that have halted because applying a log entry panicked";
+        raft.register("halted_replicas", help, self.halted.clone());
         let help = "Replicas found to be corrupt; each is rebuilt from the other nodes";
         raft.register("damaged_replicas", help, self.corrupt.clone());
         let help = "1 while disk syncs on this node take longer than raft.sync_stall_ms";

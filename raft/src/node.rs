@@ -490,6 +490,8 @@ impl RaftNode {
             Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
                 Err(ControlError::Rejected(error.to_string()))
             }
+            // A replica that has halted had entries to apply, so it is initialized.
+            Err(RaftError::Fatal(_)) if existing.halted_at().is_some() => Ok(()),
             Err(RaftError::Fatal(_)) => Err(ControlError::Stopped),
         }
     }
@@ -507,10 +509,11 @@ impl RaftNode {
     }
 
     /// Returns the replicas on this node that have failed and must be rebuilt under a new id.
+    /// Halted replicas are not among them.
     #[must_use]
     pub fn failed(&self) -> Vec<(ShardId, ReplicaId)> {
         let mut failed: BTreeMap<ShardId, ReplicaId> = self.broken().clone();
-        for shard in self.shards().into_iter().filter(Shard::has_failed) {
+        for shard in self.shards().iter().filter(|it| it.has_failed() && it.halted_at().is_none()) {
             failed.insert(shard.id(), shard.replica());
         }
         failed.into_iter().collect()

@@ -51,6 +51,9 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
     }
     let state = shard.0.raft.metrics().borrow_watched().running_state.clone();
     shard.0.progress.set_leader(None, shard.role().term, false);
+    if shard.halted_at().is_some() {
+        return;
+    }
     let is_corrupt = shard.0.progress.is_corrupt() || shard.0.log.is_corrupt();
     counts.corrupt.inc_by(u64::from(is_corrupt));
     let Err(reason) = state else { return };

@@ -1,7 +1,11 @@
 //! openraft's state machine for one replica: applies entries in batches, with one engine write per
 //! batch, and takes and installs snapshots.
+//!
+//! If applying an entry panics, the replica stores the entries before it and *halts*: it stops, and
+//! keeps its log and its state. Nothing records the halt, so a restart applies the entry again.
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 
 use futures_util::{Stream, StreamExt};
@@ -22,6 +26,7 @@ use crate::probe::{AppliedEntry, Probe};
 use crate::shard::Progress;
 use crate::snapshot::Snapshot;
 use crate::snapshot::{self, SnapshotData, Staging};
+use crate::supervisor::panic_message;
 use crate::types::{
     Entry, EntryPayload, LogId, Replies, SnapshotMeta, StoredMembership, Types, inline_size,
 };
@@ -63,6 +68,15 @@ pub(crate) struct StateMachine {
 
 type ApplyItem = (Entry, Option<ApplyResponder<Types>>);
 
+/// The results of entries that are applied in memory, but not written yet.
+struct Unwritten {
+    rows: WriteBatch,
+    /// The replies to each entry, up to the one that panicked.
+    replies: Vec<Replies>,
+    /// The index of the entry that panicked, if any, and the panic's message.
+    panic: Option<(LogIndex, String)>,
+}
+
 impl StateMachine {
     /// Opens the stored state.
     pub(crate) fn open(
@@ -86,35 +100,64 @@ impl StateMachine {
         Ok(Self { context, machine, space, applied })
     }
 
-    /// Applies entries, writes their rows in one batch, and then sends the replies.
-    fn apply_batch(&mut self, items: Vec<ApplyItem>) -> Result<(), kontiki_storage::Error> {
+    /// Applies entries, writes their rows in one batch, and then sends the replies. An entry that
+    /// panics and all later ones get no reply.
+    fn apply_batch(&mut self, items: Vec<ApplyItem>) -> io::Result<()> {
         let lock = self.context.lock.clone();
         let guard = lock.lock().expect("no code panics while it holds the apply lock");
-        let mut batch = WriteBatch::new();
-        let mut responses = Vec::with_capacity(items.len());
-        let (probe, mut observed) = (self.context.probe.clone(), Vec::new());
-        for (entry, responder) in items {
-            let replies = self.apply_entry(&entry, &mut batch)?;
-            if probe.observes_applied() {
-                observed.push(applied_entry(&entry, &replies));
-            }
-            responses.push((responder, replies));
-        }
+        let Unwritten { mut rows, replies, panic } = self.apply_until_panic(&items)?;
         let applied = codec::encode_applied(&self.applied);
-        batch.put(Family::State, key::applied(self.space), applied);
-        self.context.accounting.write(self.context.engine.as_ref(), self.space, batch)?;
+        rows.put(Family::State, key::applied(self.space), applied);
+        let written = self.context.accounting.write(self.context.engine.as_ref(), self.space, rows);
+        written.map_err(|error| self.failed(error))?;
         self.machine.written();
         drop(guard);
-        self.context.progress.applied(&self.applied);
-        for applied in observed {
-            probe.applied(self.context.shard, self.context.replica, applied);
+        let ReplicaContext { shard, replica, probe, progress, .. } = &self.context;
+        progress.applied(&self.applied);
+        if probe.observes_applied() {
+            for ((entry, _), replies) in items.iter().zip(&replies) {
+                probe.applied(*shard, *replica, applied_entry(entry, replies));
+            }
         }
-        for (responder, replies) in responses {
+        if let Some((index, message)) = &panic {
+            progress.halt(*index, message);
+        }
+        for ((_, responder), replies) in items.into_iter().zip(replies) {
             if let Some(responder) = responder {
                 responder.send(replies);
             }
         }
-        Ok(())
+        // The error stops openraft.
+        if panic.is_some() { Err(io::Error::other("the replica has halted")) } else { Ok(()) }
+    }
+
+    /// Applies entries in memory, up to the first one that panics.
+    fn apply_until_panic(&mut self, mut items: &[ApplyItem]) -> io::Result<Unwritten> {
+        let mut panic = None;
+        loop {
+            let (mut rows, mut replies) = (WriteBatch::new(), Vec::with_capacity(items.len()));
+            let apply = AssertUnwindSafe(|| -> Result<(), kontiki_storage::Error> {
+                for (entry, _) in items {
+                    replies.push(self.apply_entry(entry, &mut rows)?);
+                }
+                Ok(())
+            });
+            let cause = match catch_unwind(apply) {
+                Ok(Ok(())) => return Ok(Unwritten { rows, replies, panic }),
+                Ok(Err(error)) => return Err(self.failed(error)),
+                Err(cause) => cause,
+            };
+            let index = LogIndex(items[replies.len()].0.log_id.index);
+            panic = Some((index, panic_message(cause.as_ref()).to_owned()));
+            // The rows and the machine include a part of the failed entry. Discard both, and apply
+            // the earlier entries again. A panic in `reload` is fatal: the first panic may have
+            // poisoned a lock that all shards use.
+            items = &items[..replies.len()];
+            let view: &dyn View = self.context.engine.as_ref();
+            self.applied = read_applied(view, self.space)
+                .inspect_err(|error| record_corruption(&self.context.progress, error))?;
+            self.machine.reload(view, self.space).map_err(|error| self.failed(error))?;
+        }
     }
 
     fn apply_entry(
@@ -271,8 +314,7 @@ impl StateMachine {
     async fn apply_durable(&mut self, items: &mut Vec<ApplyItem>) -> io::Result<()> {
         let Some((last, _)) = items.last() else { return Ok(()) };
         self.context.log.wait_flushed(last.log_id.index).await?;
-        let items = std::mem::take(items);
-        self.apply_batch(items).map_err(|error| self.failed(error))
+        self.apply_batch(std::mem::take(items))
     }
 }
 
@@ -298,3 +340,7 @@ fn take_snapshot(staging: &Staging, shard: ShardId) -> io::Result<Snapshot> {
     let meta = SnapshotMeta { last_log_id: applied.log_id, last_membership: applied.membership };
     Ok(Snapshot { meta, snapshot: SnapshotData::Live(live) })
 }
+
+#[cfg(test)]
+#[path = "replica_test.rs"]
+mod tests;

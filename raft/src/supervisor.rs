@@ -3,6 +3,8 @@
 //! openraft does not monitor its tasks, so after a panic a replica would silently stop making
 //! progress. To detect this, openraft spawns every task through [`Runtime`], which reports panics
 //! to the [`Supervisor`] of the parent task.
+//!
+//! A panic while an entry is applied only halts its replica; see [`crate::replica`].
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -75,10 +77,14 @@ impl Supervisor {
         if self.admission.is_stopping() {
             return;
         }
-        let owned = panic.downcast_ref::<String>().map(String::as_str);
-        let message = owned.or_else(|| panic.downcast_ref::<&str>().copied());
-        self.fail(format!("a task panicked: {}", message.unwrap_or("no message")));
+        self.fail(format!("a task panicked: {}", panic_message(panic)));
     }
+}
+
+/// Returns the text of a caught panic.
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let owned = panic.downcast_ref::<String>().map(String::as_str);
+    owned.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
 /// The Tokio runtime for openraft, with supervised tasks.

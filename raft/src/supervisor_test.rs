@@ -2,19 +2,51 @@
 
 use bytes::Bytes;
 use kontiki_storage::id::NodeId;
+use kontiki_storage::key::Space;
 use kontiki_storage::memory::Disk;
+use kontiki_storage::payload::PayloadRef;
+use kontiki_storage::{Error, View, WriteBatch};
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::conformance::Stateless;
-use crate::{RaftNodeConfig, Shard, testing};
+use crate::{Machine, MachineFactory, RaftNodeConfig, Shard, Stamp, testing};
+
+/// A state machine that panics in `apply`, and then also in `reload`.
+struct Poisoned(bool);
+
+impl MachineFactory for Poisoned {
+    fn create(&self, _: ShardId) -> Box<dyn Machine> {
+        Box::new(Self(false))
+    }
+}
+
+impl Machine for Poisoned {
+    fn reload(&mut self, _: &dyn View, _: Space) -> Result<(), Error> {
+        assert!(!self.0, "in reload");
+        Ok(())
+    }
+
+    fn apply(
+        &mut self,
+        _: &dyn View,
+        _: Stamp,
+        _: &Bytes,
+        _: &[PayloadRef],
+        _: &mut WriteBatch,
+    ) -> Result<Bytes, Error> {
+        self.0 = true;
+        panic!("in apply")
+    }
+
+    fn written(&mut self) {}
+}
 
 /// Starts a node with one replica, calls `cause` to make it fail, and returns the fatal error that
 /// the node reports.
 async fn fatal_error(cause: impl AsyncFnOnce(&Shard)) -> String {
     let (sender, mut errors) = mpsc::channel(8);
     let node = testing::start(RaftNodeConfig {
-        machines: Arc::new(Stateless(|_| panic!("in apply"))),
+        machines: Arc::new(Poisoned(false)),
         fatal: Arc::new(move |error| drop(sender.try_send(error))),
         ..testing::config(NodeId(1), &Disk::new())
     });
@@ -34,13 +66,13 @@ async fn a_panic_of_the_core_is_fatal() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_of_the_state_machine_is_fatal() {
+async fn a_panic_of_the_state_machine_task_outside_apply_is_fatal() {
     let cause = async |shard: &Shard| {
         let proposal = shard.submit(Bytes::from_static(b"command"), Vec::new());
         let _ = tokio::time::timeout(Duration::from_secs(10), proposal).await;
     };
     let error = fatal_error(cause).await;
-    assert!(error.contains("panicked: in apply"), "{error}");
+    assert!(error.contains("panicked: in reload"), "{error}");
 }
 
 /// Spawns a panicking task from openraft's main task, which is how openraft starts its replication

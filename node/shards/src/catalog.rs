@@ -106,7 +106,7 @@ impl CatalogCopy {
     }
 
     fn state_mut(&self) -> RwLockWriteGuard<'_, CopyState> {
-        self.state.write().expect("a panic while updating the catalog is fatal")
+        self.state.write().expect("no panic unwinds through this lock")
     }
 
     /// Runs a closure on the catalog under a read lock. Not reentrant.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -57,7 +58,7 @@ impl MachineFactory for Machines {
         let (effects, queues) = (Effects::default(), Arc::clone(&self.queues));
         if shard == ShardId::CATALOG {
             let catalog = Arc::clone(&self.catalog);
-            Box::new(CatalogReplica { catalog, queues, effects })
+            Box::new(CatalogReplica { catalog, space: Space::first(shard), queues, effects })
         } else {
             Box::new(PartitionsReplica {
                 shard,
@@ -77,6 +78,7 @@ impl MachineFactory for Machines {
 /// The state machine of shard 0. Applies commands directly to the node's shared catalog copy.
 struct CatalogReplica {
     catalog: Arc<CatalogCopy>,
+    space: Space,
     queues: Arc<dyn QueueEvents>,
     effects: Effects,
 }
@@ -89,6 +91,7 @@ impl CatalogReplica {
 
 impl Machine for CatalogReplica {
     fn reload(&mut self, view: &dyn View, space: Space) -> Result<(), Error> {
+        (self.space, self.effects) = (space, Effects::default());
         self.catalog.load(load(view, space)?);
         self.notify_routes();
         Ok(())
@@ -104,7 +107,7 @@ impl Machine for CatalogReplica {
     ) -> Result<Bytes, Error> {
         let effects = &mut self.effects;
         let stamp = domain_stamp(stamp);
-        let reply = self.catalog.write(|machine| {
+        let reply = change_catalog(&self.catalog, view, self.space, |machine| {
             let reply = machine.apply(view, stamp, command, payloads, batch, effects)?;
             check_level(machine).map(|()| reply)
         });
@@ -125,6 +128,26 @@ impl Machine for CatalogReplica {
         }
         self.catalog.publish();
     }
+}
+
+/// Changes the node's copy of the catalog. If `change` panics, the stored catalog is restored
+/// before the lock is released, so that readers find neither a poisoned lock nor a partial change.
+fn change_catalog(
+    catalog: &CatalogCopy,
+    view: &dyn View,
+    space: Space,
+    change: impl FnOnce(&mut ShardMachine) -> Result<Bytes, Error>,
+) -> Result<Bytes, Error> {
+    let outcome = catalog.write(|machine| {
+        let outcome = catch_unwind(AssertUnwindSafe(|| change(&mut *machine)));
+        if outcome.is_err() {
+            *machine = load(view, space)?;
+        }
+        Ok::<_, Error>(outcome)
+    });
+    // Unlike corruption, an I/O error ends the process, which has no usable catalog any more.
+    let fatal = |error| Error::io("reloading the catalog after a panic", io::Error::other(error));
+    outcome.map_err(fatal)?.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 /// The state machine of a data shard.
@@ -157,6 +180,7 @@ impl PartitionsReplica {
 
 impl Machine for PartitionsReplica {
     fn reload(&mut self, view: &dyn View, space: Space) -> Result<(), Error> {
+        self.effects = Effects::default();
         self.machine = Some(load(view, space)?);
         self.notify_loaded();
         Ok(())

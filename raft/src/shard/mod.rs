@@ -73,7 +73,7 @@ pub struct Status {
     pub learners: Vec<ReplicaId>,
     /// On a leader: the match index of each other replica.
     pub matched: Vec<(ReplicaId, LogIndex)>,
-    /// Whether the replica has failed and must be rebuilt.
+    /// Whether the replica is out of service; see [`Shard::has_failed`].
     pub failed: bool,
 }
 
@@ -152,10 +152,18 @@ impl Shard {
         let _ = applied.wait_for(|applied| *applied >= index.0).await;
     }
 
-    /// Whether the replica has failed and must be rebuilt.
+    /// Whether the replica is out of service. It must be rebuilt, unless it has
+    /// [halted](Self::halted_at).
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.0.progress.has_failed()
+    }
+
+    /// Returns the index of the entry whose `apply` panicked, if any. The replica has then stored
+    /// all earlier entries and halted. Its data is intact, and must be kept.
+    #[must_use]
+    pub fn halted_at(&self) -> Option<LogIndex> {
+        self.0.progress.halted_at()
     }
 
     /// Whether this replica has stopped taking part in its Raft group because the node's disk is

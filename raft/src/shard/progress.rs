@@ -2,9 +2,9 @@
 //! it has failed.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 
-use kontiki_storage::id::{ReplicaId, ShardId};
+use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
 use kontiki_storage::key::Space;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -77,6 +77,8 @@ pub(crate) struct Progress {
     /// Whether this replica failed because its data is corrupt. Such a failure does not stop the
     /// rest of the node.
     corrupt: AtomicBool,
+    /// The index of the entry that panicked, if the replica has halted.
+    halted_at: OnceLock<LogIndex>,
     /// When the replica failed. Set only if the failure may be transient, so that its data may
     /// still be intact.
     suspended: Mutex<Option<Instant>>,
@@ -130,6 +132,7 @@ impl Progress {
             generation: AtomicU32::new(kontiki_storage::key::FIRST_GENERATION),
             failed: AtomicBool::new(false),
             corrupt: AtomicBool::new(false),
+            halted_at: OnceLock::new(),
             suspended: Mutex::new(None),
             lease_revoked_term: AtomicU64::new(0),
             unreadable: Notify::new(),
@@ -251,6 +254,23 @@ impl Progress {
             self.corrupt.store(true, Ordering::Release);
         }
         tracing::error!(shard = %self.shard, %error, "replica state machine stopped");
+        self.stop_serving();
+    }
+
+    /// Takes the replica out of service because applying the entry at `index` panicked.
+    pub(crate) fn halt(&self, index: LogIndex, panic: &str) {
+        tracing::error!(shard = %self.shard, index = index.0, panic,
+            "replica halted, because applying a log entry panicked; its data is kept");
+        // Set before `failed`: a replica that has failed without halting is rebuilt.
+        self.halted_at.get_or_init(|| index);
+        self.stop_serving();
+    }
+
+    pub(crate) fn halted_at(&self) -> Option<LogIndex> {
+        self.halted_at.get().copied()
+    }
+
+    fn stop_serving(&self) {
         self.failed.store(true, Ordering::Release);
         // Copy the term first: calling `set_leader` while `role` is borrowed would deadlock.
         let term = self.role.borrow().term;

@@ -48,7 +48,7 @@ const SHARD_METRICS: [ShardMetric; 7] = [
             status.ready.then(|| status.last.0.saturating_sub(slowest))
         },
     ),
-    ("shard_failed", "1 if the replica has failed and is waiting to be rebuilt", |status| {
+    ("shard_failed", "1 if the replica has halted, or is waiting to be rebuilt", |status| {
         Some(status.failed.into())
     }),
 ];
