@@ -106,8 +106,9 @@ groups:
           summary: Nodes are running {{ $value }} different versions
           runbook_url: docs/runbooks/mixed-versions.md
 
+      # Keeps firing while a replica is halted after a panic.
       - alert: KontikiPanicked
-        expr: increase(kontiki_process_panics_total[15m]) > 0
+        expr: increase(kontiki_process_panics_total[15m]) > 0 or kontiki_raft_halted_replicas > 0
         labels: {severity: warning}
         annotations:
           summary: A task on node {{ or $labels.pod $labels.instance }} has panicked

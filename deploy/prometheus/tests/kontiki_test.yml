@@ -204,6 +204,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'kontiki_process_panics_total{instance="a"}', values: 1x40}
+      - {series: 'kontiki_raft_halted_replicas{instance="a"}', values: 1x40}
+      - {series: 'kontiki_raft_halted_replicas{instance="b"}', values: 0x40}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: KontikiPanicked
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: A task on node a has panicked
+              runbook_url: docs/runbooks/panic.md
+
+  - interval: 1m
+    input_series:
       - {series: 'kontiki_storage_free_bytes{instance="a"}', values: 14x20}
       - {series: 'kontiki_storage_total_bytes{instance="a"}', values: 100x20}
       - {series: 'kontiki_storage_free_bytes{instance="b"}', values: 16x20}

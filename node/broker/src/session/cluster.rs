@@ -44,7 +44,10 @@ impl Session {
         let mut lagging = BTreeSet::new();
         for shard in &self.cluster.latest().shards {
             for replica in &shard.replicas {
-                if matches!(replica.state, ReplicaState::Behind(_) | ReplicaState::Rebuilding) {
+                if matches!(
+                    replica.state,
+                    ReplicaState::Behind(_) | ReplicaState::Rebuilding | ReplicaState::Halted
+                ) {
                     lagging.insert((shard.shard.0, replica.node.0));
                 }
             }

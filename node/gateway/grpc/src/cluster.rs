@@ -218,6 +218,8 @@ fn shard_health_to_wire(shard: &ShardDescription) -> v1::ShardHealth {
             ReplicaState::Behind(entries) => (v1::ReplicaState::Behind, entries),
             ReplicaState::Unreachable => (v1::ReplicaState::Unreachable, 0),
             ReplicaState::Rebuilding => (v1::ReplicaState::Rebuilding, 0),
+            // The released enum cannot get a variant. The list of problems reports the halt.
+            ReplicaState::Halted => (v1::ReplicaState::Behind, u64::MAX),
         };
         v1::ReplicaDescription { node_id: replica.node.0, state: state.into(), behind_entries }
     };

@@ -65,7 +65,7 @@ pub(crate) fn code(error: &Error, resource: ResourceKind) -> ResponseError {
         Kind::Throttled => ResponseError::ThrottlingQuotaExceeded,
         Kind::Unavailable => match error.code {
             Code::DISK_FULL => ResponseError::KafkaStorageError,
-            Code::NO_QUORUM => ResponseError::NotEnoughReplicas,
+            Code::NO_QUORUM | Code::SHARD_HALTED => ResponseError::NotEnoughReplicas,
             _ => ResponseError::NotLeaderOrFollower,
         },
         Kind::Unknown => ResponseError::RequestTimedOut,

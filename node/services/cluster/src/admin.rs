@@ -257,6 +257,10 @@ impl Cluster {
                     let reason = format!("the disk of node {} is stalled", replica.node());
                     return Err(failed(ControlError::Rejected(reason)));
                 }
+                if self.has_halted(&shard.status(), replica) {
+                    let reason = format!("{subject} has halted on node {}", replica.node());
+                    return Err(failed(ControlError::Rejected(reason)));
+                }
                 let mut role = shard.watch();
                 shard.transfer_leader(replica).await.map_err(failed)?;
                 let transferred = role.wait_for(|role| role.leader == Some(replica));

@@ -111,6 +111,8 @@ pub enum ReplicaState {
     Unreachable,
     /// The replica's data is lost or corrupt, and is rebuilt from the other replicas.
     Rebuilding,
+    /// The replica has stopped, because applying a log entry panicked. Its data is kept.
+    Halted,
 }
 
 /// The state of the whole cluster, as seen by one node.
@@ -140,6 +142,11 @@ impl ClusterDescription {
         Self { cluster_id, feature_level, nodes, shards, observer, problems, time_ms: 0 }
     }
 
+    /// Whether this shard [has halted](ShardDescription::is_halted).
+    pub(crate) fn is_halted(&self, shard: ShardId) -> bool {
+        self.shards.iter().any(|one| one.shard == shard && one.is_halted())
+    }
+
     /// Whether every shard has a leader, is fully replicated, and is not being moved.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
@@ -152,6 +159,13 @@ impl ShardDescription {
     #[must_use]
     pub fn is_healthy(&self) -> bool {
         self.leader.is_some() && !self.under_replicated && self.moving.is_empty()
+    }
+
+    /// Whether so many replicas have halted that the others cannot form a quorum.
+    #[must_use]
+    pub fn is_halted(&self) -> bool {
+        let halted = self.replicas.iter().filter(|one| one.state == ReplicaState::Halted).count();
+        halted > 0 && halted * 2 >= self.replicas.len()
     }
 
     /// Returns the unreachable nodes among the shard's voters.
@@ -244,7 +258,8 @@ fn describe_shard(
         .collect();
     let count_where =
         |is: fn(ReplicaState) -> bool| replicas.iter().filter(|r| is(r.state)).count();
-    let reachable = count_where(|state| state != ReplicaState::Unreachable);
+    let reachable =
+        count_where(|state| !matches!(state, ReplicaState::Unreachable | ReplicaState::Halted));
     let is_stalled =
         |node: NodeId| view.reports.get(&node).is_some_and(|report| report.disk_stalled);
     let is_in_sync =
@@ -281,6 +296,9 @@ fn replica_state(
 ) -> ReplicaState {
     let Some(report) = view.reports.get(&voter.node()) else { return ReplicaState::Unreachable };
     let here = report.shards.iter().find(|shard| shard.shard == placement.shard.0);
+    if here.is_some_and(|here| here.replica == voter.0 && here.halted_index.is_some()) {
+        return ReplicaState::Halted;
+    }
     let here = here.filter(|here| here.replica == voter.0 && !here.failed);
     let Some(here) = here.filter(|_| !placement.lost.contains(&voter)) else {
         return ReplicaState::Rebuilding;

@@ -145,6 +145,7 @@ impl Cluster {
             let node = replica.node();
             self.has_low_disk(node) == Some(false)
                 && !self.is_known_stalled(node)
+                && !self.has_halted(&status, *replica)
                 && self.0.raft.reachable(node)
         };
         let Some(to) = transfer_target(&status, has_space) else { return };

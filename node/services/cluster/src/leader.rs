@@ -236,7 +236,7 @@ impl Cluster {
             let Some(replica) = status.voters.iter().copied().find(|r| r.node() == to) else {
                 continue;
             };
-            if lag(&status, replica) > CAUGHT_UP_LAG_MAX {
+            if lag(&status, replica) > CAUGHT_UP_LAG_MAX || self.has_halted(&status, replica) {
                 continue;
             }
             match shard.transfer_leader(replica).await {
@@ -252,12 +252,17 @@ impl Cluster {
         }
     }
 
-    /// Picks the next leader from `among`: the most up-to-date replica, skipping nodes whose disk
-    /// is known to hang.
+    /// Picks the next leader from `among`: the most up-to-date replica, skipping halted ones and
+    /// nodes whose disk is known to hang.
     fn successor(&self, status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
         let eligible =
             among.iter().copied().filter(|replica| !self.is_known_stalled(replica.node()));
-        closest(status, &eligible.collect())
+        closest(status, &eligible.filter(|replica| !self.has_halted(status, *replica)).collect())
+    }
+
+    /// Whether another replica of a shard is known to have halted. It may still seem caught up.
+    pub(super) fn has_halted(&self, own: &Status, replica: ReplicaId) -> bool {
+        self.0.shards.router.has_halted(own.shard, replica)
     }
 
     /// Transfers all leaderships of this node to other nodes. Called before shutdown.

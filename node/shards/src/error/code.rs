@@ -129,6 +129,8 @@ impl Code {
     pub const IN_FLIGHT_LIMIT: Self = Self(1043);
     /// The shard's replica on this node has failed.
     pub const SHARD_FAILED: Self = Self(1050);
+    /// The shard has halted, because applying one of its log entries panicked.
+    pub const SHARD_HALTED: Self = Self(1350);
     /// Stored data is corrupt.
     pub const CORRUPT: Self = Self(1051);
     /// Storage failed.

@@ -13,6 +13,8 @@ const DISK_FULL_RETRY_MS: u32 = 5_000;
 const OVERLOADED_RETRY_MS: u32 = 100;
 /// The retry delay suggested to a client when a shard has no quorum.
 const NO_QUORUM_RETRY_MS: u32 = 500;
+/// The retry delay suggested to a client when a shard has halted.
+const HALTED_RETRY_MS: u32 = 2_000;
 
 impl Error {
     /// Converts the error of a proposal to `shard`.
@@ -63,8 +65,15 @@ impl Error {
 
 impl Error {
     /// Returns the error for a request that was not applied because too few of a shard's nodes are
-    /// reachable.
+    /// reachable, or too many of its replicas have halted.
     pub fn no_quorum(shortfall: &QuorumShortfall) -> Self {
+        if shortfall.is_halted() {
+            let detail = format!(
+                "{shortfall}; the request was not applied: run `kontiki cluster health` for advice"
+            );
+            let error = Self::new(Kind::Unavailable, Code::SHARD_HALTED, detail);
+            return Self { retry_after_ms: HALTED_RETRY_MS, ..error };
+        }
         let detail = format!(
             "{shortfall}; the request was not applied: start the unreachable nodes or repair the \
              network, then retry"

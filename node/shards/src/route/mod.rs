@@ -176,6 +176,9 @@ impl Router {
         if self.0.stopping.load(Ordering::Acquire) {
             return ProposalFuture::failed(shard, Error::stopping());
         }
+        if let Some(error) = self.halted_error(shard) {
+            return ProposalFuture::failed(shard, error);
+        }
         let request = Request { command, payloads, options, maybe_applied: false };
         self.pipeline(shard).propose(self, request)
     }

@@ -334,15 +334,18 @@ impl Pipeline {
         tokio::time::timeout(within, all_completed).await.is_ok()
     }
 
-    /// Fails the waiting proposals whose deadline has passed. Those never sent were not applied.
+    /// Fails the waiting proposals whose deadline has passed, or all of them if the shard has
+    /// halted. Those never sent were not applied.
     fn expire(&self, router: &Router) {
-        let now = Instant::now();
+        let (now, is_halted) = (Instant::now(), router.halted_error(self.shard).is_some());
         let mut state = self.lock();
         let expired: Vec<u64> = state
             .waiting
             .iter()
             .filter(|(_, waiting)| {
-                waiting.request.options.deadline <= now || waiting.responder.is_closed()
+                is_halted
+                    || waiting.request.options.deadline <= now
+                    || waiting.responder.is_closed()
             })
             .map(|(number, _)| *number)
             .collect();

@@ -1,13 +1,13 @@
 //! Tracks the shards that have no quorum, because too few of their nodes are reachable from this
-//! node.
+//! node, or because their replicas have halted after a panic.
 //!
 //! This does not affect what is committed; Raft decides that. It only gives callers a fast,
 //! definite error, instead of leaving their commands in a log that cannot commit them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use kontiki_state::catalog::{Catalog, NodeState};
@@ -24,6 +24,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// again.
 const REPORT_TTL: Duration = Duration::from_secs(5);
 
+/// The halted replicas of the cluster, with their shards.
+type Halted = BTreeSet<(ShardId, ReplicaId)>;
+
 /// The shards that lack a quorum; usually none.
 #[derive(Debug, Default)]
 pub(super) struct Quorums {
@@ -32,6 +35,7 @@ pub(super) struct Quorums {
     any: AtomicBool,
     /// For each shard, the leader on another node that last reported having no quorum, and when.
     reported: Mutex<BTreeMap<ShardId, (NodeId, Instant)>>,
+    halted: Mutex<Halted>,
 }
 
 /// A shard without a quorum.
@@ -41,49 +45,80 @@ struct MissingQuorum {
     shortfall: QuorumShortfall,
 }
 
-/// The reachable and unreachable voters of a shard that has no quorum.
+/// The reachable, unreachable and halted voters of a shard that has no quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumShortfall {
     shard: ShardId,
     reachable: Vec<NodeId>,
     unreachable: Vec<NodeId>,
+    halted: Vec<NodeId>,
 }
 
 impl QuorumShortfall {
-    /// Splits a shard's voters into reachable and unreachable ones; `None` if a majority is
+    /// Splits a shard's voters into reachable, unreachable and halted ones; `None` if a majority is
     /// reachable.
-    fn of(shard: ShardId, voters: &[ReplicaId], unreachable: &BTreeSet<NodeId>) -> Option<Self> {
-        let nodes = voters.iter().map(|voter| voter.node());
-        let (unreachable, reachable): (Vec<_>, Vec<_>) =
-            nodes.partition(|node| unreachable.contains(node));
-        (reachable.len() <= unreachable.len() && !unreachable.is_empty()).then_some(Self {
-            shard,
-            reachable,
-            unreachable,
-        })
+    fn of(
+        shard: ShardId,
+        voters: &[ReplicaId],
+        unreachable: &BTreeSet<NodeId>,
+        halted: &Halted,
+    ) -> Option<Self> {
+        let mut of =
+            Self { shard, reachable: Vec::new(), unreachable: Vec::new(), halted: Vec::new() };
+        for voter in voters {
+            if halted.contains(&(shard, *voter)) {
+                of.halted.push(voter.node());
+            } else if unreachable.contains(&voter.node()) {
+                of.unreachable.push(voter.node());
+            } else {
+                of.reachable.push(voter.node());
+            }
+        }
+        (!voters.is_empty() && of.reachable.len() * 2 <= voters.len()).then_some(of)
+    }
+
+    /// Whether the halted replicas alone prevent a quorum, so that waiting cannot help.
+    pub(crate) fn is_halted(&self) -> bool {
+        self.halted.len() >= self.reachable.len() + self.unreachable.len()
     }
 }
 
 impl fmt::Display for QuorumShortfall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { shard, reachable, unreachable } = self;
-        let all = reachable.len() + unreachable.len();
+        let Self { shard, reachable, unreachable, halted } = self;
+        let list = |nodes: &[NodeId]| {
+            nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(" and ")
+        };
+        if self.is_halted() {
+            let nodes = list(halted);
+            return write!(f, "shard {shard} has halted on {nodes}, because of a bug in Kontiki");
+        }
+        let all = reachable.len() + unreachable.len() + halted.len();
         let needed = all / 2 + 1;
-        let unreachable: Vec<String> = unreachable.iter().map(ToString::to_string).collect();
         write!(
             f,
             "shard {shard} has no quorum: {} of its {all} nodes reachable, {needed} needed; no \
-             response from node {}",
+             response from {}",
             reachable.len(),
-            unreachable.join(" and node ")
-        )
+            list(unreachable)
+        )?;
+        if halted.is_empty() { Ok(()) } else { write!(f, "; halted on {}", list(halted)) }
     }
 }
 
-/// Returns the shards that lack a quorum if the nodes in `unreachable` are unreachable.
-fn shortfall(catalog: &Catalog, unreachable: &BTreeSet<NodeId>) -> Vec<QuorumShortfall> {
+/// Returns the shards that lack a quorum without the `unreachable` nodes and the `halted` replicas.
+fn shortfall(
+    catalog: &Catalog,
+    unreachable: &BTreeSet<NodeId>,
+    halted: &Halted,
+) -> Vec<QuorumShortfall> {
+    if unreachable.is_empty() && halted.is_empty() {
+        return Vec::new();
+    }
     let bootstrapped = catalog.placements().filter(|placement| placement.initialized);
-    bootstrapped.filter_map(|of| QuorumShortfall::of(of.shard, &of.voters, unreachable)).collect()
+    bootstrapped
+        .filter_map(|of| QuorumShortfall::of(of.shard, &of.voters, unreachable, halted))
+        .collect()
 }
 
 impl Router {
@@ -96,13 +131,13 @@ impl Router {
     }
 
     fn check_quorums(&self) {
-        let quorums = &self.0.quorums;
+        let (quorums, halted) = (&self.0.quorums, self.halted().clone());
         let mut lacking = self.0.catalog.read(|catalog| {
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             let nodes = nodes.map(|node| node.spec.node);
             let unreachable: BTreeSet<NodeId> =
                 nodes.filter(|node| !self.0.raft.reachable(*node)).collect();
-            if unreachable.is_empty() { Vec::new() } else { shortfall(catalog, &unreachable) }
+            shortfall(catalog, &unreachable, &halted)
         });
         if lacking.is_empty() && !quorums.any.load(Ordering::Relaxed) {
             return;
@@ -110,7 +145,7 @@ impl Router {
         let now = Instant::now();
         // Ignore shards that still have a working leader on another node: it may reach voters that
         // this node cannot.
-        lacking.retain(|shortfall| !self.is_led_elsewhere(shortfall.shard, now));
+        lacking.retain(|shortfall| shortfall.is_halted() || !self.is_led_elsewhere(shortfall, now));
         quorums.any.store(!lacking.is_empty(), Ordering::Relaxed);
         quorums.by_shard.send_if_modified(|by_shard| {
             let entry = |shortfall: QuorumShortfall| {
@@ -125,8 +160,10 @@ impl Router {
     }
 
     /// Whether the shard has a reachable remote leader that has not reported a missing quorum.
-    fn is_led_elsewhere(&self, shard: ShardId, now: Instant) -> bool {
+    fn is_led_elsewhere(&self, shortfall: &QuorumShortfall, now: Instant) -> bool {
+        let shard = shortfall.shard;
         let leader = self.leader(shard).filter(|leader| *leader != self.0.node);
+        let leader = leader.filter(|leader| !shortfall.halted.contains(leader));
         let Some(leader) = leader.filter(|leader| self.0.raft.reachable(*leader)) else {
             return false;
         };
@@ -142,6 +179,26 @@ impl Router {
         all.insert(shard, reported);
     }
 
+    fn halted(&self) -> MutexGuard<'_, Halted> {
+        self.0.quorums.halted.lock().expect("nothing panics under this lock")
+    }
+
+    /// Sets the replicas of the cluster that have halted after a panic.
+    pub fn set_halted(&self, replicas: impl Iterator<Item = (ShardId, ReplicaId)>) {
+        *self.halted() = replicas.collect();
+    }
+
+    /// Whether a replica is known to have halted.
+    pub fn has_halted(&self, shard: ShardId, replica: ReplicaId) -> bool {
+        self.halted().contains(&(shard, replica))
+    }
+
+    /// Returns the error for any new request to a shard, if its halted replicas prevent a quorum.
+    pub(super) fn halted_error(&self, shard: ShardId) -> Option<Error> {
+        let shortfall = self.shortfall(shard).filter(QuorumShortfall::is_halted)?;
+        Some(Error::no_quorum(&shortfall))
+    }
+
     /// Returns a shard's reachable and unreachable voters if it currently has no quorum.
     pub fn shortfall(&self, shard: ShardId) -> Option<QuorumShortfall> {
         let quorums = &self.0.quorums;
@@ -152,13 +209,15 @@ impl Router {
     }
 
     /// Resolves once a shard has had no quorum for `broker.route.quorum_wait_ms`, so that a request
-    /// can fail early. Never resolves before `from`.
+    /// can fail early. Never resolves before `from`, unless the shard has halted.
     pub async fn quorum_timeout(&self, shard: ShardId, from: Instant) -> QuorumShortfall {
         let wait = Duration::from_millis(self.0.options.quorum_wait_ms);
         let mut by_shard = self.0.quorums.by_shard.subscribe();
         loop {
             let entry = by_shard.borrow_and_update().get(&shard).cloned();
-            let at = entry.as_ref().map(|entry| from.max(entry.since + wait));
+            let at = entry.as_ref().map(|MissingQuorum { since, shortfall }| {
+                if shortfall.is_halted() { *since } else { from.max(*since + wait) }
+            });
             let time = async {
                 match at {
                     Some(at) => tokio::time::sleep_until(at).await,
@@ -199,12 +258,29 @@ impl Router {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::Code;
 
     fn shortfall(voters: &[u32], unreachable: &[u32]) -> Option<QuorumShortfall> {
-        let voters: Vec<ReplicaId> =
-            voters.iter().map(|node| ReplicaId(u64::from(*node) << 32 | 1)).collect();
+        with_halted(voters, unreachable, &[])
+    }
+
+    fn with_halted(voters: &[u32], unreachable: &[u32], halted: &[u32]) -> Option<QuorumShortfall> {
+        let replica = |node: &u32| ReplicaId::new(NodeId(*node), 1);
+        let voters: Vec<ReplicaId> = voters.iter().map(replica).collect();
         let unreachable = unreachable.iter().map(|node| NodeId(*node)).collect();
-        QuorumShortfall::of(ShardId(3), &voters, &unreachable)
+        let halted = halted.iter().map(|node| (ShardId(3), replica(node))).collect();
+        QuorumShortfall::of(ShardId(3), &voters, &unreachable, &halted)
+    }
+
+    #[test]
+    fn a_shard_has_halted_only_if_its_other_replicas_cannot_form_a_quorum() {
+        assert_eq!(with_halted(&[1, 2, 3], &[], &[1, 4]), None);
+        let mixed = Error::no_quorum(&with_halted(&[1, 2, 3], &[2], &[1]).expect("no quorum"));
+        assert_eq!(mixed.code, Code::NO_QUORUM);
+        assert!(mixed.detail.contains("no response from node 2; halted on node 1"), "{mixed}");
+        let halted = Error::no_quorum(&with_halted(&[1, 2, 3], &[], &[1, 2]).expect("no quorum"));
+        assert_eq!(halted.code, Code::SHARD_HALTED);
+        assert!(halted.detail.starts_with("shard 3 has halted on node 1 and node 2"), "{halted}");
     }
 
     #[test]

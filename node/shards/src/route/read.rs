@@ -45,6 +45,9 @@ impl Router {
         S: Fn(Shard, Request) -> F,
         F: Future<Output = Result<ReadOutput, Error>>,
     {
+        if let Some(error) = self.halted_error(shard) {
+            return Err(error);
+        }
         let mut round = 0;
         let mut skip_backoff = false;
         loop {

@@ -70,6 +70,7 @@ fn replica(replica: &ReplicaDescription) -> Badge {
             Badge::new("notice", format!("{node} behind by {entries}"))
         }
         ReplicaState::Rebuilding => Badge::new("warning", format!("{node} rebuilding")),
+        ReplicaState::Halted => Badge::new("critical", format!("{node} halted")),
         ReplicaState::Unreachable => Badge::new("critical", format!("{node} unreachable")),
     }
 }

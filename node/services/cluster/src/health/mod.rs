@@ -7,10 +7,12 @@
 //! * `survey`: polls the status of other nodes, and tracks unreachable ones
 //! * `leaders`: determines each shard's leader from the status reports
 //! * `problems`: problem descriptions and advice for operators
+//! * `halted`: the problems of replicas that have halted after a panic
 //! * `readiness`: decides whether this node is ready
 //! * `problem_log`: tracks how long problems last, and logs them
 //! * `metrics`: Prometheus metrics
 
+mod halted;
 mod leaders;
 mod metrics;
 mod problem_log;
@@ -95,7 +97,7 @@ impl Cluster {
     }
 
     /// Checks that this node can serve clients. Its replicas must have caught up since it started.
-    /// The catalog and at least one of the node's shards must have a leader.
+    /// The catalog and at least one of the node's shards must have a leader, or have halted.
     ///
     /// # Errors
     /// The human-readable reason why the node is not ready.
@@ -111,6 +113,9 @@ impl Cluster {
             return Err("the disk of this node is stalled: use another node".to_owned());
         }
         self.0.health.latest().ready.clone()?;
+        if self.latest().is_halted(ShardId::CATALOG) {
+            return Ok(());
+        }
         self.0.shards.catalog.require_current().map_err(|error| error.detail)
     }
 
@@ -150,6 +155,8 @@ impl Cluster {
         let round_trips = self.0.raft.measured_round_trips();
         let slow = problems::slow_links(self.0.node, &round_trips, self.0.raft.round_trip_limit());
         let leaders = leaders::leaders(&view.reports);
+        let halted = halted::replicas(&view.reports);
+        self.0.shards.router.set_halted(halted.iter().map(|one| (one.shard, one.replica)));
         let health = &self.0.health;
         let mut checks = health.checks.lock().expect("nothing panics under this lock");
         let CheckState { readiness, problem_log } = &mut *checks;
@@ -163,6 +170,7 @@ impl Cluster {
             seen.problems = problems::find_problems(&seen, newest);
             seen.problems.extend(problems::starting_shards(&starting));
             seen.problems.extend(slow);
+            seen.problems.extend(halted::problems(&seen.shards, &halted));
             seen.problems.sort_by_key(|problem| problem.kind);
             seen.time_ms = now_ms;
             for line in problem_log.update(&mut seen.problems, now, now_ms) {

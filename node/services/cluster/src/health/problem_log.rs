@@ -76,7 +76,9 @@ impl ProblemLog {
 fn key(problem: &Problem) -> ProblemKey {
     let Problem { kind, nodes, shards, .. } = problem;
     match kind {
-        ProblemKind::NoQuorum => (*kind, Vec::new(), shards.clone()),
+        ProblemKind::NoQuorum | ProblemKind::ShardHalted | ProblemKind::ReplicaHalted => {
+            (*kind, Vec::new(), shards.clone())
+        }
         ProblemKind::NodeUnreachable
         | ProblemKind::DiskStalled
         | ProblemKind::LowDisk

@@ -22,6 +22,8 @@ pub enum Severity {
 /// Kinds of problems, most severe first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemKind {
+    /// A shard has no quorum, because its replicas have halted after a panic.
+    ShardHalted,
     /// Shards have no quorum, and cannot commit.
     NoQuorum,
     /// Shards have a quorum but no leader.
@@ -30,6 +32,8 @@ pub enum ProblemKind {
     NodeUnreachable,
     /// A node's disk syncs take longer than `raft.sync_stall_ms`.
     DiskStalled,
+    /// A minority of a shard's replicas has halted after a panic.
+    ReplicaHalted,
     /// Shards lose their quorum if one more node fails.
     AtRisk,
     /// A node is low on disk space, and rejects new records.
@@ -59,10 +63,12 @@ impl ProblemKind {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
+            Self::ShardHalted => "shard_halted",
             Self::NoQuorum => "no_quorum",
             Self::NoLeader => "no_leader",
             Self::NodeUnreachable => "node_unreachable",
             Self::DiskStalled => "disk_stalled",
+            Self::ReplicaHalted => "replica_halted",
             Self::AtRisk => "at_risk",
             Self::LowDisk => "low_disk",
             Self::Rebuilding => "rebuilding",
@@ -80,9 +86,10 @@ impl ProblemKind {
     #[must_use]
     pub fn severity(self) -> Severity {
         match self {
-            Self::NoQuorum | Self::NoLeader => Severity::Critical,
+            Self::ShardHalted | Self::NoQuorum | Self::NoLeader => Severity::Critical,
             Self::NodeUnreachable
             | Self::DiskStalled
+            | Self::ReplicaHalted
             | Self::AtRisk
             | Self::LowDisk
             | Self::Rebuilding
@@ -182,7 +189,9 @@ impl AffectedShards {
 }
 
 fn shard_problems(description: &ClusterDescription, problems: &mut Vec<Problem>) {
-    if let Some(group) = AffectedShards::matching(description, |shard| !shard.has_quorum) {
+    if let Some(group) =
+        AffectedShards::matching(description, |shard| !shard.has_quorum && !shard.is_halted())
+    {
         let has = group.text("has", "have");
         let text = format!("{has} no quorum: too many nodes are unreachable");
         let advice = format!(
@@ -273,7 +282,8 @@ fn replica_problems(node: NodeId, description: &ClusterDescription, problems: &m
                 lagging.push(shard.shard);
                 max_lag = lag.max(max_lag);
             }
-            Some(ReplicaState::CaughtUp | ReplicaState::Unreachable) | None => {}
+            Some(ReplicaState::CaughtUp | ReplicaState::Unreachable | ReplicaState::Halted)
+            | None => {}
         }
     }
     let nodes = vec![node];

@@ -3,6 +3,11 @@
 //! After a start, the node's replicas must first catch up with their leaders. From then on, the
 //! node is ready while the catalog and at least one of its shards have a leader. If a single failed
 //! shard made every node unready, clients could not reach the healthy shards either.
+//!
+//! A shard that has halted, even the catalog, does not make a node unready. It continues only once
+//! a majority of its nodes run a fixed version, and a rolling update waits for each node's
+//! readiness. A node whose own replica halts while the shard continues does not become ready, which
+//! stops a rolling update to a faulty version.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -65,7 +70,9 @@ impl Readiness {
             return works.or_else(|reason| if in_grace { Ok(()) } else { Err(reason) });
         }
         works?;
-        self.wait_for_replicas(placements, view, leaders, now)?;
+        let is_awaited = |it: &&Placement| !served.description.is_halted(it.shard);
+        let awaited: Vec<&Placement> = placements.iter().copied().filter(is_awaited).collect();
+        self.wait_for_replicas(&awaited, view, leaders, now)?;
         self.caught_up = true;
         self.last_available = now;
         Ok(())
@@ -157,7 +164,7 @@ impl Availability<'_> {
             return Err("this node has not received the catalog yet".to_owned());
         };
         let data = if own.is_empty() { others } else { own };
-        let works = |shard: &&ShardDescription| shard.leader.is_some();
+        let works = |shard: &&ShardDescription| shard.leader.is_some() || shard.is_halted();
         if works(&catalog) && data.iter().any(works) {
             return Ok(());
         }

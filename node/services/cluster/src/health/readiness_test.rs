@@ -7,6 +7,7 @@ use kontiki_state::catalog::PlacementVersion;
 use kontiki_storage::id::ReplicaId;
 
 use super::*;
+use crate::describe::{ReplicaDescription, ReplicaState};
 use crate::health::leaders::leaders;
 
 const OWN: NodeId = NodeId(3);
@@ -38,6 +39,8 @@ struct Fixture {
     applied: [[u64; 2]; 2],
     /// This node's replica of the data shard.
     here: ReplicaId,
+    /// For each shard: the nodes whose replica has halted.
+    halted: [&'static [u32]; 2],
 }
 
 impl Fixture {
@@ -50,6 +53,7 @@ impl Fixture {
             has_leader: [true; 2],
             applied: [[100, 100], [50, 50]],
             here: replica(3, 1),
+            halted: [&[], &[]],
         }
     }
 
@@ -62,6 +66,7 @@ impl Fixture {
                 replica: if own && number == 1 { self.here.0 } else { replica(node, 1).0 },
                 leader: replica(1, 1).0,
                 term: 1,
+                failed: self.halted[number].contains(&node),
                 applied_index: self.applied[number][usize::from(own)],
                 role: if leads { Role::Leader } else { Role::Follower }.into(),
                 ..Default::default()
@@ -75,6 +80,11 @@ impl Fixture {
         let view =
             ClusterView { observer: OWN, reports: reports.into(), unreachable: BTreeMap::new() };
         let leaders = leaders(&view.reports);
+        let voter = |number: usize, node: u32| {
+            let has_halted = self.halted[number].contains(&node);
+            let state = if has_halted { ReplicaState::Halted } else { ReplicaState::CaughtUp };
+            ReplicaDescription { node: NodeId(node), state }
+        };
         let shard = |number: usize| ShardDescription {
             shard: self.placements[number].shard,
             leader: self.has_leader[number].then_some(NodeId(1)),
@@ -82,7 +92,7 @@ impl Fixture {
             voters: vec![NodeId(1), NodeId(2), OWN],
             moving: Vec::new(),
             partitions: 0,
-            replicas: Vec::new(),
+            replicas: [1, 2, 3].map(|node| voter(number, node)).to_vec(),
             replicas_wanted: 3,
             has_quorum: true,
             at_risk: false,
@@ -154,4 +164,23 @@ fn waiting_for_a_shard_without_quorum_times_out() {
     fixture.has_leader = [true, true];
     assert!(fixture.check(1).is_err());
     assert_eq!(fixture.check(11), Ok(()));
+}
+
+#[test]
+fn a_halted_shard_does_not_block_a_rolling_update() {
+    for number in [0, 1] {
+        let mut fixture = Fixture::new();
+        fixture.has_leader[number] = false;
+        assert!(fixture.check(0).is_err());
+        fixture.halted[number] = &[1, 2];
+        assert_eq!(fixture.check(1), Ok(()));
+        assert_eq!(fixture.check(60), Ok(()));
+    }
+}
+
+#[test]
+fn a_starting_node_is_not_ready_if_only_its_own_replica_halts() {
+    let mut fixture = Fixture::new();
+    fixture.halted[1] = &[3];
+    assert!(fixture.check(60).is_err());
 }

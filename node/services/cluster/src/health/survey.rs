@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_proto::node::status_response::{self, shard::Role};
 use kontiki_proto::node::{StatusRequest, StatusResponse};
-use kontiki_raft::{Shard, Status};
+use kontiki_raft::Shard;
 use kontiki_state::catalog::{DiskId, NodeState};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
@@ -138,7 +138,7 @@ impl Cluster {
         StatusResponse {
             node_id: self.0.node.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            shards: self.0.raft.shards().iter().map(Shard::status).map(shard_report).collect(),
+            shards: self.0.raft.shards().iter().map(shard_report).collect(),
             free_bytes: known(disk.free.min(stats.free_bytes)),
             total_bytes: known(stats.total_bytes),
             low_disk: disk.low,
@@ -149,7 +149,8 @@ impl Cluster {
     }
 }
 
-fn shard_report(status: Status) -> status_response::Shard {
+fn shard_report(shard: &Shard) -> status_response::Shard {
+    let status = shard.status();
     let leads = status.leader == Some(status.replica) && status.ready;
     let role = match (leads, status.has_quorum) {
         (false, _) => Role::Follower,
@@ -172,5 +173,6 @@ fn shard_report(status: Status) -> status_response::Shard {
         failed: status.failed,
         role: role.into(),
         behind,
+        halted_index: shard.halted_at().filter(|_| status.failed).map(|index| index.0),
     }
 }
