@@ -93,6 +93,11 @@ pub const BANNED: &[BannedCode] = &[
         allowed: &["simulation"],
     },
     BannedCode {
+        code: "fault::panic_on",
+        reason: "only integration tests inject panics; development builds contain the check",
+        allowed: &["tests/it"],
+    },
+    BannedCode {
         code: "openraft",
         reason: "only kontiki-raft may use the consensus library",
         allowed: &["raft"],

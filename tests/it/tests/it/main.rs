@@ -25,6 +25,7 @@
 //! | `membership` | adding and removing nodes under load |
 //! | `added_shards` | adding shards under load, and restoring the grown cluster |
 //! | `health` | the reports of the last node after two of three are killed |
+//! | `halted_shards` | a panic in `apply` on a data shard, the catalog, and one replica |
 //! | `self_recovery` | swapped addresses, and too many idle connections |
 //! | `invalid_requests` | invalid and malformed requests |
 //! | `backups` | backing up to S3 and restoring into a new cluster |
@@ -53,6 +54,7 @@ mod events;
 mod exchanges;
 mod groups;
 mod guarantees;
+mod halted_shards;
 mod health;
 mod identity;
 mod inspection;
