@@ -359,6 +359,7 @@ impl SeedParams {
                 leader_moves_max: 2,
                 rejoin: false,
                 founding_wait_ms: 1_200,
+                backup_age_ms_max: 0,
             },
         }
     }

@@ -54,6 +54,17 @@ pub async fn create(admin: &Admin, target: &Target) -> Result<CreatedBackup, Err
     Ok(CreatedBackup { name, manifest })
 }
 
+/// Tells the cluster that a backup is complete, for its metrics.
+///
+/// # Errors
+/// The cluster is unreachable, or below feature level 8.
+pub async fn record(admin: &Admin, manifest: &Manifest) -> Result<(), Error> {
+    let mut request = v1::RecordBackupRequest::default();
+    request.time_ms = manifest.time_ms;
+    admin.record_backup(request).await?;
+    Ok(())
+}
+
 /// Sends `KeepBackup` requests periodically until dropped, so that nodes retain their snapshots.
 struct KeepAliveTask(JoinHandle<()>);
 

@@ -1,4 +1,15 @@
-//! Errors of backup operations.
+//! Errors of backup operations, and the classification of a store's errors.
+
+use object_store::client::HttpError;
+
+/// The start of the client's message for an error response. The client does not export that error's
+/// type, so the status is available only as text.
+const STATUS_PREFIX: &str = "Server returned non-2xx status code: ";
+/// S3's error codes that ask for a retry although their status is 400 or 409.
+const TRANSIENT_CODES: [&str; 5] =
+    ["SlowDown", "Throttling", "ThrottlingException", "RequestTimeout", "OperationAborted"];
+/// Maximum length of any other response in an error. A proxy may respond with a whole page.
+const REASON_CHARS_MAX: usize = 400;
 
 /// A failure to create, list, verify or restore a backup.
 #[derive(Debug, thiserror::Error)]
@@ -25,11 +36,68 @@ pub enum Error {
     Cluster(#[from] kontiki_client::Error),
 }
 
-/// Returns the message of the root cause, which is the most specific one.
-fn reason(error: &dyn std::error::Error) -> String {
-    let mut innermost = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
+impl Error {
+    /// Whether the store was unavailable for the whole retry period.
+    pub(crate) fn is_store_unavailable(&self) -> bool {
+        matches!(self, Self::Store { source, .. } if is_transient(source))
     }
-    innermost.to_string()
+}
+
+/// Returns the error and its causes, outermost first.
+pub(crate) fn sources(
+    error: &object_store::Error,
+) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    let first: &(dyn std::error::Error + 'static) = error;
+    std::iter::successors(Some(first), |&error| error.source())
+}
+
+fn root_cause(error: &object_store::Error) -> String {
+    sources(error).last().map(ToString::to_string).unwrap_or_default()
+}
+
+/// Returns the text of the first XML element with this name.
+fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
+    rest.split('<').next()
+}
+
+/// Whether the same request may succeed later.
+pub(crate) fn is_transient(error: &object_store::Error) -> bool {
+    if sources(error).any(|source| source.downcast_ref::<HttpError>().is_some()) {
+        return true;
+    }
+    let text = root_cause(error);
+    text.strip_prefix(STATUS_PREFIX).is_some_and(|response| {
+        let status = response.get(..3).and_then(|digits| digits.parse::<u16>().ok());
+        matches!(status, Some(408 | 429 | 500 | 502..=504 | 509 | 520..=529))
+            || element(response, "Code").is_some_and(|code| TRANSIENT_CODES.contains(&code))
+    })
+}
+
+/// Returns the message of the root cause, which is the most specific one. Of an error document, it
+/// keeps only the code and message: the other elements can repeat the session token.
+pub(crate) fn reason(error: &object_store::Error) -> String {
+    let text = root_cause(error);
+    if let Some(response) = text.strip_prefix(STATUS_PREFIX)
+        && let Some(code) = element(response, "Code")
+    {
+        let status = response.split(':').next().unwrap_or_default();
+        let message = element(response, "Message").unwrap_or("no message");
+        return format!("{status}: {code}: {message}");
+    }
+    text.chars().take(REASON_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_code_and_message_of_an_error_document_are_shown() {
+        let body = "<Error><Code>InvalidToken</Code><Message>Bad token</Message>\
+                    <Token-0>hidden</Token-0></Error>";
+        let source = format!("{STATUS_PREFIX}400 Bad Request: {body}").into();
+        let error = object_store::Error::Generic { store: "S3", source };
+        assert_eq!(reason(&error), "400 Bad Request: InvalidToken: Bad token");
+    }
 }

@@ -2,11 +2,13 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `target` | a directory or a bucket: puts, gets and lists objects |
+//! | `target` | a directory or a bucket: puts, gets, lists and deletes objects |
+//! | `bucket`, `variables` | configure the S3 client from a URL and the `AWS_` variables |
+//! | `retry` | repeats requests while the store throttles or is unreachable |
 //! | `manifest` | lists a backup's files; written last, so it marks the backup as complete |
 //! | `file` | parts of a shard in one file, compressed, with its checksum |
 //! | `listing` | lists the backups in a target and selects the newest |
-//! | `create`, `verify`, `restore` | the operations on backups |
+//! | `create`, `verify`, `restore`, `prune` | the operations on backups |
 //!
 //! ```text
 //! TARGET/20261224T180000Z-0a1b2c3d/manifest.json
@@ -16,19 +18,24 @@
 //!
 //! Rows are opaque to this crate: nodes export and import them through `kontiki.v1.Backup`.
 
+mod bucket;
 mod create;
 mod error;
 mod file;
 mod listing;
 mod manifest;
+mod prune;
 mod restore;
+mod retry;
 mod target;
+mod variables;
 mod verify;
 
-pub use self::create::{CreatedBackup, create};
+pub use self::create::{CreatedBackup, create, record};
 pub use self::error::Error;
 pub use self::listing::{BackupState, ListedBackup, NewestBackup, list, newest};
 pub use self::manifest::Manifest;
+pub use self::prune::{PruneReport, prune};
 pub use self::restore::restore;
 pub use self::target::Target;
 pub use self::verify::verify;

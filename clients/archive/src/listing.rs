@@ -1,7 +1,7 @@
 //! Lists the backups in a directory or bucket and selects one. A corrupt backup is never skipped in
 //! favor of an older one, which would silently lose the data in between.
 
-use futures_util::stream::{self, StreamExt as _};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 
 use crate::create::format_timestamp;
 use crate::manifest::path;
@@ -72,15 +72,17 @@ impl ListedBackup {
     }
 }
 
-async fn inspect_backup(target: &Target, name: String) -> ListedBackup {
+async fn inspect_backup(target: &Target, name: String) -> Result<ListedBackup, Error> {
     let state = match target.get(&path(&name)).await {
         Ok(None) => BackupState::Incomplete,
         Ok(Some(bytes)) => {
             Manifest::read(&bytes).map_or_else(BackupState::Corrupt, BackupState::Complete)
         }
+        // An outage says nothing about the backup, so it must not suggest using an older one.
+        Err(error) if error.is_store_unavailable() => return Err(error),
         Err(error) => BackupState::Corrupt(format!("read failed: {error}")),
     };
-    ListedBackup { name, state }
+    Ok(ListedBackup { name, state })
 }
 
 /// Lists all backups in a directory or bucket, oldest first, including incomplete and corrupt ones.
@@ -90,7 +92,7 @@ async fn inspect_backup(target: &Target, name: String) -> ListedBackup {
 pub async fn list(target: &Target) -> Result<Vec<ListedBackup>, Error> {
     let names = target.list_directories().await?.into_iter().filter(|name| name != LOST_AND_FOUND);
     let inspected = stream::iter(names).map(|name| inspect_backup(target, name));
-    let mut all: Vec<ListedBackup> = inspected.buffered(READ_CONCURRENCY).collect().await;
+    let mut all: Vec<ListedBackup> = inspected.buffered(READ_CONCURRENCY).try_collect().await?;
     all.sort_by_cached_key(ListedBackup::sort_key);
     Ok(all)
 }
@@ -131,7 +133,7 @@ pub(crate) async fn find(target: &Target, name: Option<&str>) -> Result<(String,
     let Some(name) = name else {
         return newest(target).await.map(|newest| (newest.name, newest.manifest));
     };
-    match inspect_backup(target, name.to_owned()).await.state {
+    match inspect_backup(target, name.to_owned()).await?.state {
         BackupState::Complete(manifest) => Ok((name.to_owned(), manifest)),
         BackupState::Corrupt(reason) => {
             Err(Error::Corrupt(vec![format!("{}: {reason}", path(name))]))

@@ -224,6 +224,8 @@ calls! {
     BackupClient Always keep_backup(KeepBackupRequest) -> KeepBackupResponse;
     /// Ends a backup and releases its copies of the shards.
     BackupClient Always end_backup(EndBackupRequest) -> EndBackupResponse;
+    /// Reports that a backup has been stored completely, for the cluster's metrics.
+    BackupClient Always record_backup(RecordBackupRequest) -> RecordBackupResponse;
     /// Prepares a new cluster for restoring a backup, or returns the progress of the restore.
     BackupClient Always begin_restore(BeginRestoreRequest) -> BeginRestoreResponse;
     /// Uploads the next part of a shard's backup during a restore.

@@ -147,6 +147,7 @@ verbs! {
     KeepBackup "keep_backup" [Read Cluster],
     ReadBackup "read_backup" [Read Cluster],
     EndBackup "end_backup" [Read Cluster],
+    RecordBackup "record_backup" [Read Cluster],
     BeginRestore "begin_restore" [Alter Cluster],
     RestorePart "restore_part" [Alter Cluster],
     FinishRestore "finish_restore" [Alter Cluster],

@@ -1,12 +1,14 @@
-//! A mock S3 server on loopback with the operations that backups need: put, get and list. It checks
-//! credentials and body digests, and can corrupt stored objects.
+//! A mock S3 server on loopback with the operations that backups need: put, get, list and delete.
+//! It checks credentials and body digests, and can corrupt objects, lock them and fail requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::SocketAddrV4;
 use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -34,7 +36,25 @@ struct Shared {
     /// If set, PUT requests for keys with this suffix never get a response.
     stall_suffix: Mutex<Option<String>>,
     stalled: watch::Sender<bool>,
+    faults: Mutex<Faults>,
 }
+
+#[derive(Debug, Default)]
+struct Faults {
+    /// If set, the number of times that each distinct request has been received.
+    attempts: Option<BTreeMap<String, usize>>,
+    /// Keys that cannot be deleted.
+    locked: BTreeSet<String>,
+}
+
+/// The responses to the first attempts of a request, after [`MockS3::throttle`]: two statuses, a
+/// closed connection, and a body that ends early.
+const FAILURES: [&str; 4] = [
+    "HTTP/1.1 503 Slow Down\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
+    "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
+    "",
+    "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n<",
+];
 
 pub(crate) struct HttpRequest {
     method: String,
@@ -56,6 +76,7 @@ impl MockS3 {
             objects: Mutex::default(),
             stall_suffix: Mutex::default(),
             stalled: watch::channel(false).0,
+            faults: Mutex::default(),
         };
         let server = Self { address, shared: Arc::new(shared) };
         let serving = server.clone();
@@ -110,9 +131,38 @@ impl MockS3 {
         reached.wait_for(|reached| *reached).await.expect("`self` keeps the channel open");
     }
 
+    fn faults(&self) -> MutexGuard<'_, Faults> {
+        self.shared.faults.lock().expect("the mutex is not poisoned")
+    }
+
+    /// Makes the first attempts of every following request fail, each in another way.
+    pub fn throttle(&self) {
+        self.faults().attempts = Some(BTreeMap::new());
+    }
+
+    /// Denies the deletion of the existing objects whose key contains `part`, and of no others.
+    pub fn lock(&self, part: &str) {
+        let locked = self.objects().keys().filter(|key| key.contains(part)).cloned().collect();
+        self.faults().locked = locked;
+    }
+
+    fn next_failure(&self, request: &HttpRequest) -> Option<&'static str> {
+        let mut faults = self.faults();
+        let key = format!("{} {}", request.method, request.path);
+        let attempts = faults.attempts.as_mut()?.entry(key).or_default();
+        *attempts += 1;
+        // Only the response to a GET has a body that the client reads.
+        let count = if request.method == "GET" { FAILURES.len() } else { FAILURES.len() - 1 };
+        FAILURES[..count].get(*attempts - 1).copied()
+    }
+
     async fn serve(&self, mut connection: TcpStream) {
         let mut read = Vec::new();
         while let Some(request) = next_request(&mut connection, &mut read).await {
+            if let Some(failure) = self.next_failure(&request) {
+                let _ = connection.write_all(failure.as_bytes()).await;
+                return;
+            }
             let (status, body) = self.respond(request).await;
             let head = format!(
                 "HTTP/1.1 {status}\r\nContent-Length: {}\r\nETag: \"1\"\r\n\
@@ -134,6 +184,17 @@ impl MockS3 {
             request.path.strip_prefix(&format!("/{BUCKET}")).map(|key| &key[1.min(key.len())..]);
         let Some(key) = key else { return ("404 Not Found", Vec::new()) };
         match request.method.as_str() {
+            // As in a bucket with Object Lock.
+            "PUT" if !has_checksum(&request) => {
+                ("400 Bad Request", b"<Error><Code>InvalidRequest</Code></Error>".to_vec())
+            }
+            "DELETE" if self.faults().locked.contains(key) => {
+                ("403 Forbidden", b"<Error><Code>AccessDenied</Code></Error>".to_vec())
+            }
+            "DELETE" => {
+                self.objects().remove(key);
+                ("204 No Content", Vec::new())
+            }
             "PUT" => {
                 let stall_suffix =
                     self.shared.stall_suffix.lock().expect("the mutex is not poisoned").clone();
@@ -171,6 +232,11 @@ impl MockS3 {
         }
         text + "</ListBucketResult>"
     }
+}
+
+fn has_checksum(request: &HttpRequest) -> bool {
+    let expected = BASE64.encode(Sha256::digest(&request.body));
+    request.headers.get("x-amz-checksum-sha256") == Some(&expected)
 }
 
 /// Whether the request has the expected key id and region, and a body that matches its SHA-256

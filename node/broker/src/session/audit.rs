@@ -38,6 +38,7 @@ impl Verb {
             Self::SetParameter | Self::ClearParameter => Some("parameter"),
             // A backup changes nothing, but is audited like a change because it exposes all data.
             Self::BeginBackup
+            | Self::RecordBackup
             | Self::AlterRegistryConfig
             | Self::AddNode
             | Self::RemoveNode

@@ -58,6 +58,17 @@ impl Session {
         call.finish(Ok(()))
     }
 
+    /// Records that the backup of this point in time has been stored completely.
+    ///
+    /// # Errors
+    /// The feature level is too low, the time is not positive, or the catalog is unavailable.
+    pub async fn record_backup(&self, time_ms: i64) -> Result<(), Error> {
+        let detail = || format!("time_ms={time_ms}");
+        let call = self.caller.start_with(Verb::RecordBackup, "", detail)?;
+        let result = Box::pin(self.services.backups.record(time_ms)).await;
+        call.finish(result)
+    }
+
     /// Prepares this cluster for a restore. Returns the restore progress of each shard.
     ///
     /// # Errors

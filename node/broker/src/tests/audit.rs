@@ -116,6 +116,7 @@ async fn change_cluster(session: &Session) {
         session.rebalance(true);
         session.raise_feature_level(None);
         session.begin_backup();
+        session.record_backup(1);
         session.begin_restore(BackupContents { backup: BACKUP, shard_count: 0, feature_level: 0 });
         session.restore_part(BACKUP, (ShardId::CATALOG, 0), Vec::new(), 0);
         session.finish_restore(BACKUP, BTreeMap::new());

@@ -42,6 +42,7 @@ mod history;
 mod idle;
 mod inspection;
 mod isolation;
+mod last_backup;
 mod logins;
 mod lookups;
 mod metrics;

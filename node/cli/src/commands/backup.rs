@@ -1,5 +1,7 @@
 //! `kontiki backup`: backs up a cluster to a directory or S3, and restores it into a new cluster.
 
+use std::num::NonZeroUsize;
+
 use clap::{Args, Subcommand};
 use kontiki_archive::{BackupState, Error, ListedBackup, Manifest, NewestBackup, Target};
 use kontiki_broker::FeatureLevel;
@@ -16,6 +18,12 @@ pub enum BackupCommand {
     Create {
         /// Backup location: a directory or s3://BUCKET/PREFIX
         target: String,
+        /// After a successful backup, delete all but the newest N backups of this cluster
+        ///
+        /// Backups of other clusters, and renamed, incomplete or damaged backups are kept. If an
+        /// old backup cannot be deleted, for example because it is locked, a warning is printed.
+        #[arg(long, value_name = "N")]
+        keep: Option<NonZeroUsize>,
     },
     /// List backups, oldest first
     List {
@@ -45,13 +53,7 @@ pub struct BackupSelector {
 pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(), CommandError> {
     let json = globals.is_json();
     match command {
-        BackupCommand::Create { target } => {
-            let target = Target::open(&target, true)?;
-            let created = kontiki_archive::create(&globals.client()?.admin(), &target).await?;
-            let paused_ms = created.manifest.paused_ms;
-            let note = format!("; writes paused for {paused_ms} ms");
-            print_summary(json, "Created", &created.name, &created.manifest, &note)
-        }
+        BackupCommand::Create { target, keep } => Box::pin(create(&target, keep, globals)).await,
         BackupCommand::List { target } => {
             let backups = kontiki_archive::list(&Target::open(&target, false)?).await?;
             if json {
@@ -75,6 +77,39 @@ pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(),
             print_summary(json, "Restored", &name, &manifest, "; the cluster is ready")
         }
     }
+}
+
+async fn create(
+    target: &str,
+    keep: Option<NonZeroUsize>,
+    globals: &Globals,
+) -> Result<(), CommandError> {
+    let target = Target::open(target, true)?;
+    let admin = globals.client()?.admin();
+    let created = kontiki_archive::create(&admin, &target).await?;
+    let (name, manifest) = (&created.name, &created.manifest);
+    if manifest.feature_level >= FeatureLevel::LAST_BACKUP.0
+        && let Err(error) = kontiki_archive::record(&admin, manifest).await
+    {
+        output::notice(&format!("warning: the metrics do not show backup {name}: {error}"));
+    }
+    let mut document = manifest_json(name, manifest);
+    let mut note = format!("; writes paused for {} ms", manifest.paused_ms);
+    if let Some(keep) = keep {
+        let report = kontiki_archive::prune(&target, &created, keep).await;
+        let errors: Vec<String> = report.errors.iter().map(ToString::to_string).collect();
+        for error in &errors {
+            output::notice(&format!("warning: failed to delete an old backup: {error}"));
+        }
+        let deleted = output::counted(report.deleted.len() as u64, "old backup");
+        note = format!("{note}; deleted {deleted}");
+        document["deleted"] = json!(report.deleted);
+        document["delete_errors"] = json!(errors);
+    }
+    if globals.is_json() {
+        return output::json(&document);
+    }
+    print_summary(false, "Created", name, manifest, &note)
 }
 
 /// Returns the requested backup name, or that of the newest backup that has a manifest.

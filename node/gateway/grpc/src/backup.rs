@@ -82,6 +82,16 @@ impl Backup for Service {
         Ok(Response::new(v1::EndBackupResponse {}))
     }
 
+    async fn record_backup(
+        &self,
+        request: Request<v1::RecordBackupRequest>,
+    ) -> RpcResult<v1::RecordBackupResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        let recorded = self.session.record_backup(request.into_inner().time_ms);
+        deadline.within("RecordBackup", recorded).await.map_err(|error| self.status(error))?;
+        Ok(Response::new(v1::RecordBackupResponse::default()))
+    }
+
     async fn begin_restore(
         &self,
         request: Request<v1::BeginRestoreRequest>,

@@ -4,11 +4,13 @@
 //! * `begin`: briefly pauses all shards to copy them; runs on the node that got the request
 //! * `copies`: each node's copies of the shards that it leads
 //! * `read`: streams the rows of a copy from the node that has it
+//! * `record`: stores the time of the last complete backup
 //! * `restore`: writes rows into the shards of a new cluster
 
 mod begin;
 mod copies;
 mod read;
+mod record;
 mod restore;
 
 use std::sync::Arc;

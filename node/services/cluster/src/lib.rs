@@ -86,6 +86,9 @@ pub struct Options {
     /// cluster contacts it meanwhile, it joins that cluster instead. At most 600,000; default
     /// 1,200.
     pub founding_wait_ms: u64,
+    /// Age of the last backup above which the alert `KontikiBackupOld` fires. Set it if backups are
+    /// scheduled, to more than their interval plus their duration. Default 0: no alert.
+    pub backup_age_ms_max: u64,
 }
 
 impl Default for Options {
@@ -100,6 +103,7 @@ impl Default for Options {
             leader_moves_max: 4,
             rejoin: false,
             founding_wait_ms: 1_200,
+            backup_age_ms_max: 0,
         }
     }
 }

@@ -57,6 +57,10 @@ pub struct Cluster {
     /// restore takes it from the backup.
     #[n(8)]
     pub hashed_shard_count: Option<u32>,
+    /// The point in time of this cluster's newest complete backup, in milliseconds since the Unix
+    /// epoch. Recorded only at feature level [`FeatureLevel::LAST_BACKUP`] or higher.
+    #[n(9)]
+    pub last_backup_ms: Option<i64>,
 }
 
 impl Cluster {

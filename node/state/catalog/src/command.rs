@@ -268,6 +268,14 @@ pub enum Command {
         #[n(3)]
         expected: Option<Labels>,
     },
+    /// Records a complete backup, unless a newer one is recorded. Requires feature level
+    /// [`LAST_BACKUP`](FeatureLevel::LAST_BACKUP).
+    #[n(62)]
+    RecordBackup {
+        /// The backup's point in time, in milliseconds since the Unix epoch.
+        #[n(0)]
+        time_ms: i64,
+    },
     /// Replaces the label of a feed.
     #[n(41)]
     SetFeedLabel {

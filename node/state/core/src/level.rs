@@ -29,6 +29,8 @@ impl FeatureLevel {
     /// The feature level from which each backup restore starts a new range of ids (an
     /// [era](crate::era)), so that new ids cannot collide with those issued before.
     pub const RESTORE_ERAS: Self = Self(8);
+    /// The feature level from which the catalog stores the time of the last complete backup.
+    pub const LAST_BACKUP: Self = Self(8);
     /// The feature level that introduces consumer groups.
     pub const GROUPS: Self = Self(5);
     /// The feature level that introduces the queue and exchange features needed by SQS and AMQP

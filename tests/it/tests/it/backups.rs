@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kontiki_client::{Admin, Client, NewRecord, Options, ProducerOptions, SubscribeOptions, v1};
 use kontiki_it::s3::{BUCKET, MockS3, SECRET};
 use kontiki_it::{Cluster, LaunchConfig, process, read_all, wait};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use kontiki_it::fixture::{Fixture, TOPIC};
 
@@ -239,4 +239,42 @@ async fn interrupted_backup_is_listed_as_incomplete() {
     wrong_key.env("AWS_ACCESS_KEY_ID", "SOMEBODYELSE");
     let denied = run_failing(wrong_key, 1).await;
     assert!(denied.contains("AccessDenied") || denied.contains("403"), "{denied}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_command_outlasts_throttling_and_dropped_connections() {
+    let store = MockS3::start().await;
+    let cluster = Cluster::launch("throttled", 1, LaunchConfig::default()).await;
+    cluster.create_topic(TOPIC, 1).await;
+    store.throttle();
+    let created = run_json(backup(&store, Some(&cluster), "create")).await;
+    assert_eq!(run_json(backup(&store, None, "list")).await[0], created);
+    assert_eq!(run_json(backup(&store, None, "verify")).await, created);
+    let restored = Cluster::launch("throttled-restored", 1, LaunchConfig::default()).await;
+    store.throttle();
+    assert_eq!(run_json(backup(&store, Some(&restored), "restore")).await, created);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retention_leaves_a_locked_backup_intact_until_it_is_unlocked() {
+    let store = MockS3::start().await;
+    let cluster = Cluster::launch("retention", 1, LaunchConfig::default()).await;
+    let create = || {
+        let mut command = backup(&store, Some(&cluster), "create");
+        command.args(["--keep", "1"]);
+        run_json(command)
+    };
+    let first = create().await;
+    store.lock("manifest.json");
+    let second = create().await;
+    assert_eq!(second["deleted"], json!([]));
+    assert!(second["delete_errors"][0].as_str().unwrap().contains("AccessDenied"), "{second}");
+    let mut verify = backup(&store, None, "verify");
+    verify.args(["--backup", first["backup"].as_str().unwrap()]);
+    run_json(verify).await;
+    store.lock("no such key");
+    let third = create().await;
+    assert_eq!(third["deleted"], json!([first["backup"], second["backup"]]));
+    let list = run_json(backup(&store, None, "list")).await;
+    assert_eq!((&list[0]["backup"], &list[1]), (&third["backup"], &Value::Null));
 }

@@ -72,6 +72,17 @@ impl Collector for HealthMetrics {
             "Nodes that are unreachable from this node",
             unreachable,
         )?;
+        let last_backup_ms = self.0.0.shards.catalog.read(|it| it.cluster()?.last_backup_ms);
+        gauge(
+            "backup_last_seconds",
+            "Time of the last complete backup, in seconds since the Unix epoch; 0 if there is none",
+            last_backup_ms.unwrap_or(0).unsigned_abs() / 1_000,
+        )?;
+        gauge(
+            "backup_age_limit_seconds",
+            "The setting cluster.backup_age_ms_max, in seconds; 0 if backups are not scheduled",
+            self.0.0.options.backup_age_ms_max.div_ceil(1_000),
+        )?;
         let help = "Seconds for which a peer has been unreachable from this node; 0 if reachable";
         let name = "cluster_node_unreachable_seconds";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;

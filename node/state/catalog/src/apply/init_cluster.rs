@@ -52,6 +52,7 @@ pub(super) fn apply(
         lineage: None,
         bootstrap_shard_count: None,
         hashed_shard_count: None,
+        last_backup_ms: None,
     };
     catalog.put_cluster(cluster, batch);
     Ok(Reply::Done)

@@ -16,6 +16,7 @@ mod node_state;
 mod parameter;
 mod place_shard;
 mod producer_ids;
+mod record_backup;
 mod restore;
 mod restore_access;
 mod schemas;
@@ -137,6 +138,7 @@ impl Catalog {
             Command::SetFeedLabel { name, label } => {
                 subscription::set_label(self, name, label, batch)
             }
+            Command::RecordBackup { time_ms } => record_backup::apply(self, stamp, *time_ms, batch),
             Command::Schemas(command) => schemas::apply(self, stamp, command, batch),
             Command::CreateUser(create) => access::create_user(self, stamp, create, batch),
             Command::AlterUser(alter) => access::alter_user(self, stamp, alter, batch),

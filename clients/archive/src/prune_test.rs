@@ -1,0 +1,89 @@
+//! Tests of retention.
+
+use kontiki_client::v1::{BackupPart, BeginBackupResponse};
+use tempfile::TempDir;
+
+use super::*;
+use crate::file::FileBuilder;
+use crate::manifest::ShardFiles;
+use crate::verify;
+
+fn target() -> (TempDir, Target) {
+    let dir = tempfile::tempdir().unwrap();
+    let target = Target::open(&dir.path().display().to_string(), true).unwrap();
+    (dir, target)
+}
+
+/// Stores a backup with one file.
+async fn store(target: &Target, cluster_id: &str, second: i64) -> CreatedBackup {
+    let (cluster_id, time_ms) = (cluster_id.to_owned(), second * 1_000);
+    let name = format!("{}-abababab", format_timestamp(time_ms));
+    let mut builder = FileBuilder::default();
+    builder.push(&BackupPart::default());
+    let (bytes, entry) = builder.pack().unwrap();
+    target.put(&file::path(&name, 0, 0), bytes).await.unwrap();
+    let response = BeginBackupResponse { cluster_id, time_ms, ..BeginBackupResponse::default() };
+    let shards = vec![ShardFiles { shard: 0, files: vec![entry] }];
+    let (manifest, bytes) = Manifest::new("ab".repeat(16), &response, shards).seal();
+    target.put(&manifest::path(&name), bytes.into()).await.unwrap();
+    CreatedBackup { name, manifest }
+}
+
+fn keep(count: usize) -> NonZeroUsize {
+    NonZeroUsize::new(count).unwrap()
+}
+
+#[tokio::test]
+async fn the_oldest_backups_are_deleted_with_their_directories() {
+    let (_dir, target) = target();
+    let mut names = Vec::new();
+    for second in 1..4 {
+        names.push(store(&target, "ours", second).await.name);
+    }
+    let created = store(&target, "ours", 4).await;
+    names.push(created.name.clone());
+    assert!(prune(&target, &created, keep(4)).await.deleted.is_empty());
+    let report = prune(&target, &created, keep(2)).await;
+    assert!(report.errors.is_empty(), "{report:?}");
+    assert_eq!(report.deleted, names[..2]);
+    assert_eq!(target.list_directories().await.unwrap(), names[2..]);
+    assert_eq!(prune(&target, &created, keep(1)).await.deleted, names[2..3]);
+    assert_eq!(verify(&target, None).await.unwrap().0, created.name);
+}
+
+#[tokio::test]
+async fn other_backups_are_neither_deleted_nor_counted() {
+    let (dir, target) = target();
+    let oldest = store(&target, "ours", 1).await;
+    store(&target, "theirs", 2).await;
+    let renamed = store(&target, "ours", 3).await;
+    std::fs::rename(dir.path().join(renamed.name), dir.path().join("before-upgrade")).unwrap();
+    let damaged = store(&target, "ours", 4).await;
+    target.put(&manifest::path(&damaged.name), "{".into()).await.unwrap();
+    let running = store(&target, "ours", 5).await;
+    target.delete(&manifest::path(&running.name)).await.unwrap();
+    let created = store(&target, "ours", 6).await;
+    store(&target, "ours", 7).await;
+    assert!(prune(&target, &created, keep(2)).await.deleted.is_empty());
+    assert_eq!(prune(&target, &created, keep(1)).await.deleted, [oldest.name]);
+    assert_eq!(target.list_directories().await.unwrap().len(), 6);
+}
+
+#[tokio::test]
+async fn a_partly_deleted_backup_is_incomplete_and_is_deleted_later() {
+    let (dir, target) = target();
+    let locked = store(&target, "ours", 1).await.name;
+    let unlocked = store(&target, "ours", 2).await.name;
+    let created = store(&target, "ours", 3).await;
+    // A directory cannot be deleted as a file, even by root.
+    let path = dir.path().join(file::path(&locked, 0, 0));
+    std::fs::remove_file(&path).unwrap();
+    std::fs::create_dir(&path).unwrap();
+    let report = prune(&target, &created, keep(1)).await;
+    assert_eq!((report.deleted, report.errors.len()), (vec![unlocked], 1));
+    assert_eq!(list(&target).await.unwrap()[0].state, BackupState::Incomplete);
+    std::fs::remove_dir(&path).unwrap();
+    std::fs::write(&path, "rows").unwrap();
+    assert_eq!(prune(&target, &created, keep(5)).await.deleted, [locked]);
+    assert_eq!(target.list_directories().await.unwrap(), [created.name]);
+}
