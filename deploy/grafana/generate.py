@@ -5,6 +5,9 @@
 A board is a list of panels. In their queries, `{@}` selects the nodes that are chosen
 at the top of the dashboard, and `[@]` is the time that a rate is taken over. Needs
 PyYAML.
+
+Missing data must not look healthy: no query has a result unless a node or its scrape
+target reports one, and a panel without a result says "No data".
 """
 
 from __future__ import annotations
@@ -21,6 +24,9 @@ SELECTED = 'job=~"$job", namespace=~"$namespace", instance=~"$instance"'
 SOURCE = {"type": "prometheus", "uid": "${datasource}"}
 # Width and height; a row is 24 wide.
 SIZES = {"stat": (4, 4), "table": (8, 8), "timeseries": (8, 8)}
+# 0 while a selected node exports metrics; otherwise no result.
+ZERO_IF_REPORTING = "0 * count(kontiki_node_ready{@})"
+NO_DATA = {"text": "No data", "color": "orange"}
 
 Json = dict[str, Any]
 
@@ -37,7 +43,7 @@ class Panel(TypedDict, total=False):
     kind: str
     # Values from here on are red.
     red: float
-    # Shown instead of "No data", where no data is good.
+    # Shown if nodes are reporting, but the queries have no result.
     empty: str
     # A page of docs/runbooks.
     runbook: str
@@ -54,6 +60,8 @@ class Board(TypedDict):
 def target(number: int, legend: str, query: str, kind: str) -> Json:
     query = query.replace("{@", "{" + SELECTED).replace("[@]", "[$__rate_interval]")
     is_table = kind == "table"
+    # The last point of a range can be hours old.
+    is_instant = kind != "timeseries"
     return {
         "refId": chr(ord("A") + number),
         "datasource": SOURCE,
@@ -61,15 +69,26 @@ def target(number: int, legend: str, query: str, kind: str) -> Json:
         "expr": query,
         "legendFormat": legend,
         "format": "table" if is_table else "time_series",
-        "instant": is_table,
-        "range": not is_table,
+        "instant": is_instant,
+        "range": not is_instant,
+    }
+
+
+def queries(spec: Panel) -> dict[str, str]:
+    """The panel's queries by legend, with the one that shows its `empty` text."""
+    if "empty" not in spec:
+        return spec["queries"]
+    # The comparison removes NaN, the quantile of a histogram without new samples.
+    results = [f"(({query}) >= 0)" for query in spec["queries"].values()]
+    return spec["queries"] | {
+        spec["empty"]: " unless on () ".join([ZERO_IF_REPORTING, *results])
     }
 
 
 def options(kind: str) -> Json:
     if kind == "stat":
-        last = {"calcs": ["lastNotNull"], "fields": "", "values": False}
-        return {"reduceOptions": last, "colorMode": "value", "graphMode": "area"}
+        last = {"calcs": ["last"], "fields": "", "values": False}
+        return {"reduceOptions": last, "colorMode": "value", "graphMode": "none"}
     if kind == "table":
         return {"showHeader": True}
     return {
@@ -88,10 +107,17 @@ def panel(number: int, spec: Panel, x: int, y: int) -> Json:
         defaults["custom"] = {
             "fillOpacity": 10,
             "showPoints": "never",
+            "spanNulls": False,
             "thresholdsStyle": {"mode": line},
         }
-    if "empty" in spec:
-        defaults["noValue"] = spec["empty"]
+    if kind == "stat":
+        # Grafana gives a missing value the color of the first step.
+        steps = [
+            {"color": NO_DATA["color"], "value": None},
+            {"color": "green", "value": 0},
+        ]
+        missing = {"match": "null+nan", "result": NO_DATA}
+        defaults["mappings"] = [{"type": "special", "options": missing}]
     if "red" in spec:
         steps.append({"color": "red", "value": spec["red"]})
     defaults["thresholds"] = {"mode": "absolute", "steps": steps}
@@ -106,7 +132,7 @@ def panel(number: int, spec: Panel, x: int, y: int) -> Json:
         "options": options(kind),
         "targets": [
             target(index, legend, query, kind)
-            for index, (legend, query) in enumerate(spec["queries"].items())
+            for index, (legend, query) in enumerate(queries(spec).items())
         ],
     }
     if kind == "table":

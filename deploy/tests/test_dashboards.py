@@ -68,7 +68,7 @@ def running(*command: str | Path, log: Path) -> Iterator[None]:
         process.wait()
 
 
-def use(bootstrap: str, done: Event) -> None:
+def use(bootstrap: str, backups: Path, done: Event) -> None:
     """A bit of everything, again and again: rates need clients."""
 
     def kontiki(*arguments: str, given: str = "") -> None:
@@ -80,6 +80,8 @@ def use(bootstrap: str, done: Event) -> None:
     kontiki("subscription", "create", "audit", "letters")
     kontiki("queue", "create", "jobs")
     while not done.is_set():
+        if not any(backups.glob("*/manifest.json")):
+            kontiki("backup", "create", str(backups))
         kontiki("produce", "letters", given="hello\n")
         kontiki("consume", "letters", "--until-end", "--group=a", "--from=earliest")
         kontiki("queue", "send", "jobs", "resize photo 7")
@@ -102,7 +104,7 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     (folder / "prometheus.yml").write_text(yaml.safe_dump(config))
     address = f"127.0.0.1:{free_port()}"
     done = Event()
-    clients = Thread(target=use, args=(",".join(nodes), done))
+    clients = Thread(target=use, args=(",".join(nodes), folder / "backups", done))
     cluster = running(
         KONTIKI,
         "dev",
@@ -144,20 +146,21 @@ def ask(prometheus: str, query: str) -> list[Any]:
 
 def test_every_panel_shows_something(prometheus: str) -> None:
     silent: dict[tuple[str, str, str], str] = {}
-    welcome = []
     for path in sorted(DASHBOARDS.glob("*.json")):
         for panel in json.loads(path.read_text())["panels"]:
             for target in panel["targets"]:
                 key = (path.stem, panel["title"], target["legendFormat"])
                 silent[key] = target["expr"]
-                # No data is good there, and the panel says so.
-                if "noValue" in panel["fieldConfig"]["defaults"]:
-                    welcome.append(key)
+            # The last query of such a panel has a result only if the others have none.
+            if " unless on () " in panel["targets"][-1]["expr"]:
+                keys = [key for key in silent if key[:2] == (path.stem, panel["title"])]
+                either = " or ".join(f"({silent.pop(key)}) >= 0" for key in keys)
+                silent[keys[0]] = either
     assert len(silent) > 100
     until = time.monotonic() + PATIENCE_S
-    while silent.keys() - welcome and time.monotonic() < until:
+    while silent and time.monotonic() < until:
         silent = {
             key: query for key, query in silent.items() if not ask(prometheus, query)
         }
         time.sleep(0.5)
-    assert sorted(silent.keys() - welcome) == []
+    assert sorted(silent) == []

@@ -4,7 +4,8 @@ panels:
   - title: Up
     unit: bool_yes_no
     about: Whether Prometheus can scrape the node. If not, the node is down or its HTTP port is unreachable.
-    queries: {"{{instance}}": 'up{@}'}
+    # "All" jobs includes the targets of other programs.
+    queries: {"{{instance}}": 'up{@, job=~".*kontiki.*"} or (up{@} and kontiki_node_ready{@})'}
     runbook: node-down
   - title: Ready
     unit: bool_yes_no
@@ -16,7 +17,7 @@ panels:
   - title: Unreachable nodes
     unit: s
     about: Time for which a node has been unreachable from the selected nodes. Should be 0.
-    queries: {"node {{node}}": 'min by (node) (kontiki_cluster_node_unreachable_seconds{@})'}
+    queries: {"{{namespace}} node {{node}}": 'min by (job, namespace, node) (kontiki_cluster_node_unreachable_seconds{@})'}
     red: 300
     runbook: node-down
   - title: Versions

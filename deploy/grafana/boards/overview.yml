@@ -4,8 +4,16 @@ panels:
   - title: Nodes down
     kind: stat
     unit: short
-    about: Nodes that are unreachable from all other nodes. Should be 0. Restart them or repair the network.
-    queries: {nodes: 'count(min by (node) (kontiki_cluster_node_unreachable_seconds{@}) > 0) or vector(0)'}
+    about: >-
+      Nodes that are unreachable from all other nodes, or that Prometheus cannot scrape, whichever are more.
+      Should be 0. Restart them or repair the network.
+    queries:
+      nodes: >-
+        count(up{@, job=~".*kontiki.*"} == 0)
+        > count(min by (job, namespace, node) (kontiki_cluster_node_unreachable_seconds{@}) > 0)
+        or count(min by (job, namespace, node) (kontiki_cluster_node_unreachable_seconds{@}) > 0)
+        or count(up{@, job=~".*kontiki.*"} == 0)
+        or 0 * count(kontiki_node_ready{@})
     red: 1
     runbook: node-down
   - title: Nodes not ready
@@ -14,21 +22,22 @@ panels:
     about: >-
       Nodes that are running but not serving clients. Should be 0, except for a minute after a node starts.
       /readyz reports the reason.
-    queries: {nodes: 'count(kontiki_node_ready{@} == 0) or vector(0)'}
+    queries: {nodes: 'sum(kontiki_node_ready{@} == bool 0)'}
     red: 1
     runbook: node-not-ready
   - title: Shards without leader
     kind: stat
     unit: short
     about: Shards that have no leader and cannot be read or written. Should be 0. Start the nodes that are down.
-    queries: {shards: 'min(kontiki_cluster_shards_without_leader{@} and kontiki_cluster_shards{@} > 0)'}
+    queries:
+      shards: 'sum(min by (job, namespace) (kontiki_cluster_shards_without_leader{@} and kontiki_cluster_shards{@} > 0))'
     red: 1
     runbook: shards-without-leader
   - title: Shards at risk
     kind: stat
     unit: short
     about: Shards that will lose quorum if one more node fails. Do not stop any node until this is 0.
-    queries: {shards: 'max(kontiki_cluster_shards_at_risk{@})'}
+    queries: {shards: 'max(kontiki_cluster_shards_at_risk{@} and kontiki_cluster_shards{@} > 0)'}
     red: 1
     runbook: missing-replicas
   - title: Highest disk usage
@@ -44,17 +53,21 @@ panels:
     about: Share of requests that failed with a server-side error. Should be below 1%. See the Clients dashboard.
     queries:
       errors: >-
-        (sum(rate(kontiki_broker_requests_total{@, outcome=~"unavailable|unknown|internal"}[@])) or vector(0))
-        / sum(rate(kontiki_broker_requests_total{@}[@]))
+        sum(rate(kontiki_broker_requests_total{@, outcome=~"unavailable|unknown|internal"}[@]))
+        / (sum(rate(kontiki_broker_requests_total{@}[@])) > 0)
+        or 0 * count(kontiki_broker_requests_total{@})
     red: 0.05
     runbook: failing-requests
   - title: Alerts
     kind: table
     unit: none
-    empty: None
     about: Kontiki alerts that are currently firing, if this Prometheus has loaded the rules. Each alert has a runbook.
     queries:
-      "": 'sum by (alertname, severity) (ALERTS{alertname=~"Kontiki.+", alertstate="firing", namespace=~"$namespace"})'
+      # An alert about absent targets has no namespace.
+      "": >-
+        sum by (alertname, severity) (ALERTS{alertname=~"Kontiki.+", alertstate="firing", namespace=~"$namespace|"})
+        or on () label_replace(
+        0 * count(kontiki_node_ready{@}), "alertname", "None, or the rules are not loaded", "", "")
   - title: Requests
     unit: reqps
     about: Completed client requests by outcome. Most should be ok. docs/errors.md describes the other outcomes.
@@ -149,3 +162,10 @@ panels:
     queries: {age: 'max(kontiki_broker_transaction_oldest_seconds{@})'}
     red: 900
     runbook: old-transactions
+  - title: Backup age
+    unit: s
+    about: >-
+      Age of the last complete backup. Should drop to about 0 with each scheduled backup. There is no data if the
+      cluster has no backup.
+    queries: {"{{job}} {{namespace}}": 'time() - max by (job, namespace) (kontiki_backup_last_seconds{@} > 0)'}
+    runbook: backup-old

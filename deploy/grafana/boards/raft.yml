@@ -4,34 +4,36 @@ panels:
   - title: Shards
     kind: stat
     unit: short
-    about: Number of shards (Raft groups), including the catalog. The number never changes.
-    queries: {shards: 'max(kontiki_cluster_shards{@})'}
+    about: Number of shards (Raft groups), including the catalog. The number never decreases.
+    queries: {shards: 'max(kontiki_cluster_shards{@} > 0)'}
   - title: Without leader
     kind: stat
     unit: short
     about: Shards that have no leader and cannot be read or written. Should be 0. Start the nodes that are down.
-    queries: {shards: 'min(kontiki_cluster_shards_without_leader{@} and kontiki_cluster_shards{@} > 0)'}
+    queries:
+      shards: 'sum(min by (job, namespace) (kontiki_cluster_shards_without_leader{@} and kontiki_cluster_shards{@} > 0))'
     red: 1
     runbook: shards-without-leader
   - title: Without quorum
     kind: stat
     unit: short
     about: Shards that cannot elect a leader because too few of their nodes are reachable. Should be 0.
-    queries: {shards: 'min(kontiki_cluster_shards_without_quorum{@} and kontiki_cluster_shards{@} > 0)'}
+    queries:
+      shards: 'sum(min by (job, namespace) (kontiki_cluster_shards_without_quorum{@} and kontiki_cluster_shards{@} > 0))'
     red: 1
     runbook: shards-without-leader
   - title: Under-replicated
     kind: stat
     unit: short
     about: Shards with missing or lagging replicas. Should be 0, except for a few minutes after a restart.
-    queries: {shards: 'max(kontiki_cluster_shards_under_replicated{@})'}
+    queries: {shards: 'max(kontiki_cluster_shards_under_replicated{@} and kontiki_cluster_shards{@} > 0)'}
     red: 1
     runbook: missing-replicas
   - title: Moving
     kind: stat
     unit: short
     about: Shards being moved to other nodes because a node was added or is being removed. Returns to 0 automatically.
-    queries: {shards: 'max(kontiki_cluster_shards_moving{@})'}
+    queries: {shards: 'max(kontiki_cluster_shards_moving{@} and kontiki_cluster_shards{@} > 0)'}
   - title: Failed replicas
     kind: stat
     unit: short

@@ -9,11 +9,22 @@
 # Each node reports its own view of the cluster. `min` requires all nodes to agree, so that one
 # isolated node does not fire alerts about the others. `without (instance, pod)` keeps the labels
 # that distinguish clusters.
+#
+# An alert cannot fire while its metrics are missing, so missing metrics fire an alert of their own:
+# KontikiDown for a whole cluster, and KontikiNodeDown or KontikiNodeNotReady for one node.
 groups:
   - name: kontiki-cluster
     rules:
+      # Service discovery removes the targets of deleted pods. `absent` notices that only if no other
+      # cluster is scraped, so a cluster is also expected for a day after its last scrape.
       - alert: KontikiDown
-        expr: sum without (instance, pod) (up{job="kontiki"}) == 0 or absent(up{job="kontiki"})
+        expr: |
+          sum without (instance, pod) (up{job="kontiki"}) == 0
+            or (
+              group without (instance, pod) (last_over_time(up{job="kontiki"}[1d]))
+                unless group without (instance, pod) (up{job="kontiki"})
+            )
+            or (absent(up{job="kontiki"}) unless on () last_over_time(up{job="kontiki"}[1d]))
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -28,12 +39,22 @@ groups:
           summary: Node {{ $labels.node }} is unreachable from all other nodes
           runbook_url: docs/runbooks/node-down.md
 
+      # The value -1 marks a target without metrics that the two alerts above do not explain.
       - alert: KontikiNodeNotReady
-        expr: kontiki_node_ready == 0
+        expr: |
+          kontiki_node_ready == 0
+            or (
+              (0 * up{job="kontiki"} - 1 unless ignoring (job) kontiki_node_ready)
+                unless ignoring (instance, pod) sum without (instance, pod) (up{job="kontiki"}) == 0
+                unless ignoring (job, instance, pod, node)
+                  min without (instance, pod) (kontiki_cluster_node_unreachable_seconds) > 0
+            )
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ or $labels.pod $labels.instance }} is running but not ready
+          summary: >-
+            Node {{ or $labels.pod $labels.instance }}
+            {{ if lt $value 0.0 }}has no metrics in Prometheus{{ else }}is running but not ready{{ end }}
           runbook_url: docs/runbooks/node-not-ready.md
 
       # An election takes one or two seconds. A node that has just started may report no shards yet.
@@ -150,6 +171,18 @@ groups:
             {{ with or $labels.pod $labels.instance }}The disk of node {{ . }} is stalled{{ else -}}
             p99 write latency is {{ $value | humanizeDuration }}{{ end }}
           runbook_url: docs/runbooks/slow-writes.md
+
+      # The limit is cluster.backup_age_ms_max. The time of the last backup is 0 if there is none.
+      - alert: KontikiBackupOld
+        expr: |
+          max without (instance, pod) (kontiki_backup_age_limit_seconds) > 0
+            unless time() - max without (instance, pod) (kontiki_backup_last_seconds > 0)
+              <= max without (instance, pod) (kontiki_backup_age_limit_seconds)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster has no backup from the last {{ $value | humanizeDuration }}
+          runbook_url: docs/runbooks/backup-old.md
 
   - name: kontiki-clients
     rules:

@@ -514,3 +514,33 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertstate="pending"}) > 0', eval_time: 6m, exp_samples: [{labels: '{}', value: 2}]}
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 60m, exp_samples: []}
+
+  # One node of `good` lags behind the catalog. `unknown` does not report its last backup.
+  - interval: 1m
+    input_series:
+      - {series: 'kontiki_backup_age_limit_seconds{namespace="old", instance="a"}', values: 600x40}
+      - {series: 'kontiki_backup_last_seconds{namespace="old", instance="a"}', values: 1x40}
+      - {series: 'kontiki_backup_age_limit_seconds{namespace="never", instance="a"}', values: 600x40}
+      - {series: 'kontiki_backup_last_seconds{namespace="never", instance="a"}', values: 0x40}
+      - {series: 'kontiki_backup_age_limit_seconds{namespace="unknown", instance="a"}', values: 600x40}
+      - {series: 'kontiki_backup_age_limit_seconds{namespace="good", instance="a"}', values: 600x40}
+      - {series: 'kontiki_backup_last_seconds{namespace="good", instance="a"}', values: 1+60x40}
+      - {series: 'kontiki_backup_last_seconds{namespace="good", instance="b"}', values: 0x40}
+      - {series: 'kontiki_backup_age_limit_seconds{namespace="unscheduled", instance="a"}', values: 0x40}
+      - {series: 'kontiki_backup_last_seconds{namespace="unscheduled", instance="a"}', values: 0x40}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: KontikiBackupOld, exp_alerts: []}
+      - eval_time: 25m
+        alertname: KontikiBackupOld
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: never}
+            exp_annotations: &backup
+              summary: The cluster has no backup from the last 10m 0s
+              runbook_url: docs/runbooks/backup-old.md
+          - {exp_labels: {severity: warning, namespace: unknown}, exp_annotations: *backup}
+      - eval_time: 26m
+        alertname: KontikiBackupOld
+        exp_alerts:
+          - {exp_labels: {severity: warning, namespace: never}, exp_annotations: *backup}
+          - {exp_labels: {severity: warning, namespace: unknown}, exp_annotations: *backup}
+          - {exp_labels: {severity: warning, namespace: old}, exp_annotations: *backup}
