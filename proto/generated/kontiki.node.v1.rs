@@ -472,6 +472,10 @@ pub mod status_response {
         /// On a leader: the replication lag of each voter, in entries, in the order of `voters`.
         #[prost(uint64, repeated, tag = "11")]
         pub behind: ::prost::alloc::vec::Vec<u64>,
+        /// If the replica has halted: the index of the entry whose `apply` panicked. `failed` is then
+        /// also set, so that older releases do not count the replica towards a quorum.
+        #[prost(uint64, optional, tag = "12")]
+        pub halted_index: ::core::option::Option<u64>,
     }
     /// Nested message and enum types in `Shard`.
     pub mod shard {

@@ -51,6 +51,16 @@ pub struct EndBackupRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndBackupResponse {}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordBackupRequest {
+    /// The backup's time_ms, as in BeginBackupResponse. A time in the future counts as now.
+    #[prost(int64, tag = "1")]
+    pub time_ms: i64,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordBackupResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadBackupRequest {
     #[prost(bytes = "bytes", tag = "1")]
@@ -329,6 +339,32 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("kontiki.v1.Backup", "EndBackup"));
             self.inner.unary(req, path, codec).await
         }
+        /// Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
+        /// the newest reported time. Requires feature level 8.
+        pub async fn record_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecordBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecordBackupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Backup/RecordBackup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Backup", "RecordBackup"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Prepares a new cluster for a restore, or returns the progress of a restore already started.
         /// Fails with CONFLICT (code 291) if the cluster has been used, has a different number of shards,
         /// or is restoring another backup.
@@ -458,6 +494,15 @@ pub mod backup_server {
             request: tonic::Request<super::EndBackupRequest>,
         ) -> std::result::Result<
             tonic::Response<super::EndBackupResponse>,
+            tonic::Status,
+        >;
+        /// Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
+        /// the newest reported time. Requires feature level 8.
+        async fn record_backup(
+            &self,
+            request: tonic::Request<super::RecordBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecordBackupResponse>,
             tonic::Status,
         >;
         /// Prepares a new cluster for a restore, or returns the progress of a restore already started.
@@ -728,6 +773,51 @@ pub mod backup_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EndBackupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Backup/RecordBackup" => {
+                    #[allow(non_camel_case_types)]
+                    struct RecordBackupSvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::RecordBackupRequest>
+                    for RecordBackupSvc<T> {
+                        type Response = super::RecordBackupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RecordBackupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::record_backup(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RecordBackupSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -15822,7 +15912,7 @@ pub struct Quota {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUserRequest {
-    /// 1 to 255 bytes, without a colon.
+    /// 1 to 255 bytes. A name with a colon needs feature level 8, and cannot have a password.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// 8 to 1,024 bytes. Empty: no password; the user authenticates with a certificate, token or
@@ -17661,6 +17751,39 @@ pub struct TransferLeadershipRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeadershipResponse {}
+/// Set exactly one of `total` and `per_node`.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddShardsRequest {
+    /// Number of shards that the cluster should have, excluding the catalog; at most 4,096.
+    #[prost(uint32, tag = "1")]
+    pub total: u32,
+    /// Minimum number of shards per active node. If the cluster has more, nothing changes.
+    #[prost(uint32, tag = "2")]
+    pub per_node: u32,
+    /// Return the planned shards without adding them.
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AddShardsResponse {
+    /// Number of shards after the call, excluding the catalog.
+    #[prost(uint32, tag = "1")]
+    pub total: u32,
+    /// The shards that this call added; empty if they already existed.
+    #[prost(message, repeated, tag = "2")]
+    pub shards: ::prost::alloc::vec::Vec<AddedShard>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddedShard {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    /// Ids of the nodes planned for the shard's replicas.
+    #[prost(uint32, repeated, tag = "2")]
+    pub nodes: ::prost::alloc::vec::Vec<u32>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RebalanceRequest {
     /// Return the planned moves without starting them.
@@ -18047,6 +18170,34 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("kontiki.v1.Cluster", "TransferLeadership"));
             self.inner.unary(req, path, codec).await
         }
+        /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
+        /// partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
+        /// more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
+        /// feature level 8.
+        pub async fn add_shards(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddShardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddShardsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Cluster/AddShards",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Cluster", "AddShards"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Distributes shards and leaders evenly across the nodes. Returns the moves that it started.
         pub async fn rebalance(
             &mut self,
@@ -18158,6 +18309,17 @@ pub mod cluster_server {
             request: tonic::Request<super::TransferLeadershipRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TransferLeadershipResponse>,
+            tonic::Status,
+        >;
+        /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
+        /// partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
+        /// more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
+        /// feature level 8.
+        async fn add_shards(
+            &self,
+            request: tonic::Request<super::AddShardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddShardsResponse>,
             tonic::Status,
         >;
         /// Distributes shards and leaders evenly across the nodes. Returns the moves that it started.
@@ -18505,6 +18667,49 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransferLeadershipSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Cluster/AddShards" => {
+                    #[allow(non_camel_case_types)]
+                    struct AddShardsSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::AddShardsRequest>
+                    for AddShardsSvc<T> {
+                        type Response = super::AddShardsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddShardsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::add_shards(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddShardsSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

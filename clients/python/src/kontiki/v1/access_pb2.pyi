@@ -200,7 +200,7 @@ class CreateUserRequest(google.protobuf.message.Message):
     ROLES_FIELD_NUMBER: builtins.int
     QUOTA_FIELD_NUMBER: builtins.int
     name: builtins.str
-    """1 to 255 bytes, without a colon."""
+    """1 to 255 bytes. A name with a colon needs feature level 8, and cannot have a password."""
     password: builtins.str
     """8 to 1,024 bytes. Empty: no password; the user authenticates with a certificate, token or
     access key.

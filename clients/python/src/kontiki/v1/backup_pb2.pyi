@@ -143,6 +143,32 @@ class EndBackupResponse(google.protobuf.message.Message):
 global___EndBackupResponse = EndBackupResponse
 
 @typing.final
+class RecordBackupRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TIME_MS_FIELD_NUMBER: builtins.int
+    time_ms: builtins.int
+    """The backup's time_ms, as in BeginBackupResponse. A time in the future counts as now."""
+    def __init__(
+        self,
+        *,
+        time_ms: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["time_ms", b"time_ms"]) -> None: ...
+
+global___RecordBackupRequest = RecordBackupRequest
+
+@typing.final
+class RecordBackupResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+
+global___RecordBackupResponse = RecordBackupResponse
+
+@typing.final
 class ReadBackupRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 

@@ -36,6 +36,11 @@ class BackupStub(object):
                 request_serializer=kontiki_dot_v1_dot_backup__pb2.EndBackupRequest.SerializeToString,
                 response_deserializer=kontiki_dot_v1_dot_backup__pb2.EndBackupResponse.FromString,
                 )
+        self.RecordBackup = channel.unary_unary(
+                '/kontiki.v1.Backup/RecordBackup',
+                request_serializer=kontiki_dot_v1_dot_backup__pb2.RecordBackupRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_backup__pb2.RecordBackupResponse.FromString,
+                )
         self.BeginRestore = channel.unary_unary(
                 '/kontiki.v1.Backup/BeginRestore',
                 request_serializer=kontiki_dot_v1_dot_backup__pb2.BeginRestoreRequest.SerializeToString,
@@ -89,6 +94,14 @@ class BackupServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RecordBackup(self, request, context):
+        """Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
+        the newest reported time. Requires feature level 8.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def BeginRestore(self, request, context):
         """Prepares a new cluster for a restore, or returns the progress of a restore already started.
         Fails with CONFLICT (code 291) if the cluster has been used, has a different number of shards,
@@ -135,6 +148,11 @@ def add_BackupServicer_to_server(servicer, server):
                     servicer.EndBackup,
                     request_deserializer=kontiki_dot_v1_dot_backup__pb2.EndBackupRequest.FromString,
                     response_serializer=kontiki_dot_v1_dot_backup__pb2.EndBackupResponse.SerializeToString,
+            ),
+            'RecordBackup': grpc.unary_unary_rpc_method_handler(
+                    servicer.RecordBackup,
+                    request_deserializer=kontiki_dot_v1_dot_backup__pb2.RecordBackupRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_backup__pb2.RecordBackupResponse.SerializeToString,
             ),
             'BeginRestore': grpc.unary_unary_rpc_method_handler(
                     servicer.BeginRestore,
@@ -228,6 +246,23 @@ class Backup(object):
         return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Backup/EndBackup',
             kontiki_dot_v1_dot_backup__pb2.EndBackupRequest.SerializeToString,
             kontiki_dot_v1_dot_backup__pb2.EndBackupResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def RecordBackup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Backup/RecordBackup',
+            kontiki_dot_v1_dot_backup__pb2.RecordBackupRequest.SerializeToString,
+            kontiki_dot_v1_dot_backup__pb2.RecordBackupResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

@@ -52,6 +52,14 @@ class BackupStub:
     ]
     """Deletes the point-in-time shard copies that the nodes keep for a backup."""
 
+    RecordBackup: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.backup_pb2.RecordBackupRequest,
+        kontiki.v1.backup_pb2.RecordBackupResponse,
+    ]
+    """Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
+    the newest reported time. Requires feature level 8.
+    """
+
     BeginRestore: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.backup_pb2.BeginRestoreRequest,
         kontiki.v1.backup_pb2.BeginRestoreResponse,
@@ -108,6 +116,14 @@ class BackupAsyncStub:
         kontiki.v1.backup_pb2.EndBackupResponse,
     ]
     """Deletes the point-in-time shard copies that the nodes keep for a backup."""
+
+    RecordBackup: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.backup_pb2.RecordBackupRequest,
+        kontiki.v1.backup_pb2.RecordBackupResponse,
+    ]
+    """Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
+    the newest reported time. Requires feature level 8.
+    """
 
     BeginRestore: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.backup_pb2.BeginRestoreRequest,
@@ -173,6 +189,16 @@ class BackupServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.backup_pb2.EndBackupResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.EndBackupResponse]]:
         """Deletes the point-in-time shard copies that the nodes keep for a backup."""
+
+    @abc.abstractmethod
+    def RecordBackup(
+        self,
+        request: kontiki.v1.backup_pb2.RecordBackupRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.backup_pb2.RecordBackupResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.RecordBackupResponse]]:
+        """Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
+        the newest reported time. Requires feature level 8.
+        """
 
     @abc.abstractmethod
     def BeginRestore(

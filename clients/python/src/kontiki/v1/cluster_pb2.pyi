@@ -526,6 +526,75 @@ class TransferLeadershipResponse(google.protobuf.message.Message):
 global___TransferLeadershipResponse = TransferLeadershipResponse
 
 @typing.final
+class AddShardsRequest(google.protobuf.message.Message):
+    """Set exactly one of `total` and `per_node`."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOTAL_FIELD_NUMBER: builtins.int
+    PER_NODE_FIELD_NUMBER: builtins.int
+    DRY_RUN_FIELD_NUMBER: builtins.int
+    total: builtins.int
+    """Number of shards that the cluster should have, excluding the catalog; at most 4,096."""
+    per_node: builtins.int
+    """Minimum number of shards per active node. If the cluster has more, nothing changes."""
+    dry_run: builtins.bool
+    """Return the planned shards without adding them."""
+    def __init__(
+        self,
+        *,
+        total: builtins.int = ...,
+        per_node: builtins.int = ...,
+        dry_run: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["dry_run", b"dry_run", "per_node", b"per_node", "total", b"total"]) -> None: ...
+
+global___AddShardsRequest = AddShardsRequest
+
+@typing.final
+class AddShardsResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOTAL_FIELD_NUMBER: builtins.int
+    SHARDS_FIELD_NUMBER: builtins.int
+    total: builtins.int
+    """Number of shards after the call, excluding the catalog."""
+    @property
+    def shards(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___AddedShard]:
+        """The shards that this call added; empty if they already existed."""
+
+    def __init__(
+        self,
+        *,
+        total: builtins.int = ...,
+        shards: collections.abc.Iterable[global___AddedShard] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["shards", b"shards", "total", b"total"]) -> None: ...
+
+global___AddShardsResponse = AddShardsResponse
+
+@typing.final
+class AddedShard(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    SHARD_FIELD_NUMBER: builtins.int
+    NODES_FIELD_NUMBER: builtins.int
+    shard: builtins.int
+    @property
+    def nodes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """Ids of the nodes planned for the shard's replicas."""
+
+    def __init__(
+        self,
+        *,
+        shard: builtins.int = ...,
+        nodes: collections.abc.Iterable[builtins.int] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["nodes", b"nodes", "shard", b"shard"]) -> None: ...
+
+global___AddedShard = AddedShard
+
+@typing.final
 class RebalanceRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 

@@ -45,6 +45,11 @@ class ClusterStub(object):
                 request_serializer=kontiki_dot_v1_dot_cluster__pb2.TransferLeadershipRequest.SerializeToString,
                 response_deserializer=kontiki_dot_v1_dot_cluster__pb2.TransferLeadershipResponse.FromString,
                 )
+        self.AddShards = channel.unary_unary(
+                '/kontiki.v1.Cluster/AddShards',
+                request_serializer=kontiki_dot_v1_dot_cluster__pb2.AddShardsRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_cluster__pb2.AddShardsResponse.FromString,
+                )
         self.Rebalance = channel.unary_unary(
                 '/kontiki.v1.Cluster/Rebalance',
                 request_serializer=kontiki_dot_v1_dot_cluster__pb2.RebalanceRequest.SerializeToString,
@@ -104,6 +109,16 @@ class ClusterServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AddShards(self, request, context):
+        """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
+        partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
+        more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
+        feature level 8.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Rebalance(self, request, context):
         """Distributes shards and leaders evenly across the nodes. Returns the moves that it started.
         """
@@ -152,6 +167,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.TransferLeadership,
                     request_deserializer=kontiki_dot_v1_dot_cluster__pb2.TransferLeadershipRequest.FromString,
                     response_serializer=kontiki_dot_v1_dot_cluster__pb2.TransferLeadershipResponse.SerializeToString,
+            ),
+            'AddShards': grpc.unary_unary_rpc_method_handler(
+                    servicer.AddShards,
+                    request_deserializer=kontiki_dot_v1_dot_cluster__pb2.AddShardsRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_cluster__pb2.AddShardsResponse.SerializeToString,
             ),
             'Rebalance': grpc.unary_unary_rpc_method_handler(
                     servicer.Rebalance,
@@ -273,6 +293,23 @@ class Cluster(object):
         return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Cluster/TransferLeadership',
             kontiki_dot_v1_dot_cluster__pb2.TransferLeadershipRequest.SerializeToString,
             kontiki_dot_v1_dot_cluster__pb2.TransferLeadershipResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def AddShards(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Cluster/AddShards',
+            kontiki_dot_v1_dot_cluster__pb2.AddShardsRequest.SerializeToString,
+            kontiki_dot_v1_dot_cluster__pb2.AddShardsResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

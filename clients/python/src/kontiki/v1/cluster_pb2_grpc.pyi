@@ -60,6 +60,16 @@ class ClusterStub:
     ]
     """Requests that a shard's leader transfer its leadership to another replica."""
 
+    AddShards: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.AddShardsRequest,
+        kontiki.v1.cluster_pb2.AddShardsResponse,
+    ]
+    """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
+    partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
+    more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
+    feature level 8.
+    """
+
     Rebalance: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.RebalanceRequest,
         kontiki.v1.cluster_pb2.RebalanceResponse,
@@ -116,6 +126,16 @@ class ClusterAsyncStub:
         kontiki.v1.cluster_pb2.TransferLeadershipResponse,
     ]
     """Requests that a shard's leader transfer its leadership to another replica."""
+
+    AddShards: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.AddShardsRequest,
+        kontiki.v1.cluster_pb2.AddShardsResponse,
+    ]
+    """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
+    partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
+    more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
+    feature level 8.
+    """
 
     Rebalance: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.RebalanceRequest,
@@ -185,6 +205,18 @@ class ClusterServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.cluster_pb2.TransferLeadershipResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.TransferLeadershipResponse]]:
         """Requests that a shard's leader transfer its leadership to another replica."""
+
+    @abc.abstractmethod
+    def AddShards(
+        self,
+        request: kontiki.v1.cluster_pb2.AddShardsRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.cluster_pb2.AddShardsResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.AddShardsResponse]]:
+        """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
+        partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
+        more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
+        feature level 8.
+        """
 
     @abc.abstractmethod
     def Rebalance(
