@@ -36,6 +36,7 @@ mod reversion;
 mod shard;
 mod snapshot;
 mod stall;
+pub mod stored;
 mod supervisor;
 mod syncs;
 #[cfg(test)]

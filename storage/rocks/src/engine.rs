@@ -38,8 +38,8 @@ const OPENING_BYTES: u64 = 1 << 20;
 /// The storage engine on RocksDB. The store closes when the engine and all its snapshots are
 /// dropped.
 pub struct RocksEngine {
-    /// The thread that frees the disk space of deleted rows. `None` in tests that do this
-    /// themselves.
+    /// The thread that frees the disk space of deleted rows. `None` in an overlay, and in tests
+    /// that do this themselves.
     pub(crate) reclaimer: Option<Reclaimer>,
     pub(crate) store: Arc<Store>,
 }
@@ -71,13 +71,16 @@ pub struct Store {
     pub deleted: DeletedBytes,
 }
 
-impl RocksEngine {
-    /// Opens the store in `dir`, creating the directory and the store if they are missing.
-    ///
-    /// # Errors
-    /// [`Error::Io`] if I/O fails, the store is already open or the options are invalid.
-    /// [`Error::Corrupt`] if files are corrupt or synced writes were lost.
-    pub fn open(dir: &Path, options: Options) -> Result<Arc<Self>, Error> {
+/// The use that a store is opened for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Node,
+    /// An [overlay](crate::Overlay), which runs no compactions and accepts lost writes.
+    Overlay,
+}
+
+impl Store {
+    pub fn open(dir: &Path, options: Options, purpose: Purpose) -> Result<Self, Error> {
         let invalid = |e| std::io::Error::new(std::io::ErrorKind::InvalidInput, e);
         options.validate().map_err(|e| Error::io("validating options", invalid(e)))?;
         let op = format!("opening {}", dir.display());
@@ -95,14 +98,12 @@ impl RocksEngine {
         let cache = tuning::cache(&options);
         let db_options = tuning::database(&options);
         continuity::enforce(dir, &db_options)?;
-        let families = tuning::families(&options, &cache);
+        let families = tuning::families(&options, &cache, purpose == Purpose::Node);
         let db =
             DB::open_cf_descriptors(&db_options, dir, families).map_err(|e| convert(&op, &e))?;
-        let found = db.latest_sequence_number();
-        if found < mark.sequence() {
-            let durable = mark.sequence();
-            let reason = format!("synced writes were lost: recovered {found} of {durable} changes");
-            return Err(Error::corrupt(dir.display().to_string(), reason));
+        let lost = lost_writes(dir, db.latest_sequence_number(), mark.sequence());
+        if let Some(error) = lost.filter(|_| purpose == Purpose::Node) {
+            return Err(error);
         }
         let markers = SyncMarkers::load(dir)?.ok_or_else(|| {
             Error::corrupt(dir.display().to_string(), "IDENTITY file is truncated")
@@ -120,7 +121,7 @@ impl RocksEngine {
             period,
         )
         .map_err(|e| Error::io(op, e))?;
-        let store = Store {
+        let store = Self {
             db,
             dir: dir.to_owned(),
             wal: Mutex::new(Wal::new(dir, options.journal_bytes, inventory)),
@@ -140,7 +141,26 @@ impl RocksEngine {
             deleted: DeletedBytes::default(),
         };
         corruption_flag::verify(dir, &store)?;
-        Self::start(Arc::new(store))
+        Ok(store)
+    }
+}
+
+/// Returns an error if a store has recovered fewer changes than were durable.
+pub fn lost_writes(dir: &Path, found: u64, durable: u64) -> Option<Error> {
+    (found < durable).then(|| {
+        let reason = format!("synced writes were lost: recovered {found} of {durable} changes");
+        Error::corrupt(dir.display().to_string(), reason)
+    })
+}
+
+impl RocksEngine {
+    /// Opens the store in `dir`, creating the directory and the store if they are missing.
+    ///
+    /// # Errors
+    /// [`Error::Io`] if I/O fails, the store is already open or the options are invalid.
+    /// [`Error::Corrupt`] if files are corrupt or synced writes were lost.
+    pub fn open(dir: &Path, options: Options) -> Result<Arc<Self>, Error> {
+        Self::start(Arc::new(Store::open(dir, options, Purpose::Node)?))
     }
 
     fn start(store: Arc<Store>) -> Result<Arc<Self>, Error> {

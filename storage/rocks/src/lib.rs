@@ -33,6 +33,7 @@ mod error;
 mod inventory;
 mod journal;
 mod options;
+mod overlay;
 mod range_delete;
 mod reclaim;
 mod recovery;
@@ -45,6 +46,7 @@ mod wal_links;
 
 pub use engine::RocksEngine;
 pub use options::{InvalidOption, Options};
+pub use overlay::Overlay;
 
 #[cfg(test)]
 mod corruption_test;

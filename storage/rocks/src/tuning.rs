@@ -55,9 +55,13 @@ pub fn cache(options: &Options) -> Cache {
 }
 
 /// Returns the descriptors of both column families.
-pub fn families(options: &Options, cache: &Cache) -> Vec<ColumnFamilyDescriptor> {
-    let family = |f: Family| ColumnFamilyDescriptor::new(f.name(), family(f, options, cache));
-    Family::ALL.into_iter().map(family).collect()
+pub fn families(options: &Options, cache: &Cache, compacts: bool) -> Vec<ColumnFamilyDescriptor> {
+    let descriptor = |f: Family| {
+        let mut cf = family(f, options, cache);
+        cf.set_disable_auto_compactions(!compacts);
+        ColumnFamilyDescriptor::new(f.name(), cf)
+    };
+    Family::ALL.into_iter().map(descriptor).collect()
 }
 
 fn family(family: Family, options: &Options, cache: &Cache) -> rocksdb::Options {

@@ -31,6 +31,11 @@ pub fn is_full(errno: Errno) -> bool {
     errno == Errno::NOSPC || errno == Errno::DQUOT
 }
 
+/// Returns the path of a segment's file in `directory`.
+pub fn segment_path(directory: &Path, segment: SegmentId) -> PathBuf {
+    directory.join(format!("{:020}.{EXTENSION}", segment.0))
+}
+
 impl Directory {
     /// Opens and locks the directory, creating it if it is missing.
     pub fn open(path: &Path, free_bytes_min: u64) -> Result<Self, Error> {
@@ -46,7 +51,7 @@ impl Directory {
 
     /// Returns the path of a segment's file.
     pub fn path(&self, segment: SegmentId) -> PathBuf {
-        self.path.join(format!("{:020}.{EXTENSION}", segment.0))
+        segment_path(&self.path, segment)
     }
 
     /// Returns the ids of all segment files, in ascending order.

@@ -11,6 +11,7 @@ mod directory;
 mod format;
 mod options;
 mod positional_io;
+mod reader;
 mod recovery;
 mod release;
 mod table;
@@ -25,6 +26,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 pub use self::options::{InvalidOption, Options};
+pub use self::reader::SegmentReader;
 
 use self::directory::Directory;
 use self::format::FRAME_HEADER_BYTES;
@@ -142,13 +144,7 @@ impl Files {
         let length = FRAME_HEADER_BYTES + at.length as usize;
         let end = u64::from(at.offset) + length as u64;
         let file = self.table.file(&at, end, || File::open(&path), what)?;
-        let frame = positional_io::read(&file, length, u64::from(at.offset))
-            .map_err(|e| Error::unreadable(what(), e.into()))?;
-        if frame.len() < length {
-            return Err(Error::corrupt(what(), "unexpected end of file"));
-        }
-        format::check_frame(&frame, &at).map_err(|reason| Error::corrupt(what(), reason))?;
-        Ok(Bytes::from(frame).slice(FRAME_HEADER_BYTES..))
+        reader::read_payload(&file, at, what)
     }
 
     fn remove_blocking(&self, id: SegmentId) -> Result<bool, Error> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use kontiki_state::catalog::{DiskId, FeatureLevel};
 use kontiki_storage::id::NodeId;
-use kontiki_storage::{Engine, Family, WriteBatch, key};
+use kontiki_storage::{Engine, Family, View, WriteBatch, key};
 use minicbor::{Decode, Encode};
 
 /// The version of the identity row's encoding.
@@ -107,11 +107,24 @@ impl Identity {
         node: NodeId,
         disk: impl FnOnce() -> [u8; 16],
     ) -> Result<Self, IdentityError> {
-        let Some(row) = engine.get(Family::State, &key::identity())? else {
+        let Some(identity) = Self::read(engine)? else {
             let identity = Self::new(node, disk());
             identity.store(engine).await?;
             return Ok(identity);
         };
+        if identity.node != node.0 {
+            let found = NodeId(identity.node);
+            return Err(IdentityError::OtherNode { found, configured: node });
+        }
+        Ok(identity)
+    }
+
+    /// Reads the identity of a data directory; `None` if it has none yet.
+    ///
+    /// # Errors
+    /// The directory belongs to another release, or cannot be read.
+    pub fn read(view: &dyn View) -> Result<Option<Self>, IdentityError> {
+        let Some(row) = view.get(Family::State, &key::identity())? else { return Ok(None) };
         let identity = match row.split_first() {
             Some((&VERSION, body)) => minicbor::decode::<Self>(body).ok(),
             Some(_) | None => None,
@@ -128,11 +141,7 @@ impl Identity {
             let (found, supported) = (identity.format, key::VERSION);
             return Err(IdentityError::Layout { found, supported });
         }
-        if identity.node != node.0 {
-            let found = NodeId(identity.node);
-            return Err(IdentityError::OtherNode { found, configured: node });
-        }
-        Ok(identity)
+        Ok(Some(identity))
     }
 
     /// Returns the identity for an empty data directory.

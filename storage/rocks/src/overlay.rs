@@ -1,0 +1,174 @@
+//! Opens a stopped node's store without changing its files.
+//!
+//! RocksDB's read-only mode would not do: the journal must first be written back into the
+//! write-ahead log (WAL), and the caller applies further entries. The overlay is a store in another
+//! directory, with symbolic links to the SST files, which RocksDB never modifies, and copies of the
+//! files that it does modify.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, PoisonError};
+
+use kontiki_storage::Error;
+
+use crate::engine::{Purpose, RocksEngine, Store};
+use crate::inventory::Inventory;
+use crate::journal;
+use crate::mark::{self, DurabilityMark};
+use crate::options::Options;
+
+/// A writable store that starts with the rows of another one.
+pub struct Overlay {
+    /// The engine. Its writes go to the overlay's directory.
+    pub engine: Arc<RocksEngine>,
+    /// Damage for which a node would refuse to start. The engine then has the writes before the
+    /// damage, and may lack later ones that were synced.
+    pub damage: Option<Error>,
+}
+
+impl Overlay {
+    /// Creates the directory `dir`, and opens in it an overlay of the store in `source`. The source
+    /// must not change while the overlay is in use.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if the source is too damaged to open, and I/O errors.
+    pub fn open(source: &Path, dir: &Path) -> Result<Self, Error> {
+        populate(source, dir).map_err(|error| {
+            Error::io(format!("copying {} to {}", source.display(), dir.display()), error)
+        })?;
+        let damage = tolerate_damage(dir)?;
+        // Several overlays may be open at once, within the default limit of open files.
+        let options = Options {
+            block_cache_bytes: 16 << 20,
+            journal_bytes: 0,
+            free_bytes_min: 0,
+            open_files_max: 64,
+            batch_bytes_max: 1 << 30,
+            ..Options::default()
+        };
+        let store = Store::open(dir, options, Purpose::Overlay)?;
+        let synced = store.mark.lock().unwrap_or_else(PoisonError::into_inner).sequence();
+        let lost = crate::engine::lost_writes(source, store.db.latest_sequence_number(), synced);
+        // No reclaimer: it would rewrite the source's SST files into the overlay.
+        let engine = Arc::new(RocksEngine { reclaimer: None, store: Arc::new(store) });
+        Ok(Self { engine, damage: damage.or(lost) })
+    }
+}
+
+fn populate(source: &Path, dir: &Path) -> io::Result<()> {
+    fs::create_dir(dir)?;
+    for entry in fs::read_dir(source.canonicalize()?)? {
+        let entry = entry?;
+        let Ok(name) = entry.file_name().into_string() else { continue };
+        let is_copied = name.ends_with(".log")
+            || name.starts_with("MANIFEST-")
+            || ["CURRENT", "IDENTITY", mark::FILE, journal::FILE].contains(&name.as_str());
+        if name.ends_with(".sst") {
+            std::os::unix::fs::symlink(entry.path(), dir.join(name))?;
+        } else if is_copied {
+            // `fs::copy` would also copy the permissions of a read-only file.
+            io::copy(&mut File::open(entry.path())?, &mut File::create(dir.join(name))?)?;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces a corrupt `durable.mark`, and writes the intact part of the journal back into the WAL.
+/// Returns the first damage found.
+fn tolerate_damage(dir: &Path) -> Result<Option<Error>, Error> {
+    let mut damage = None;
+    let mut tolerate = |result: Result<(), Error>| match result {
+        Err(error) if error.is_corrupt() => {
+            damage.get_or_insert(error);
+            Ok(())
+        }
+        other => other,
+    };
+    tolerate(DurabilityMark::open(dir, true).map(drop))?;
+    DurabilityMark::open(dir, false)?;
+    let mut inventory = Inventory::open(dir, true)?;
+    let restored = journal::restore(dir, &journal::read(dir, false)?);
+    let is_restorable = restored.is_ok();
+    tolerate(restored)?;
+    tolerate(journal::read(dir, inventory.has_journal()).map(drop))?;
+    let failed = |error| Error::io(format!("preparing {}", dir.display()), error);
+    inventory.set_journal(false).map_err(failed)?;
+    // A restorable journal stays, because its sync markers reveal writes that were lost after it.
+    if !is_restorable {
+        journal::remove(dir).map_err(failed)?;
+    }
+    Ok(damage)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::path::PathBuf;
+
+    use kontiki_storage::Family;
+    use kontiki_storage::engine::Order;
+
+    use super::*;
+    use crate::engine_test::{
+        crash_image, newest_file, numbers, put, sync, test_options, with_journal,
+    };
+
+    fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+        let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+        paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+    }
+
+    /// Returns a store after a power cut: rows 0 to 9 are in SST files, row 10 is in the WAL, and
+    /// rows 11 to 14 are only in the journal.
+    fn after_power_cut(root: &Path) -> PathBuf {
+        let live = root.join("live");
+        let engine = with_journal(&live, test_options());
+        (0..10).for_each(|n| put(&engine, n));
+        for family in Family::ALL {
+            engine.store.db.flush_cf(engine.store.handle(family)).unwrap();
+        }
+        put(&engine, 10);
+        sync(&engine);
+        let synced = fs::metadata(newest_file(&live, "log")).unwrap().len();
+        for n in 11..15 {
+            put(&engine, n);
+            sync(&engine);
+        }
+        let image = crash_image(&live, &root.join("image"));
+        let log = File::options().write(true).open(newest_file(&image, "log")).unwrap();
+        log.set_len(synced).unwrap();
+        image
+    }
+
+    #[test]
+    fn an_overlay_has_the_journals_writes_and_leaves_the_source_unchanged() {
+        let root = tempfile::tempdir().unwrap();
+        let source = after_power_cut(root.path());
+        // Interrupted flushes leave files with the numbers that the MANIFEST would issue next.
+        for number in 1..60 {
+            let path = source.join(format!("{number:06}.sst"));
+            if !path.exists() && !path.with_extension("log").exists() {
+                fs::write(path, "unfinished").unwrap();
+            }
+        }
+        let before = contents(&source);
+        let Overlay { engine, damage } = Overlay::open(&source, &root.path().join("o")).unwrap();
+        assert!(damage.is_none(), "{damage:?}");
+        put(&engine, 15);
+        engine.store.db.flush_cf(engine.store.handle(Family::State)).unwrap();
+        assert_eq!(numbers(engine.as_ref(), Family::State, Order::Forward), Vec::from_iter(0..16));
+        drop(engine);
+        assert!(contents(&source) == before, "the source was changed");
+    }
+
+    #[test]
+    fn a_lost_journal_is_reported_and_the_earlier_writes_are_kept() {
+        let root = tempfile::tempdir().unwrap();
+        let source = after_power_cut(root.path());
+        fs::remove_file(source.join(journal::FILE)).unwrap();
+        let Overlay { engine, damage } = Overlay::open(&source, &root.path().join("o")).unwrap();
+        assert!(damage.is_some_and(|error| error.is_corrupt()));
+        assert_eq!(numbers(engine.as_ref(), Family::State, Order::Forward), Vec::from_iter(0..11));
+    }
+}

@@ -1,0 +1,61 @@
+//! Reads payloads from the segment directory of a stopped node, without changing it.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use rustix::fs::FlockOperation;
+
+use super::directory::segment_path;
+use super::format::{self, FRAME_HEADER_BYTES};
+use super::positional_io;
+use crate::error::Error;
+use crate::payload::PayloadLocation;
+
+/// Read-only access to a segment directory. No node can open the directory while it exists.
+#[derive(Debug)]
+pub struct SegmentReader {
+    directory: PathBuf,
+    _lock: File,
+}
+
+impl SegmentReader {
+    /// Opens a directory and takes a shared lock on it.
+    ///
+    /// # Errors
+    /// The directory is missing or unreadable, or a node has it open.
+    pub fn open(directory: &Path) -> Result<Self, Error> {
+        let shown = directory.display();
+        let lock = File::open(directory).map_err(|e| Error::io(format!("opening {shown}"), e))?;
+        rustix::fs::flock(&lock, FlockOperation::NonBlockingLockShared)
+            .map_err(|e| Error::io(format!("locking {shown} (is a node using it?)"), e.into()))?;
+        Ok(Self { directory: directory.to_owned(), _lock: lock })
+    }
+
+    /// Reads a payload and verifies its checksum.
+    ///
+    /// # Errors
+    /// The payload is corrupt, unreadable or missing.
+    pub fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
+        let path = segment_path(&self.directory, at.segment);
+        let what = || format!("payload at offset {} of {}", at.offset, path.display());
+        let file = File::open(&path).map_err(|e| Error::unreadable(what(), e))?;
+        read_payload(&file, at, what)
+    }
+}
+
+/// Reads and verifies the frame of a payload. `what` names the payload in errors.
+pub(super) fn read_payload(
+    file: &File,
+    at: PayloadLocation,
+    what: impl Fn() -> String,
+) -> Result<Bytes, Error> {
+    let length = FRAME_HEADER_BYTES + at.length as usize;
+    let frame = positional_io::read(file, length, u64::from(at.offset))
+        .map_err(|e| Error::unreadable(what(), e.into()))?;
+    if frame.len() < length {
+        return Err(Error::corrupt(what(), "unexpected end of file"));
+    }
+    format::check_frame(&frame, &at).map_err(|reason| Error::corrupt(what(), reason))?;
+    Ok(Bytes::from(frame).slice(FRAME_HEADER_BYTES..))
+}
