@@ -13,7 +13,7 @@ use crate::manifest::{self, File, Manifest, ShardFiles};
 use crate::{Error, SHARD_CONCURRENCY, Target};
 
 /// Size before compression at which a backup file is closed and the next one is started.
-const FILE_BYTES: usize = 16 << 20;
+pub(crate) const FILE_BYTES: usize = 16 << 20;
 /// Interval between `KeepBackup` requests. Nodes release their snapshots after a minute without
 /// one.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);

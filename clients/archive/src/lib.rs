@@ -9,6 +9,7 @@
 //! | `file` | parts of a shard in one file, compressed, with its checksum |
 //! | `listing` | lists the backups in a target and selects the newest |
 //! | `create`, `verify`, `restore`, `prune` | the operations on backups |
+//! | `assemble` | writes a backup from rows that were read without a cluster |
 //!
 //! ```text
 //! TARGET/20261224T180000Z-0a1b2c3d/manifest.json
@@ -19,6 +20,7 @@
 //! Rows are opaque to this crate: nodes export and import them through `kontiki.v1.Backup`.
 
 mod bucket;
+mod assemble;
 mod create;
 mod error;
 mod file;
@@ -32,6 +34,7 @@ mod variables;
 mod verify;
 
 pub use self::create::{CreatedBackup, create, record};
+pub use self::assemble::assemble;
 pub use self::error::Error;
 pub use self::listing::{BackupState, ListedBackup, NewestBackup, list, newest};
 pub use self::manifest::Manifest;

@@ -41,6 +41,11 @@ pub enum Command {
     /// Client commands.
     #[command(flatten)]
     Client(ClientCommand),
+    /// Make a backup from the data directories of stopped nodes, without changing them
+    ///
+    /// Use it if a cluster has lost its quorum permanently, or a shard panics at every start. The
+    /// output says which data may be missing. `kontiki backup restore` restores the result.
+    Recover(commands::RecoverArgs),
     /// Run benchmarks on this machine
     Bench(kontiki_bench::BenchArgs),
     /// Run deterministic simulations of a cluster
@@ -258,6 +263,7 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
         Command::Server(args) => server::run(args),
         Command::Dev(args) => dev::run(args),
         Command::Client(command) => block_on_command(commands::run(command, &globals)),
+        Command::Recover(args) => block_on_command(commands::recover(args, &globals)),
         Command::Bench(args) => {
             let environment = kontiki_bench::Environment {
                 tls: globals.security.tls,

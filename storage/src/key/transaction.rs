@@ -53,6 +53,18 @@ pub fn part(space: Space, id: [u8; 16]) -> Bytes {
     build(space, PART, &id)
 }
 
+/// Key range of all [`part`] rows.
+#[must_use]
+pub fn parts(space: Space) -> KeyRange {
+    KeyRange::prefix(&build(space, PART, &[]))
+}
+
+/// Returns the transaction id in a [`part`] key.
+#[must_use]
+pub fn id_of(key: &[u8]) -> Option<[u8; 16]> {
+    key.get(SPACE_BYTES + 1..)?.try_into().ok()
+}
+
 /// Key of a Kafka transactional id.
 #[must_use]
 pub fn producer(space: Space, name: &str) -> Bytes {

@@ -245,6 +245,18 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-client", &["kontiki-proto", "kontiki-records"]),
     ("kontiki-cqrs", &["kontiki-client"]),
     ("kontiki-archive", &["kontiki-client", "kontiki-proto"]),
+    (
+        "kontiki-recover",
+        &[
+            "kontiki-archive",
+            "kontiki-cluster",
+            "kontiki-proto",
+            "kontiki-raft",
+            "kontiki-state",
+            "kontiki-storage",
+            "kontiki-storage-rocks",
+        ],
+    ),
     ("kontiki-heap", &[]),
     ("kontiki-text", &[]),
     (
@@ -308,6 +320,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-client",
             "kontiki-config",
             "kontiki-gateway",
+            "kontiki-recover",
             "kontiki-server",
             "kontiki-sqs",
             "kontiki-state",

@@ -25,6 +25,7 @@ mod produce;
 mod publish;
 mod queue;
 mod raw_json;
+mod recover;
 mod requests;
 mod schema;
 mod security;
@@ -40,6 +41,7 @@ use clap::Subcommand;
 pub use error::CommandError;
 pub use globals::{GlobalArgs, Globals, Output, bytes};
 pub use output::print;
+pub use recover::{RecoverArgs, run as recover};
 pub use sim::{SimArgs, run as simulate};
 
 /// Subcommands that connect to a cluster.

@@ -21,6 +21,7 @@ mod node;
 mod parameter;
 mod placement;
 pub mod plan;
+mod recovery;
 mod reply;
 mod restoring;
 mod routes;

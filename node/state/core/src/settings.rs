@@ -245,6 +245,25 @@ impl Overrides {
         each_setting!(build)
     }
 
+    /// Returns the fewest overrides whose [`effective`](Self::effective) settings are `settings`.
+    pub fn for_settings(settings: &Settings) -> Self {
+        let mut overrides = Self {
+            event_store: settings.event_store.then_some(true),
+            schema_subject: settings.schema_subject.clone(),
+            ..Self::default()
+        };
+        let defaults = overrides.effective();
+        macro_rules! differences {
+            ($(($field:ident, $name:ident)),+) => {
+                $(if settings.$field != defaults.$field {
+                    overrides.$field = Some(settings.$field);
+                })+
+            };
+        }
+        each_setting!(differences);
+        overrides
+    }
+
     /// Overwrites each setting for which `set` has a value, and keeps the others.
     pub fn set(&mut self, set: &Overrides) {
         macro_rules! merge {

@@ -7,7 +7,7 @@ use minicbor::Decode;
 
 use crate::part::{Part, Target};
 use crate::rows::{self, bucket_of};
-use crate::{KeyRow, ProducerRow, Totals, Transaction, TransactionId};
+use crate::{Decision, KeyRow, ProducerRow, Totals, Transaction, TransactionId};
 
 /// Number of index buckets that one scan reads.
 const SCAN_BUCKETS: usize = 32;
@@ -67,6 +67,50 @@ pub fn targets(
 ) -> Result<Vec<(Target, u64)>, Error> {
     let part: Option<Part> = get(view, space, &keys::part(space, id.0))?;
     Ok(part.map(Part::targets).unwrap_or_default())
+}
+
+/// The progress of a transaction on one participant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PartStatus {
+    /// The decision, once the participant has begun to finish its writes.
+    pub decision: Option<Decision>,
+    /// Whether no write remains to be finished.
+    pub is_finished: bool,
+}
+
+impl From<Part> for PartStatus {
+    fn from(part: Part) -> Self {
+        Self { decision: part.decision, is_finished: part.is_empty() }
+    }
+}
+
+/// Returns the progress of a transaction's part on this shard; `None` if there is no part or stub.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn part(view: &dyn View, space: Space, id: TransactionId) -> Result<Option<PartStatus>, Error> {
+    Ok(get::<Part>(view, space, &keys::part(space, id.0))?.map(PartStatus::from))
+}
+
+/// Returns the transactions that have unfinished writes on this shard, in id order. Reads all parts
+/// and stubs.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn unfinished_parts(view: &dyn View, space: Space) -> Result<Vec<TransactionId>, Error> {
+    let (mut range, mut found) = (keys::parts(space), Vec::new());
+    loop {
+        let limit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
+        let page = view.scan(Family::State, range.clone(), Order::Forward, limit)?;
+        let Some((last, _)) = page.last() else { return Ok(found) };
+        range = range.after(last);
+        for (row_key, value) in &page {
+            if !rows::decode::<Part>(space, value)?.is_empty() {
+                let id = keys::id_of(row_key).ok_or_else(|| rows::corrupt(space, "invalid key"))?;
+                found.push(TransactionId(id));
+            }
+        }
+    }
 }
 
 /// Returns the row of an idempotency key. The key [may have expired](KeyRow::is_expired).

@@ -1,0 +1,54 @@
+//! `kontiki recover`: makes a backup from the data directories of stopped nodes.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use kontiki_recover::{Error, Options};
+
+use super::{CommandError, Globals, output};
+
+/// Arguments of `kontiki recover`.
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    /// Data directories of stopped nodes of one cluster; pass all that remain
+    #[arg(required = true, value_name = "DATA_DIR")]
+    directories: Vec<PathBuf>,
+    /// Backup location: a directory or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "TARGET")]
+    to: String,
+    /// Directory for temporary files, up to 1 GiB per data directory [default: $TMPDIR or /tmp]
+    #[arg(long, value_name = "FOLDER")]
+    work_dir: Option<PathBuf>,
+}
+
+/// Runs `kontiki recover`.
+///
+/// # Errors
+/// No backup was made. The error includes the exit status.
+pub async fn run(args: RecoverArgs, globals: &Globals) -> Result<(), CommandError> {
+    let work_dir = args.work_dir.unwrap_or_else(std::env::temp_dir);
+    let options = Options { directories: args.directories, target: args.to, work_dir };
+    let report = Box::pin(kontiki_recover::recover(&options)).await.map_err(command_error)?;
+    if globals.is_json() {
+        return output::json(&serde_json::json!(report));
+    }
+    report.lines().iter().try_for_each(|line| output::line(line))
+}
+
+fn command_error(error: Error) -> CommandError {
+    let message = error.to_string();
+    match error {
+        Error::Archive(error) => error.into(),
+        Error::NotADataDirectory(_)
+        | Error::InsideDataDirectory { .. }
+        | Error::DifferentClusters { .. } => CommandError::usage(message),
+        Error::NoData(_) => CommandError::not_found(message),
+        Error::InUse(_) => CommandError::conflict(message),
+        Error::Identity { .. }
+        | Error::FeatureLevel(_)
+        | Error::WorkDir { .. }
+        | Error::Panic(_)
+        | Error::Restoring
+        | Error::Storage(_) => CommandError::failed(message),
+    }
+}

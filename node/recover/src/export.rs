@@ -1,0 +1,60 @@
+//! Writes the recovered rows in the format of `kontiki backup`.
+
+use bytes::Bytes;
+use kontiki_archive::{CreatedBackup, Target};
+use kontiki_proto::v1::{BackupRow, BackupShard, BeginBackupResponse};
+use kontiki_state::catalog::backup::remove_secrets;
+use kontiki_storage::engine::Row;
+use kontiki_storage::id::ShardId;
+use kontiki_storage::key;
+use rustix::rand::{GetRandomFlags, getrandom};
+
+use crate::directory::Directories;
+use crate::repair::ClusterState;
+use crate::state::ShardState;
+use crate::{Error, clock};
+
+pub(crate) async fn export(
+    directories: &Directories,
+    cluster: &ClusterState,
+    target: &Target,
+) -> Result<CreatedBackup, Error> {
+    let mut backup_id = [0_u8; 16];
+    getrandom(&mut backup_id[..], GetRandomFlags::empty())
+        .map_err(|errno| kontiki_storage::Error::io("generating the backup id", errno.into()))?;
+    let shards = 0..=cluster.shard_count();
+    // A shard can reach a level before this copy of the catalog has.
+    let states = shards.clone().filter_map(|shard| cluster.state(ShardId(shard)));
+    let level = states.filter_map(|state| state.machine.feature_level()).max();
+    let header = BeginBackupResponse {
+        backup_id: Bytes::copy_from_slice(&backup_id),
+        cluster_id: directories.cluster_id.clone(),
+        // With the current time, `restore` selects this backup and not an earlier attempt.
+        time_ms: clock::now_ms(),
+        feature_level: level.map_or(0, |level| level.0),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        paused_ms: 0,
+        shards: shards.map(|shard| BackupShard { shard, node_id: 0 }).collect(),
+    };
+    let rows_of = |shard: u32| {
+        cluster
+            .state(ShardId(shard))
+            .into_iter()
+            .flat_map(move |state| state.rows().map(move |row| backup_row(directories, state, row)))
+    };
+    kontiki_archive::assemble(target, &header, rows_of).await
+}
+
+fn backup_row(
+    directories: &Directories,
+    state: &ShardState,
+    row: Result<Row, kontiki_storage::Error>,
+) -> Result<BackupRow, Error> {
+    let (row_key, mut value) = row?;
+    let payload = directories.payload(state, &row_key, &value)?;
+    let key = Bytes::copy_from_slice(key::strip_space(&row_key));
+    if state.space.shard == ShardId::CATALOG {
+        remove_secrets(&key, &mut value)?;
+    }
+    Ok(BackupRow { key, value, payload })
+}

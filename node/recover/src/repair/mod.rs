@@ -1,0 +1,92 @@
+//! Reconciles shards that stopped at different times.
+//!
+//! A restore expects one consistent cut, and the restored cluster would not correct these
+//! differences itself. Where a choice remains, a repair prefers a duplicate to a loss.
+//!
+//! * `topics`: a catalog that is older or newer than the data shards, or lost
+//! * `transactions`: parts that their coordinator does not know
+//! * `partitions`: partitions that their shard lacks
+//! * `positions`: offsets and transfer sequences that are ahead of the shard that they refer to
+
+mod partitions;
+mod positions;
+mod topics;
+mod transactions;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kontiki_state::catalog::Catalog;
+use kontiki_state::shard::ShardMachine;
+use kontiki_storage::WriteBatch;
+use kontiki_storage::id::{PartitionId, ShardId};
+
+use crate::Error;
+use crate::state::ShardState;
+
+/// The recovered states of a cluster's shards.
+pub(crate) struct ClusterState {
+    catalog: ShardState,
+    /// The data shards. A lost one is missing until a partition is created on it.
+    shards: BTreeMap<ShardId, ShardState>,
+}
+
+impl ClusterState {
+    /// Creates a catalog if `shards` has none, and makes it cover all shards.
+    pub fn new(cluster_id: &str, mut shards: BTreeMap<ShardId, ShardState>) -> Result<Self, Error> {
+        let catalog = match shards.remove(&ShardId::CATALOG) {
+            Some(catalog) => catalog,
+            None => ShardState::empty(ShardId::CATALOG)?,
+        };
+        let shard_count = shards.last_key_value().map_or(1, |(shard, _)| shard.0);
+        let mut cluster = Self { catalog, shards };
+        cluster.edit_catalog(|catalog, batch| {
+            catalog.recover_cluster(cluster_id, shard_count, batch);
+        })?;
+        Ok(cluster)
+    }
+
+    pub fn catalog(&self) -> &Catalog {
+        self.catalog.machine.catalog().expect("shard 0 runs the catalog")
+    }
+
+    /// Returns the number of data shards, including the lost ones.
+    pub fn shard_count(&self) -> u32 {
+        self.catalog().cluster().map_or(0, |cluster| cluster.shard_count)
+    }
+
+    pub fn state(&self, shard: ShardId) -> Option<&ShardState> {
+        if shard == ShardId::CATALOG { Some(&self.catalog) } else { self.shards.get(&shard) }
+    }
+
+    /// Empties the `damaged` partitions, makes all repairs, and describes those in `notes`.
+    pub fn repair(
+        &mut self,
+        damaged: &BTreeMap<ShardId, BTreeSet<PartitionId>>,
+        notes: &mut Vec<String>,
+    ) -> Result<(), Error> {
+        let adopted = topics::reconcile(self, notes)?;
+        // Finishing a transaction appends records and commits offsets, so it precedes the rest.
+        transactions::finish_parts(&mut self.shards, notes)?;
+        for (shard, state) in &mut self.shards {
+            state.remove_partitions(damaged.get(shard).into_iter().flatten().copied())?;
+        }
+        partitions::create_missing(self, notes)?;
+        positions::rewind_offsets(self, &adopted, notes)?;
+        positions::rewind_transfers(self, notes)
+    }
+
+    fn edit_catalog(
+        &mut self,
+        edit: impl FnOnce(&mut Catalog, &mut WriteBatch),
+    ) -> Result<(), Error> {
+        let mut batch = WriteBatch::new();
+        if let ShardMachine::Catalog(catalog) = &mut self.catalog.machine {
+            edit(catalog, &mut batch);
+        }
+        self.catalog.write(batch)?;
+        self.catalog.reload()
+    }
+}
+
+#[cfg(test)]
+mod repair_test;

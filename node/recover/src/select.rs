@@ -1,0 +1,207 @@
+//! Replays the logs of a shard's replicas, and selects the replica that gets furthest.
+//!
+//! Every stored entry is applied, because a replica does not store how far its log is committed. An
+//! entry that was never committed is a write whose client got no definite answer.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kontiki_raft::stored::{EntryId, StoredReplica, Voters};
+use kontiki_state::Stamp;
+use kontiki_state::catalog::Catalog;
+use kontiki_state::shard::ShardMachine;
+use kontiki_storage::id::{LogIndex, PartitionId, ReplicaId, ShardId};
+use kontiki_storage::key;
+
+use crate::Error;
+use crate::directory::Directories;
+use crate::report::{ShardReport, Source};
+use crate::state::ShardState;
+
+/// The result for one shard.
+pub(crate) struct Selection {
+    /// `None` if no replica is usable.
+    pub state: Option<ShardState>,
+    /// The partitions with a payload of which no directory has an intact copy.
+    pub damaged: BTreeSet<PartitionId>,
+    pub report: ShardReport,
+}
+
+/// A replica whose log has been replayed.
+struct Candidate {
+    directory: usize,
+    replica: StoredReplica,
+    state: ShardState,
+    /// The last entry that the node itself had applied, which is therefore committed.
+    committed: Option<EntryId>,
+    /// The reason why the replay ended before the end of the log.
+    stop: Option<Error>,
+}
+
+pub(crate) fn select(directories: &Directories, shard: ShardId) -> Result<Selection, Error> {
+    let mut report = ShardReport::new(shard);
+    let mut skip = |directory: usize, error: Error| {
+        if !error.is_damage() {
+            return Err(error);
+        }
+        let path = &directories.all[directory].path;
+        report.notes.push(format!("the replica in {path:?} was skipped: {error}"));
+        Ok(())
+    };
+    let mut candidates: Vec<Candidate> = Vec::new();
+    for (number, directory) in directories.all.iter().enumerate() {
+        let Some(&id) = directory.replicas.get(&shard) else { continue };
+        match replay(directories, number, shard, id) {
+            Ok(candidate) => candidates.extend(candidate),
+            Err(error) => skip(number, error)?,
+        }
+    }
+    // A log can have the highest last term and still lack a committed entry, if its leader was
+    // deposed before it committed anything (section 5.4.2 of the Raft paper).
+    let committed = candidates.iter().filter_map(|it| it.committed).max_by_key(|id| id.index);
+    candidates.sort_by_cached_key(|it| {
+        let own = StoredReplica { applied: it.committed, ..it.replica.clone() };
+        let is_current = committed.is_none_or(|id| own.includes(it.state.view(), id));
+        Reverse((is_current, it.replica.applied))
+    });
+    let mut intact = BTreeSet::new();
+    for Candidate { directory, replica, stop, .. } in &candidates {
+        if stop.is_none() && !replica.is_damaged && !directories.all[*directory].is_damaged {
+            intact.insert(replica.id);
+        }
+    }
+    for candidate in candidates {
+        match damaged_partitions(directories, &candidate.state) {
+            Ok(damaged) => {
+                describe(directories, &candidate, &intact, &mut report);
+                report.is_complete &= damaged.is_empty();
+                return Ok(Selection { state: Some(candidate.state), damaged, report });
+            }
+            Err(error) => {
+                intact.remove(&candidate.replica.id);
+                skip(candidate.directory, error)?;
+            }
+        }
+    }
+    Ok(Selection { state: None, damaged: BTreeSet::new(), report })
+}
+
+/// Applies a replica's remaining entries. Returns `None` if the replica never received any.
+fn replay(
+    directories: &Directories,
+    directory: usize,
+    shard: ShardId,
+    id: ReplicaId,
+) -> Result<Option<Candidate>, Error> {
+    let engine = &directories.all[directory].engine;
+    let mut replica = StoredReplica::read(engine.as_ref(), shard, id)?;
+    let committed = replica.applied;
+    let mut state = ShardState::load(Arc::clone(engine), Some(directory), replica.space)?;
+    let stop = match apply_log(&mut replica, &mut state) {
+        Ok(()) => None,
+        Err(error) if error.is_damage() => state.reload().map(|()| Some(error))?,
+        Err(error) => return Err(error),
+    };
+    if matches!(state.machine, ShardMachine::Restoring(_))
+        || state.machine.catalog().is_some_and(Catalog::is_restoring)
+    {
+        return Err(Error::Restoring);
+    }
+    let Some(last) = replica.applied else { return stop.map_or(Ok(None), Err) };
+    state.stamp = stamp(last, replica.time_ms);
+    Ok(Some(Candidate { directory, replica, state, committed, stop }))
+}
+
+/// Writes each entry's rows separately, so that a failing entry leaves those before it complete.
+fn apply_log(replica: &mut StoredReplica, state: &mut ShardState) -> Result<(), Error> {
+    while let Some(entry) = replica.next_entry(state.view())? {
+        state.apply(stamp(entry.id, entry.time_ms), &entry.commands)?;
+        replica.advance(entry);
+    }
+    Ok(())
+}
+
+fn stamp(id: EntryId, time_ms: i64) -> Stamp {
+    Stamp { index: LogIndex(id.index), term: id.term, time_ms }
+}
+
+/// Reads all rows and payloads of a state, and returns the partitions with a lost payload.
+fn damaged_partitions(
+    directories: &Directories,
+    state: &ShardState,
+) -> Result<BTreeSet<PartitionId>, Error> {
+    let mut damaged = BTreeSet::new();
+    for row in state.rows() {
+        let (row_key, value) = row?;
+        let Err(error) = directories.payload(state, &row_key, &value) else { continue };
+        // Partition 0 has the staged batches of transactions, and cannot be removed.
+        let partition = key::partition_of(&row_key).filter(|id| id.0 > 0 && error.is_corrupt());
+        damaged.insert(partition.ok_or(error)?);
+    }
+    Ok(damaged)
+}
+
+/// Whether every majority of the voters includes one of the `intact` replicas. One of them then has
+/// each committed entry.
+fn meets_every_quorum(voters: &Voters, intact: &BTreeSet<ReplicaId>) -> bool {
+    let meets = |set: &Vec<ReplicaId>| {
+        set.iter().filter(|voter| !intact.contains(voter)).count() <= set.len() / 2
+    };
+    !voters.is_empty() && voters.iter().all(meets)
+}
+
+fn describe(
+    directories: &Directories,
+    Candidate { directory, replica, committed, stop, .. }: &Candidate,
+    intact: &BTreeSet<ReplicaId>,
+    report: &mut ShardReport,
+) {
+    let next = |id: Option<EntryId>| id.map_or(0, |id| id.index + 1);
+    let voters: BTreeSet<ReplicaId> = replica.voters.iter().flatten().copied().collect();
+    report.is_complete = stop.is_none() && meets_every_quorum(&replica.voters, intact);
+    report.source = Some(Source {
+        node: replica.id.node().0,
+        directory: directories.all[*directory].path.display().to_string(),
+        last_index: next(replica.applied).saturating_sub(1),
+        last_time_ms: (replica.time_ms > 0).then_some(replica.time_ms),
+        replayed_entries: next(replica.applied) - next(*committed),
+        voters: voters.len(),
+        intact_voters: voters.intersection(intact).count(),
+        stopped_at_index: stop.as_ref().map(|_| next(replica.applied)),
+    });
+    if let Some(error) = stop {
+        let (first, end) = (next(replica.applied), next(replica.last));
+        report.notes.push(format!(
+            "the replay stopped before entry {first}, because {error}; entries {first} to {} are \
+             not in the backup",
+            end.saturating_sub(1).max(first)
+        ));
+    }
+    let last_term = replica.last.map_or(0, |id| id.term);
+    if let Some(term) = replica.leader_term.filter(|it| *it > last_term && !report.is_complete) {
+        report.notes.push(format!(
+            "the replica was behind: it knew the leader of term {term}, but its last entry is of \
+             term {last_term}"
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_is_complete_only_if_no_majority_is_missing() {
+        let meets = |voters: &[&[u64]], intact: &[u64]| {
+            let voters: Voters =
+                voters.iter().map(|set| set.iter().copied().map(ReplicaId).collect()).collect();
+            meets_every_quorum(&voters, &intact.iter().copied().map(ReplicaId).collect())
+        };
+        assert!(meets(&[&[1]], &[1]) && meets(&[&[1, 2, 3]], &[1, 3]));
+        assert!(meets(&[&[1, 2, 3, 4]], &[1, 2]));
+        assert!(!meets(&[&[1, 2, 3]], &[1, 4]) && !meets(&[&[1, 2, 3, 4, 5]], &[1, 2]));
+        assert!(!meets(&[&[1, 2, 3], &[1, 4, 5]], &[1, 2]), "a membership change needs both sets");
+        assert!(!meets(&[], &[1]));
+    }
+}
