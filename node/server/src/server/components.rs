@@ -76,7 +76,8 @@ fn remedy(error: &kontiki_storage::Error) -> Option<&'static str> {
         return Some(
             "Stored data is corrupt: move the data directory away and restart this node, which \
              then copies its data from the other nodes. Keep the old directory until all nodes are \
-             ready; in a single-node cluster it is the only copy",
+             ready; in a single-node cluster it is the only copy. If too few other nodes have \
+             their data, leave it in place and see `kontiki recover --help`",
         );
     }
     let kontiki_storage::Error::Io { source, .. } = error else { return None };

@@ -76,7 +76,8 @@ impl Error {
         }
         let detail = format!(
             "{shortfall}; the request was not applied: start the unreachable nodes or repair the \
-             network, then retry"
+             network, then retry; if their disks are permanently lost, keep the remaining data \
+             directories and see `kontiki recover --help`"
         );
         let error = Self::new(Kind::Unavailable, Code::NO_QUORUM, detail);
         Self { retry_after_ms: NO_QUORUM_RETRY_MS, ..error }

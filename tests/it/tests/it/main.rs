@@ -29,6 +29,7 @@
 //! | `self_recovery` | swapped addresses, and too many idle connections |
 //! | `invalid_requests` | invalid and malformed requests |
 //! | `backups` | backing up to S3 and restoring into a new cluster |
+//! | `recovery` | backups from the data directories of stopped nodes, and their runbooks |
 //! | `command_line` | producing and consuming with the command line |
 //! | `transaction_commands` | listing and deciding prepared units with the command line |
 //! | `event_commands` | appending, reading and deleting events with the command line |
@@ -66,6 +67,7 @@ mod membership;
 mod node_failures;
 mod queues;
 mod records;
+mod recovery;
 mod redrives;
 mod released;
 mod requests;

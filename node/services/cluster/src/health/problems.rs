@@ -8,6 +8,12 @@ use kontiki_storage::id::{NodeId, ShardId};
 
 use crate::describe::{ClusterDescription, NodeDescription, ReplicaState, ShardDescription};
 
+/// The advice for shards whose quorum may never return.
+const RECOVER: &str = "If a majority of the disks is permanently lost, empty nodes cannot replace \
+                       them: do not delete the remaining data directories or bootstrap over them. \
+                       Stop the remaining nodes, make a backup with `kontiki recover`, and restore \
+                       it into a new cluster (docs/runbooks/lost-quorum.md)";
+
 /// The severity of a problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -196,7 +202,7 @@ fn shard_problems(description: &ClusterDescription, problems: &mut Vec<Problem>)
         let text = format!("{has} no quorum: too many nodes are unreachable");
         let advice = format!(
             "restart {}, or repair the network; these shards cannot be read or written until \
-             enough nodes are reachable",
+             enough nodes are reachable with their data. {RECOVER}",
             format_list("node", &group.unreachable)
         );
         problems.push(group.problem(ProblemKind::NoQuorum, text, advice));
@@ -205,8 +211,13 @@ fn shard_problems(description: &ClusterDescription, problems: &mut Vec<Problem>)
         AffectedShards::matching(description, |shard| shard.has_quorum && shard.leader.is_none())
     {
         let text = format!("{} no leader", group.text("has", "have"));
-        let advice = "wait a few seconds for the leader election; if this persists, check the node \
-                      logs for errors";
+        let is_affected = |shard: &&ShardDescription| group.shards.contains(&shard.shard);
+        let advice = if description.shards.iter().filter(is_affected).all(can_rebuild) {
+            "wait a few seconds for the leader election; if this persists, check the node logs for \
+             errors"
+        } else {
+            "too few replicas have their data to elect a leader: see the problems of their nodes"
+        };
         problems.push(group.problem(ProblemKind::NoLeader, text, advice));
     }
     if let Some(group) = AffectedShards::matching(description, |shard| shard.at_risk) {
@@ -239,10 +250,19 @@ fn node_problems(
     };
     if !node.reachable {
         let text = format!("node {id} ({}) is unreachable", node.peer_address);
-        let advice = format!(
-            "restart the node, or repair the network; if the node is permanently lost, run \
-             `kontiki cluster remove-node {id}` (in a three-node cluster, add a new node first)"
-        );
+        let is_needed = |shard: &ShardDescription| {
+            !shard.has_quorum && (shard.shard == ShardId::CATALOG || shard.voters.contains(&id))
+        };
+        let advice = if description.shards.iter().any(is_needed) {
+            "restart the node with its data, or repair the network; it cannot be removed or \
+             replaced while shards have no quorum"
+                .to_owned()
+        } else {
+            format!(
+                "restart the node, or repair the network; if the node is permanently lost, run \
+                 `kontiki cluster remove-node {id}` (in a three-node cluster, add a new node first)"
+            )
+        };
         add(ProblemKind::NodeUnreachable, text, advice);
     }
     if node.disk_stalled {
@@ -293,9 +313,10 @@ fn replica_problems(node: NodeId, description: &ClusterDescription, problems: &m
              replicas are healthy to rebuild it",
             format_list("shard", &stuck)
         );
-        let advice = "do not delete any data directory. Start the nodes that are down, and check \
-                      the disks: failed reads are retried. If the data is permanently lost, \
-                      restore a backup";
+        let advice = format!(
+            "do not delete any data directory. Start the nodes that are down, and check the disks: \
+             failed reads are retried. {RECOVER}"
+        );
         let problem = problem(ProblemKind::Rebuilding, text, advice);
         problems.push(Problem { nodes: nodes.clone(), shards: stuck, ..problem });
     }

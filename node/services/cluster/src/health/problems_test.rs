@@ -74,6 +74,8 @@ fn losing_two_of_three_nodes_reports_no_quorum_with_advice() {
     assert!(!description.is_healthy());
     let problems = find_problems(&description, 3);
     assert!(problems[0].advice.starts_with("restart nodes 2 and 3,"), "{problems:?}");
+    assert!(problems[0].advice.contains("`kontiki recover`"), "{problems:?}");
+    assert!(problems.iter().all(|it| !it.advice.contains("remove-node")), "{problems:?}");
     assert_eq!(problems[0].nodes, [NodeId(2), NodeId(3)]);
     assert_eq!(problems[0].kind.severity(), Severity::Critical);
 }
@@ -131,6 +133,21 @@ fn unrepairable_corruption_is_reported() {
     let texts = texts(&description);
     assert_eq!(texts.len(), 2);
     assert!(texts.iter().all(|text| text.contains("too few other replicas")), "{texts:?}");
+}
+
+#[test]
+fn reachable_nodes_without_data_get_the_advice_to_recover_and_not_to_wait() {
+    let mut description = cluster();
+    description.shards[1].leader = None;
+    let advice = |description: &ClusterDescription| -> Vec<String> {
+        find_problems(description, 3).into_iter().map(|problem| problem.advice).collect()
+    };
+    assert!(advice(&description)[0].starts_with("wait"));
+    description.shards[1].replicas[0].state = ReplicaState::Rebuilding;
+    description.shards[1].replicas[1].state = ReplicaState::Rebuilding;
+    let advice = advice(&description);
+    assert!(advice.iter().all(|text| !text.starts_with("wait")), "{advice:?}");
+    assert!(advice[1].contains("`kontiki recover`"), "{advice:?}");
 }
 
 #[test]
