@@ -12,6 +12,7 @@ use kontiki_it::scratch::ScratchDir;
 use kontiki_it::{
     Cluster, LaunchConfig, Ledger, Writer, WriterOptions, files, process, read_all, wait,
 };
+use kontiki_proto::v1;
 use serde_json::Value;
 
 use crate::command_line::{expect_success, kontiki};
@@ -255,4 +256,47 @@ async fn directories_of_earlier_releases_are_recovered_but_not_mixed() {
     report(&recover(&[&new], &target));
     let messages = run(&restore(&target).await, &["queue", "peek", "last"]);
     assert!((1..=5).all(|number| messages.contains(&format!("last {number}"))), "{messages}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_runbook_restores_the_state_before_an_entry_that_panics() {
+    const POISON: &str = "poison";
+    const SHARD_HALTED: u32 = 1350;
+    let mut runbook = Runbook::open("halted-shard.md", &process::own_binary());
+    let mut cluster = Cluster::start_three("panics").await;
+    cluster.create_topic(TOPIC, 1).await;
+    cluster.wait_until_stable(3).await;
+    for node in &mut cluster.nodes {
+        node.kill();
+        node.environment.push((process::PANIC_ON, POISON.to_owned()));
+        node.start();
+    }
+    cluster.wait_ready().await;
+    let ledger = Arc::new(Ledger::new());
+    write(&cluster, &ledger, 1).await;
+    let api = &cluster.api(1);
+    // An election may discard an attempt, so repeat it until the shard has halted.
+    wait::until("the shard to halt", || async {
+        let record = v1::Record { value: Some(POISON.into()), ..Default::default() };
+        let set = v1::RecordSet { records: vec![record], ..Default::default() };
+        let data = Some(v1::partition_records::Data::Records(set));
+        let records = v1::PartitionRecords { topic: TOPIC.to_owned(), partition: 0, data };
+        let error = api.produce(records).await.unwrap_err();
+        if error.code == SHARD_HALTED { Ok(()) } else { Err(error) }
+    })
+    .await;
+    runbook.diagnose(cluster.addresses()[0].to_string()).await;
+    cluster.nodes.iter_mut().for_each(process::Node::kill);
+    let (kept, _) = take_data(cluster);
+
+    let mut command = runbook.next_block(&[("/mnt", kept.path().display().to_string())]);
+    let text = expect_success(&command.env(process::PANIC_ON, POISON).output().unwrap());
+    assert_eq!(text.matches("the replay stopped before entry").count(), 1, "{text}");
+    assert!(text.contains("panicked: injected fault"), "{text}");
+    assert_eq!(text.matches(": complete;").count(), 4, "{text}");
+
+    // The record that panicked, or a part of it, would fail the check.
+    let restored = runbook.restore().await;
+    write(&restored, &ledger, 3).await;
+    ledger.check(0, &read_all(&restored.any_node(), TOPIC, 0).await);
 }
