@@ -15,13 +15,17 @@ mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_state::catalog::Catalog;
+use kontiki_state::catalog::{Catalog, SHARDS_MAX};
+use kontiki_state::group;
 use kontiki_state::shard::ShardMachine;
 use kontiki_storage::WriteBatch;
 use kontiki_storage::id::{PartitionId, ShardId};
 
 use crate::Error;
 use crate::state::ShardState;
+
+/// Number of groups per shard from which the hash modulus of a lost catalog is inferred.
+const GROUPS_SAMPLED: usize = 64;
 
 /// The recovered states of a cluster's shards.
 pub(crate) struct ClusterState {
@@ -38,9 +42,13 @@ impl ClusterState {
             None => ShardState::empty(ShardId::CATALOG)?,
         };
         let shard_count = shards.last_key_value().map_or(1, |(shard, _)| shard.0);
+        let hashed_shards = match catalog.machine.catalog().and_then(Catalog::cluster) {
+            Some(cluster) => cluster.hashed_shards(),
+            None => infer_hashed_shards(&shards, shard_count)?,
+        };
         let mut cluster = Self { catalog, shards };
         cluster.edit_catalog(|catalog, batch| {
-            catalog.recover_cluster(cluster_id, shard_count, batch);
+            catalog.recover_cluster(cluster_id, shard_count, hashed_shards, batch);
         })?;
         Ok(cluster)
     }
@@ -86,6 +94,19 @@ impl ClusterState {
         self.catalog.write(batch)?;
         self.catalog.reload()
     }
+}
+
+/// Returns a number of shards with which the stored groups hash to their own shards. It is below
+/// `highest` if shards were added, and above it if the last shards are lost.
+fn infer_hashed_shards(shards: &BTreeMap<ShardId, ShardState>, highest: u32) -> Result<u32, Error> {
+    let mut groups: Vec<(String, ShardId)> = Vec::new();
+    for (shard, state) in shards {
+        let sample = group::read::groups(state.view(), state.space, "", GROUPS_SAMPLED)?;
+        groups.extend(sample.into_iter().map(|(name, _)| (name, *shard)));
+    }
+    let fits =
+        |count: &u32| groups.iter().all(|(name, shard)| group::shard_of(name, *count) == *shard);
+    Ok((1..=highest).rev().chain(highest + 1..=SHARDS_MAX).find(fits).unwrap_or(highest))
 }
 
 #[cfg(test)]

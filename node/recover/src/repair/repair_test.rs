@@ -39,6 +39,18 @@ fn append(partition: u64) -> Append {
     Append { partition: PartitionId(partition), payload: 0, header: header(), leader_term: None }
 }
 
+fn save_group(name: &str) -> group::Command {
+    group::Command::Save(SaveGroup {
+        group: name.to_owned(),
+        version: 0,
+        kind: GroupKind::Offsets,
+        epoch: 0,
+        members: 0,
+        protocol: String::new(),
+        state: Vec::new(),
+    })
+}
+
 impl ClusterState {
     /// Applies a command with one payload, and requires that it is not rejected.
     #[track_caller]
@@ -225,16 +237,7 @@ fn a_group_does_not_skip_records_that_reuse_lost_offsets() {
     for (shard, partition) in [(1, 1), (1, 1), (2, 2)] {
         cluster.run(shard, partition::Command::Append(append(partition)));
     }
-    let save = SaveGroup {
-        group: "g".to_owned(),
-        version: 0,
-        kind: GroupKind::Offsets,
-        epoch: 0,
-        members: 0,
-        protocol: String::new(),
-        state: Vec::new(),
-    };
-    cluster.run(1, group::Command::Save(save));
+    cluster.run(1, save_group("g"));
     let commit = |(partition, offset)| PartitionCommit {
         topic_partition: TopicPartition { topic: TopicId(1), partition },
         offset,
@@ -286,4 +289,20 @@ fn lost_and_damaged_partitions_are_created_empty() {
     let damaged = BTreeMap::from([(ShardId(1), BTreeSet::from([PartitionId(1)]))]);
     cluster.repair(&damaged, &mut Vec::new()).unwrap();
     assert_eq!((cluster.end(1, 1), cluster.end(2, 2)), (Some(0), Some(0)));
+}
+
+#[test]
+fn groups_keep_their_shards_if_the_catalog_does_not_know_an_added_shard() {
+    for has_catalog in [true, false] {
+        let mut old = cluster();
+        for name in (0..20).map(|number| format!("group-{number}")) {
+            old.run(group::shard_of(&name, 2).0, save_group(&name));
+        }
+        let ClusterState { catalog, mut shards } = old;
+        shards.insert(ShardId(3), ShardState::empty(ShardId(3)).unwrap());
+        shards.extend(has_catalog.then_some((ShardId::CATALOG, catalog)));
+        let recovered = ClusterState::new("test", shards).unwrap();
+        let row = recovered.catalog().cluster().unwrap();
+        assert_eq!((row.shard_count, row.hashed_shards()), (3, 2));
+    }
 }

@@ -6,19 +6,31 @@ use kontiki_storage::WriteBatch;
 use crate::{Catalog, Cluster, FeatureLevel, Limits, Topic};
 
 impl Catalog {
-    /// Raises the number of data shards to `shard_count`. Creates the cluster row if it is missing.
-    pub fn recover_cluster(&mut self, cluster_id: &str, shard_count: u32, batch: &mut WriteBatch) {
+    /// Raises the number of data shards to `shard_count`. If the cluster row is missing, creates
+    /// one that hashes names to `hashed_shards` shards.
+    pub fn recover_cluster(
+        &mut self,
+        cluster_id: &str,
+        shard_count: u32,
+        hashed_shards: u32,
+        batch: &mut WriteBatch,
+    ) {
         // A restore keeps the new cluster's creation time, replication factor and feature level.
         let mut cluster = self.cluster().cloned().unwrap_or_else(|| Cluster {
             cluster_id: cluster_id.to_owned(),
             created_ms: 0,
-            shard_count,
+            shard_count: hashed_shards,
             replication_factor: 1,
             feature_level: FeatureLevel::OLDEST,
             limits: Limits::default(),
             lineage: None,
+            bootstrap_shard_count: None,
+            hashed_shard_count: None,
         });
-        cluster.shard_count = cluster.shard_count.max(shard_count);
+        if shard_count > cluster.shard_count {
+            cluster.hashed_shard_count = Some(cluster.hashed_shards());
+            cluster.shard_count = shard_count;
+        }
         self.put_cluster(cluster, batch);
         self.put_counters(batch);
     }
