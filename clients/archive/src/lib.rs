@@ -19,8 +19,8 @@
 //!
 //! Rows are opaque to this crate: nodes export and import them through `kontiki.v1.Backup`.
 
-mod bucket;
 mod assemble;
+mod bucket;
 mod create;
 mod error;
 mod file;
@@ -33,8 +33,8 @@ mod target;
 mod variables;
 mod verify;
 
-pub use self::create::{CreatedBackup, create, record};
 pub use self::assemble::assemble;
+pub use self::create::{CreatedBackup, create, record};
 pub use self::error::Error;
 pub use self::listing::{BackupState, ListedBackup, NewestBackup, list, newest};
 pub use self::manifest::Manifest;

@@ -24,6 +24,7 @@ impl Catalog {
             feature_level: FeatureLevel::OLDEST,
             limits: Limits::default(),
             lineage: None,
+            last_backup_ms: None,
             bootstrap_shard_count: None,
             hashed_shard_count: None,
         });
