@@ -78,6 +78,9 @@ fn check_credentials(variables: &[Variable]) -> Result<(), Error> {
     }
     let web_identity = "AWS_WEB_IDENTITY_TOKEN_FILE";
     if let (Some(path), Some(_)) = (get(Key::WebIdentityTokenFile), get(Key::RoleArn)) {
+        if get(Key::StsEndpoint).is_some_and(|url| !url.starts_with("https://")) {
+            return Err(Error::Target("AWS_ENDPOINT_URL_STS must start with https://".to_owned()));
+        }
         return read_token(web_identity, path).map(drop);
     }
     if get(Key::ContainerCredentialsRelativeUri).is_some() {

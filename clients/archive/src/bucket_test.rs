@@ -37,7 +37,7 @@ fn an_invalid_variable_is_named_and_its_value_is_not_shown() {
         ("AWS_ENDPOINT_URL", "http://localhost/?hidden"),
         ("AWS_ENDPOINT_URL", long.as_str()),
         ("AWS_ENDPOINT_URL_S3", "http://local host"),
-        ("AWS_ENDPOINT_URL_STS", "http://localhost"),
+        ("AWS_ENDPOINT_URL_STS", "localhost"),
         ("AWS_METADATA_ENDPOINT", "localhost"),
         ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "localhost/hidden"),
         ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "hidden"),
@@ -69,6 +69,16 @@ fn values_are_trimmed_and_empty_ones_are_ignored() {
     let plain = [("AWS_ENDPOINT_URL", " HTTP://[::1]:9000/\n")];
     assert_eq!(setting(&plain, Key::Endpoint).unwrap(), "http://[::1]:9000");
     assert_eq!(setting(&plain, Key::Client(ClientConfigKey::AllowHttp)).unwrap(), "true");
+}
+
+#[test]
+fn an_unused_endpoint_may_be_empty_or_unencrypted() {
+    let sts = ("AWS_ENDPOINT_URL_STS", "http://localhost");
+    let s3 = ("AWS_ENDPOINT_URL_S3", "http://localhost");
+    let pairs = [KEYS[0], KEYS[1], ("AWS_ENDPOINT_URL", ""), s3, sts];
+    assert!(open("bucket", &variables(&pairs).unwrap()).is_ok());
+    let role = [("AWS_WEB_IDENTITY_TOKEN_FILE", "token"), ("AWS_ROLE_ARN", "role"), sts];
+    assert!(error("bucket", &role).contains("AWS_ENDPOINT_URL_STS must start with https://"));
 }
 
 #[test]

@@ -69,7 +69,7 @@ pub(crate) fn is_transient(error: &object_store::Error) -> bool {
     let text = root_cause(error);
     text.strip_prefix(STATUS_PREFIX).is_some_and(|response| {
         let status = response.get(..3).and_then(|digits| digits.parse::<u16>().ok());
-        matches!(status, Some(408 | 429 | 500 | 502..=504 | 509 | 520..=529))
+        matches!(status, Some(408 | 429 | 500 | 502..=599))
             || element(response, "Code").is_some_and(|code| TRANSIENT_CODES.contains(&code))
     })
 }

@@ -60,10 +60,12 @@ impl Retry {
     }
 }
 
-/// Whether the endpoint accepts no connection, or does not respond with HTTP.
+/// Whether the endpoint accepts no connection, or does not respond with HTTP. The client reports a
+/// connection attempt without an answer as `Timeout`, not as `Connect`.
 fn is_unreachable(error: &object_store::Error) -> bool {
     let mut failures = sources(error).filter_map(|source| source.downcast_ref::<HttpError>());
-    failures.any(|it| matches!(it.kind(), HttpErrorKind::Connect | HttpErrorKind::Unknown))
+    let kinds = [HttpErrorKind::Connect, HttpErrorKind::Timeout, HttpErrorKind::Unknown];
+    failures.any(|it| kinds.contains(&it.kind()))
 }
 
 /// Returns 50 to 100% of `backoff`, so that concurrent requests do not retry together.
@@ -100,7 +102,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn transient_failures_are_retried_for_five_minutes() {
         let timeout = "400 Bad Request: <Error><Code>RequestTimeout</Code></Error>";
-        for text in ["503 Service Unavailable: ", "429 Too Many Requests: ", timeout] {
+        let full = "507 Insufficient Storage: ";
+        for text in ["503 Service Unavailable: ", "429 Too Many Requests: ", full, timeout] {
             assert!(outlasts(&Retry::default(), 299, || status(text)).await, "{text}");
             assert!(!outlasts(&Retry::default(), 301, || status(text)).await, "{text}");
         }
@@ -112,9 +115,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_store_that_was_never_reached_fails_sooner() {
-        let (retry, refused) = (Retry::default(), || transport(HttpErrorKind::Connect));
-        assert!(!outlasts(&retry, 26, refused).await);
-        assert!(outlasts(&retry, 24, refused).await);
-        assert!(outlasts(&retry, 299, refused).await);
+        for kind in [HttpErrorKind::Connect, HttpErrorKind::Timeout] {
+            let (retry, failure) = (Retry::default(), || transport(kind));
+            assert!(!outlasts(&retry, 26, failure).await, "{kind:?}");
+            assert!(outlasts(&retry, 24, failure).await, "{kind:?}");
+            assert!(outlasts(&retry, 299, failure).await, "{kind:?}");
+        }
     }
 }

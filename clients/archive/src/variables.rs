@@ -37,18 +37,30 @@ pub(crate) fn read(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Vec<Variable>, Error> {
     let mut variables = Vec::new();
+    let mut empty_endpoint = None;
     for (name, value) in environment {
         let Some(name) = name.to_str().filter(|name| name.starts_with("AWS_")) else { continue };
         let Ok(key) = name.to_ascii_lowercase().parse::<Key>() else { continue };
         let invalid = |rule: &str| Error::Target(format!("{name} {rule}"));
         let value = value.to_str().ok_or_else(|| invalid("must be valid UTF-8"))?.trim();
-        // Ignoring an empty endpoint would send the backup to Amazon instead of the intended store.
-        if !value.is_empty() || matches!(key, Key::Endpoint | Key::S3Endpoint) {
+        if !value.is_empty() {
             let value = normalize(key, value).map_err(invalid)?;
             variables.push(Variable { name: name.to_owned(), key, value });
+        } else if is_endpoint(key) {
+            empty_endpoint = Some(name.to_owned());
         }
     }
+    // Without another endpoint, the backup would go to Amazon instead of the intended store.
+    if let Some(name) = empty_endpoint
+        && !variables.iter().any(|variable| is_endpoint(variable.key))
+    {
+        return Err(Error::Target(format!("{name} is empty: set it to a URL, or unset it")));
+    }
     Ok(variables)
+}
+
+fn is_endpoint(key: Key) -> bool {
+    matches!(key, Key::Endpoint | Key::S3Endpoint)
 }
 
 /// Returns the value to give to the client, or the rule that it violates.
@@ -60,9 +72,6 @@ fn normalize(key: Key, value: &str) -> Result<String, &'static str> {
         let url = parse_url(value).filter(|url| url.query().is_none()).ok_or(
             "must be unset, or a URL such as https://host:9000 without a user name or query",
         )?;
-        if key == Key::StsEndpoint && url.scheme() != "https" {
-            return Err("must start with https://");
-        }
         return Ok(url.as_str().trim_end_matches('/').to_owned());
     }
     if key == Key::ContainerCredentialsFullUri {
