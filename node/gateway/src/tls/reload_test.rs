@@ -131,6 +131,26 @@ fn an_unusable_certificate_is_refused_by_nodes_and_listeners() {
 }
 
 #[test]
+fn names_can_be_corrected_or_replaced_by_a_wildcard() {
+    let root = issue("root", None, authority);
+    let named = |name: &str| {
+        let key = KeyPair::generate().unwrap();
+        let params = CertificateParams::new([name.to_owned()]).unwrap();
+        let certificate = params.signed_by(&key, &root.issuer).unwrap().pem().into_bytes();
+        let authority = Some(root.pem.clone().into_bytes());
+        Files { certificate, key: key.serialize_pem().into_bytes(), authority }
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let options = write(&directory, &named("wrong.example"));
+    let options = TlsOptions { node_names: Vec::new(), ..options };
+    let node = Tls::load_for(&options, vec!["one.nodes.example".into()], None).unwrap().unwrap();
+    assert_refused(&node, named("other.example"), "names that identify nodes");
+    for name in ["one.nodes.example", "*.nodes.example"] {
+        assert_eq!(node.reload(named(name), NOW_S), Ok(true), "{name}");
+    }
+}
+
+#[test]
 fn a_refused_certificate_is_loaded_once_it_is_valid() {
     let root = issue("root", None, authority);
     let node = load(&files(&[&issue("one", Some(&root), |_| {})], &[&root]), None);

@@ -61,8 +61,10 @@ impl Replacement<'_> {
             if is_trusted { Ok(()) } else { check_intermediates(bundle, now_s) },
         ];
         results.extend(self.hosts.iter().map(|host| check_host(bundle, host)));
-        if self.is_for_peers {
-            results.push(self.check_node_names(own));
+        // Without an authority file, nodes request no certificate from each other.
+        let is_sent_as_client = self.is_for_peers && self.options.authority_file.is_some();
+        if is_sent_as_client {
+            results.push(self.check_node_names(bundle));
         }
         let mut results: Vec<_> = results
             .into_iter()
@@ -71,7 +73,7 @@ impl Replacement<'_> {
         if self.is_for_peers {
             results.push(trusted.map_err(|why| self.peer_error(&why)));
         }
-        if self.is_for_peers && self.options.authority_file.is_some() {
+        if is_sent_as_client {
             results.push(verify_as_client(bundle, now_s).map_err(|why| self.peer_error(&why)));
             results.extend(self.check_authorities(bundle, now_s));
         }
@@ -90,8 +92,12 @@ impl Replacement<'_> {
     }
 
     /// Other nodes expect `tls.node_names`, or else the names in their own certificates.
-    fn check_node_names(&self, own: &Certificate) -> Result<(), String> {
-        let configured = &self.options.node_names;
+    fn check_node_names(&self, bundle: &Bundle) -> Result<(), String> {
+        let (own, configured) = (&bundle.own, &self.options.node_names);
+        // The names in use may be the wrong ones, or all nodes may be changing to a wildcard.
+        if configured.is_empty() && self.hosts.iter().any(|host| check_host(bundle, host).is_ok()) {
+            return Ok(());
+        }
         let expected = if configured.is_empty() { &self.current.own.names } else { configured };
         let why = format!("it has none of the names that identify nodes: {expected:?}");
         require(own.matches_any(expected), &why)
