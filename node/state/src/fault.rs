@@ -1,5 +1,5 @@
-//! A deliberate panic in `apply`, for tests. Compiled only with the feature `faults`, which the
-//! release build does not have, and inactive until [`panic_on`] is called, which the `kontiki`
+//! A deliberate panic in `apply`, for tests. Compiled only with the feature `faults`, which
+//! `make build` does not enable, and inactive until [`panic_on`] is called, which the `kontiki`
 //! program never does.
 
 use std::sync::OnceLock;

@@ -4,7 +4,7 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::problems::{Problem, ProblemKind, format_list};
 use super::survey::Reports;
-use crate::describe::ShardDescription;
+use crate::describe::{ReplicaState, ShardDescription};
 
 /// A replica that its node reports as halted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,13 +41,19 @@ pub(super) fn problems(shards: &[ShardDescription], halted: &[HaltedReplica]) ->
         );
         let kind =
             if shard.is_halted() { ProblemKind::ShardHalted } else { ProblemKind::ReplicaHalted };
-        let advice = advice(shard, &nodes);
+        let advice = advice(shard, &nodes, shards);
         Some(Problem { kind, text, advice, since_ms: 0, nodes, shards: vec![id] })
     };
     halted.chunk_by(|one, next| one.shard == next.shard).filter_map(problem).collect()
 }
 
-fn advice(shard: &ShardDescription, halted: &[NodeId]) -> String {
+/// Whether a majority of the shard's voters is caught up on nodes other than `nodes`.
+fn has_quorum_without(shard: &ShardDescription, nodes: &[NodeId]) -> bool {
+    let others = shard.replicas.iter().filter(|one| !nodes.contains(&one.node));
+    others.filter(|one| one.state == ReplicaState::CaughtUp).count() * 2 > shard.replicas.len()
+}
+
+fn advice(shard: &ShardDescription, halted: &[NodeId], all: &[ShardDescription]) -> String {
     if shard.is_halted() {
         return "do not delete any data directory. Report the log line `replica halted` as a bug, \
                 and upgrade the nodes one by one to a fixed version: the shard then continues \
@@ -60,11 +66,14 @@ fn advice(shard: &ShardDescription, halted: &[NodeId]) -> String {
         "report the log line `replica halted` as a bug, and restart {nodes}, with a fixed version \
          if there is one"
     );
-    if shard.leader.is_none() {
+    // Rebuilding the catalog's replica also deletes the node's replicas of all other shards.
+    let is_catalog = shard.shard == ShardId::CATALOG;
+    let is_needed = is_catalog && !all.iter().all(|one| has_quorum_without(one, halted));
+    if shard.leader.is_none() || is_needed {
         return format!("{restart}; do not delete any data directory");
     }
     // A node whose catalog has halted never learns of a move.
-    if shard.shard == ShardId::CATALOG {
+    if is_catalog {
         return format!("{restart}; to rebuild the replica, restart with an empty data directory");
     }
     let command = |nodes: Vec<String>| {
@@ -76,4 +85,45 @@ fn advice(shard: &ShardDescription, halted: &[NodeId]) -> String {
         command(others.map(ToString::to_string).collect()),
         command(shard.voters.iter().map(ToString::to_string).collect())
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::describe::ReplicaDescription;
+    use crate::describe::ReplicaState::{CaughtUp, Halted, Unreachable};
+
+    fn shard(id: u32, states: &[ReplicaState]) -> ShardDescription {
+        let replica = |(node, state): (u32, &ReplicaState)| ReplicaDescription {
+            node: NodeId(node),
+            state: *state,
+        };
+        let replicas: Vec<ReplicaDescription> = (1..).zip(states).map(replica).collect();
+        ShardDescription {
+            shard: ShardId(id),
+            leader: Some(NodeId(2)),
+            term: 1,
+            voters: replicas.iter().map(|one| one.node).collect(),
+            moving: Vec::new(),
+            partitions: 0,
+            replicas,
+            replicas_wanted: 3,
+            has_quorum: true,
+            at_risk: false,
+            under_replicated: false,
+        }
+    }
+
+    #[test]
+    fn an_empty_directory_is_advised_only_if_no_shard_needs_the_node() {
+        let advice_with = |data: &[ReplicaState]| {
+            let all = [shard(0, &[Halted, CaughtUp, CaughtUp]), shard(1, data)];
+            advice(&all[0], &[NodeId(1)], &all)
+        };
+        assert!(advice_with(&[CaughtUp; 3]).ends_with("an empty data directory"));
+        assert!(advice_with(&[CaughtUp]).ends_with("do not delete any data directory"));
+        for data in [[Halted; 3], [CaughtUp, CaughtUp, Unreachable]] {
+            assert!(advice_with(&data).ends_with("do not delete any data directory"));
+        }
+    }
 }
