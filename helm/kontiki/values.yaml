@@ -25,7 +25,7 @@ fullnameOverride: ""
 # Node settings in the form SECTION.NAME: VALUE, as listed by `kontiki config print`. Durations and
 # sizes accept units; a value can also be a list or a table. A change triggers a rolling restart.
 settings: {}
-#  cluster.shards: 8             # cannot be changed after installation
+#  cluster.shards: 8             # at installation; later, run `kontiki cluster add-shards`
 #  console.mode: read            # default: full with access.enabled, otherwise status
 #  console.allowed_hosts: kontiki.example.com   # an ingress; the Services' names are included
 #  node.labels: {tier: gold}

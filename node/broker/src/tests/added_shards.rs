@@ -1,7 +1,10 @@
 //! Adding shards to a running cluster, and restoring the backup of such a cluster.
 
-use kontiki_state::catalog::FeatureRange;
+use std::time::Duration;
+
+use kontiki_state::catalog::{FeatureRange, plan};
 use kontiki_state::settings::Overrides;
+use kontiki_storage::id::{NodeId, ShardId};
 use kontiki_storage::memory::Disk;
 
 use super::backups::back_up;
@@ -102,4 +105,27 @@ async fn a_node_that_missed_the_growth_gets_its_replicas() {
         replicas.len() == 1 + 6 && replicas.iter().all(|replica| replica.voters.len() == 3)
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_repeat_moves_the_leaders_of_added_shards() {
+    let cluster = three_nodes(Options::default()).await;
+    let (session, node) = (&cluster.nodes[&1].session, cluster.nodes[&1].broker.node());
+    session.add_shards(4).await.unwrap();
+    let shard = ShardId(4);
+    let preferred = node.catalog.read(plan::leader_preferences)[&shard];
+    let other = NodeId(preferred.0 % 3 + 1);
+    // Transfers are best effort. The attempts end long before leaders move by themselves.
+    for to in [other, preferred] {
+        let mut attempts = 0..100;
+        while node.router.leader(shard) != Some(to) {
+            assert!(attempts.next().is_some(), "node {to} does not lead");
+            if to == preferred {
+                session.add_shards(4).await.unwrap();
+            } else {
+                let _ = session.transfer_leadership(shard, to).await;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
 }

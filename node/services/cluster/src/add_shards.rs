@@ -71,10 +71,7 @@ impl Cluster {
     pub async fn add_shards(&self, request: AddShards) -> Result<AddedShards, Error> {
         let node = &self.0.shards;
         node.catalog_barrier(node.default_deadline()).await?;
-        let (added, mut new) = self.with_catalog(|catalog| {
-            let starting: Vec<ShardId> = catalog.starting_shards().collect();
-            plan_request(catalog, request).map(|added| (added, starting))
-        })?;
+        let added = self.with_catalog(|catalog| plan_request(catalog, request))?;
         added.shards.iter().try_for_each(|shard| self.check_reachable(shard))?;
         if request.dry_run {
             return Ok(added);
@@ -82,12 +79,12 @@ impl Cluster {
         if !added.shards.is_empty() {
             self.propose(Command::AddShards { total: added.total }).await?;
             tracing::info!(total = added.total, "added shards");
-            new.extend(added.shards.iter().map(|planned| planned.shard));
         }
-        if !new.is_empty() {
+        // A repeat runs these steps too, because the first request may have ended before them.
+        if !added.shards.is_empty() || self.with_catalog(Catalog::has_added_shards) {
             self.wait_until_serving(added.total).await?;
             // Best effort: leaders also move by themselves, after `leader_keep_ms`.
-            let transfers = Box::pin(self.prefer_leaders(&new));
+            let transfers = Box::pin(self.prefer_leaders());
             let _ = tokio::time::timeout(self.0.options.call_timeout(), transfers).await;
             Box::pin(node.sync_catalog_all()).await;
         }
@@ -136,9 +133,11 @@ impl Cluster {
         }
     }
 
-    /// Transfers the leaderships of `shards` to their preferred nodes, because any replica may have
-    /// won the first election.
-    async fn prefer_leaders(&self, shards: &[ShardId]) {
+    /// Transfers the leaderships of added shards to their preferred nodes, because any replica may
+    /// have won the first election. Skips those with partitions, so a repeat disturbs no client.
+    async fn prefer_leaders(&self) {
+        let shards: Vec<ShardId> =
+            self.with_catalog(|catalog| catalog.empty_added_shards().collect());
         let leaders = self.leaders().await;
         let mut transfers = self.with_catalog(plan::leader_preferences);
         transfers.retain(|shard, to| shards.contains(shard) && leaders.get(shard) != Some(&*to));

@@ -141,6 +141,11 @@ impl Cluster {
         let text = |error: ControlError| error.to_string();
         if let Some(target) = placement.target.clone().filter(|_| placement.initialized) {
             let status = shard.status();
+            let is_listed = placement.replicas().iter().any(|it| status.voters.contains(it));
+            if !is_listed && self.with_catalog(Catalog::has_added_shards) {
+                // A replaced group, which has no quorum, must not contact the shard's replicas.
+                shard.read_barrier().await.map_err(|error| error.to_string())?;
+            }
             let known: BTreeSet<ReplicaId> =
                 status.voters.iter().chain(&status.learners).copied().collect();
             for replica in target.iter().filter(|replica| !known.contains(replica)) {

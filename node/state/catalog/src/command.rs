@@ -104,7 +104,7 @@ pub enum Command {
         partitions: Vec<PartitionId>,
     },
     /// Sets the nodes that should host a shard's replicas. A
-    /// [starting](crate::Catalog::is_starting) shard gets a new Raft group on these nodes.
+    /// [starting](crate::Catalog::is_starting) shard gets a new Raft group, and keeps its nodes.
     #[n(12)]
     PlaceShard {
         /// The shard whose replicas are placed.

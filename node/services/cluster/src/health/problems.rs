@@ -151,8 +151,9 @@ pub(super) fn starting_shards(starting: &[ShardDescription]) -> Option<Problem> 
     let group =
         (!shards.is_empty()).then_some(AffectedShards { shards, unreachable: Vec::new() })?;
     let text = format!("{} starting", group.text("was added and is", "were added and are"));
-    let advice = "wait a few seconds; if this persists, start or remove the unreachable nodes. \
-                  These shards store nothing yet, but backups wait for them";
+    let advice = "wait a few seconds; if this persists, start the unreachable nodes, with empty \
+                  disks if theirs are lost. These shards store nothing yet, but backups wait \
+                  for them";
     Some(group.problem(ProblemKind::Starting, text, advice))
 }
 

@@ -28,8 +28,13 @@ pub(super) fn place(
         let expected = format!("1 to {REPLICATION_FACTOR_MAX} distinct nodes");
         return Err(Rejection::invalid("nodes", nodes.len(), &expected));
     }
-    for node in &distinct {
-        check_accepts_replica(catalog, placement, *node)?;
+    if placement.initialized {
+        for node in &distinct {
+            check_accepts_replica(catalog, placement, *node)?;
+        }
+    } else if !placement.voters.iter().map(|voter| voter.node()).eq(distinct.iter().copied()) {
+        // On other nodes, a new group could serve while the old one still has a quorum.
+        return Err(Rejection::ShardNotInitialized(shard));
     }
 
     let mut placement = placement.clone();

@@ -18,16 +18,13 @@ pub struct DrainPlan {
 /// instead, provided that its shard still meets the replication factor. That can apply to the
 /// catalog, which starts with a replica on every initial node.
 ///
-/// Skips the initial shards until they are initialized, and shards that have a lost replica: plan
-/// again later.
+/// Skips shards that are not initialized yet or have a lost replica: plan again later.
 pub fn plan_drain(catalog: &Catalog, node: NodeId) -> DrainPlan {
     let factor = catalog.cluster().map_or(1, |cluster| cluster.replication_factor);
     let required = usize::try_from(factor).expect("the replication factor is at most 9");
     let mut distribution = ReplicaDistribution::of(catalog);
     let mut plan = DrainPlan::default();
-    for placement in
-        catalog.placements().filter(|at| at.initialized || catalog.is_starting(at.shard))
-    {
+    for placement in catalog.placements().filter(|placement| placement.initialized) {
         let desired: Vec<NodeId> =
             placement.desired_voters().iter().copied().map(ReplicaId::node).collect();
         let repairing =

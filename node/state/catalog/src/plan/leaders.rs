@@ -34,9 +34,8 @@ pub fn leader_preferences(catalog: &Catalog) -> BTreeMap<ShardId, NodeId> {
             candidates.insert(placement.shard, nodes);
         }
     }
-    // Older releases stop here, and nodes that disagreed would pass leaderships back and forth. A
-    // cluster with added shards has no such node.
-    if catalog.has_added_shards() {
+    // Older releases stop here, and nodes that disagreed would pass leaderships back and forth.
+    if catalog.balances_data_shards() {
         // The catalog carries no records, so leading it is no substitute for a data shard.
         candidates.remove(&ShardId::CATALOG);
         for _ in 0..SHIFTS_MAX {

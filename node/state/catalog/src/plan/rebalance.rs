@@ -11,8 +11,8 @@ use crate::Catalog;
 type Layout = BTreeMap<ShardId, Vec<NodeId>>;
 
 /// Plans moves that bring each shard up to the replication factor, put its replicas in different
-/// racks, and balance the replica count per node, as far as the nodes allow. Once shards have been
-/// added, only the data shards are balanced.
+/// racks, and balance the replica count per node, as far as the nodes allow. In a large or grown
+/// cluster, only the data shards are balanced.
 ///
 /// Skips shards that are moving, not initialized yet, or have lost replicas: plan again later.
 pub fn plan_rebalance(catalog: &Catalog) -> Vec<Move> {
@@ -28,7 +28,7 @@ pub fn plan_rebalance(catalog: &Catalog) -> Vec<Move> {
     add_missing_replicas(&mut layout, &mut distribution, replication_factor);
     spread_across_racks(&mut layout, &mut distribution);
     let mut excluded = None;
-    if catalog.has_added_shards() {
+    if catalog.balances_data_shards() {
         excluded = layout.remove(&ShardId::CATALOG);
         distribution.exclude_catalog(excluded.clone().unwrap_or_else(|| catalog_nodes(catalog)));
     }

@@ -9,7 +9,7 @@ use crate::Catalog;
 /// another. If no node is eligible, the lost replica is only removed.
 ///
 /// Skips shards that have lost all their replicas, because no move can repair them. A starting
-/// shard has no data yet, and is always repaired.
+/// shard has no data yet, and is always repaired, on its present nodes.
 pub fn plan_repair(catalog: &Catalog) -> Vec<Move> {
     let mut distribution = ReplicaDistribution::of(catalog);
     let mut moves = Vec::new();
@@ -19,6 +19,10 @@ pub fn plan_repair(catalog: &Catalog) -> Vec<Move> {
         let is_lost = |replica: &ReplicaId| placement.lost.contains(replica);
         let has_lost_data = placement.initialized && placement.voters.iter().all(is_lost);
         if !placement.desired_voters().iter().any(is_lost) || has_lost_data {
+            continue;
+        }
+        if !placement.initialized {
+            moves.push(Move::of(placement, placement.voters.iter().map(|it| it.node())));
             continue;
         }
         let (lost, healthy): (Vec<_>, Vec<_>) =

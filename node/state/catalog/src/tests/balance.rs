@@ -17,12 +17,12 @@ fn rebalance(shard: &mut Shard) {
     settle(shard);
 }
 
-/// Returns a cluster that has grown from 3 nodes and 4 shards.
-fn grown(nodes: u32, total: u32, rebalances_first: bool) -> Shard {
+/// Returns a cluster that has grown from 3 nodes and `initial` shards.
+fn grown(initial: u32, nodes: u32, total: u32, rebalances_first: bool) -> Shard {
     let mut shard = Shard::new();
     let init = InitCluster {
         cluster_id: "kontiki".to_owned(),
-        shard_count: 4,
+        shard_count: initial,
         replication_factor: 3,
         nodes: (1..=3).map(|node| spec(node, 1, None)).collect(),
         catalog_nodes: (1..=3).map(NodeId).collect(),
@@ -68,9 +68,19 @@ fn busiest(shard: &mut Shard, partitions: u32) -> (u32, u32) {
 fn a_new_topic_is_spread_evenly_after_growth() {
     for nodes in 5..=9 {
         for (per_node, rebalances_first) in [(1, false), (1, true), (2, false), (2, true)] {
-            let mut shard = grown(nodes, nodes * per_node, rebalances_first);
+            let mut shard = grown(4, nodes, nodes * per_node, rebalances_first);
             let case = format!("{nodes} nodes, {per_node} shards each, {rebalances_first}");
             assert_eq!(busiest(&mut shard, nodes * 12), (12, 36), "{case}");
         }
     }
+}
+
+#[test]
+fn a_cluster_that_was_bootstrapped_with_many_shards_is_balanced_too() {
+    for nodes in 5..=9 {
+        let mut shard = grown(nodes, nodes, nodes, false);
+        assert!(!shard.catalog.has_added_shards());
+        assert_eq!(busiest(&mut shard, nodes * 12), (12, 36), "{nodes} nodes");
+    }
+    assert!(!grown(4, 7, 4, false).catalog.balances_data_shards());
 }
