@@ -32,6 +32,7 @@ use self::directory::Directories;
 pub use self::error::Error;
 use self::repair::ClusterState;
 pub use self::report::{Report, ShardReport, Source};
+use self::state::ShardState;
 
 /// The inputs of a recovery.
 #[derive(Debug, Clone)]
@@ -61,10 +62,13 @@ pub async fn recover(options: &Options) -> Result<Report, Error> {
     let directories = Directories::open(&paths, work.path(), &mut notes)?;
     let target = Target::open(&options.target, true)?;
 
-    let (mut states, mut reports, mut damaged) =
-        (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    let mut states: BTreeMap<ShardId, ShardState> = BTreeMap::new();
+    let (mut reports, mut damaged) = (BTreeMap::new(), BTreeMap::new());
     for shard in directories.shards() {
-        let selection = select::select(&directories, shard)?;
+        // The catalog has the lowest id, so it is selected first.
+        let catalog = states.get(&ShardId::CATALOG).and_then(|state| state.machine.catalog());
+        let placement = catalog.and_then(|catalog| catalog.placement(shard));
+        let selection = select::select(&directories, shard, placement)?;
         states.extend(selection.state.map(|state| (shard, state)));
         reports.insert(shard, selection.report);
         damaged.insert(shard, selection.damaged);

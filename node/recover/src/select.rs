@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use kontiki_raft::stored::{EntryId, StoredReplica, Voters};
 use kontiki_state::Stamp;
-use kontiki_state::catalog::Catalog;
+use kontiki_state::catalog::{Catalog, Placement};
 use kontiki_state::shard::ShardMachine;
 use kontiki_storage::id::{LogIndex, PartitionId, ReplicaId, ShardId};
 use kontiki_storage::key;
@@ -39,7 +39,12 @@ struct Candidate {
     stop: Option<Error>,
 }
 
-pub(crate) fn select(directories: &Directories, shard: ShardId) -> Result<Selection, Error> {
+/// Selects a replica. `placement` is that of the recovered catalog, if it has one for the shard.
+pub(crate) fn select(
+    directories: &Directories,
+    shard: ShardId,
+    placement: Option<&Placement>,
+) -> Result<Selection, Error> {
     let mut report = ShardReport::new(shard);
     let mut skip = |directory: usize, error: Error| {
         if !error.is_damage() {
@@ -57,13 +62,17 @@ pub(crate) fn select(directories: &Directories, shard: ShardId) -> Result<Select
             Err(error) => skip(number, error)?,
         }
     }
+    // The terms and indexes of an abandoned Raft group are unrelated to those of its replacement.
+    let is_placed = |it: &Candidate| !are_replaced(&it.replica.voters, placement);
     // A log can have the highest last term and still lack a committed entry, if its leader was
     // deposed before it committed anything (section 5.4.2 of the Raft paper).
-    let committed = candidates.iter().filter_map(|it| it.committed).max_by_key(|id| id.index);
+    let placed = candidates.iter().filter(|it| is_placed(it));
+    let committed = placed.filter_map(|it| it.committed).max_by_key(|id| id.index);
     candidates.sort_by_cached_key(|it| {
         let own = StoredReplica { applied: it.committed, ..it.replica.clone() };
         let is_current = committed.is_none_or(|id| own.includes(it.state.view(), id));
-        Reverse((is_current, it.replica.applied))
+        // Of equal states, prefer the one whose log shows that later entries are missing.
+        Reverse((is_placed(it), is_current, it.replica.applied, it.replica.last))
     });
     let mut intact = BTreeSet::new();
     for Candidate { directory, replica, stop, .. } in &candidates {
@@ -75,6 +84,11 @@ pub(crate) fn select(directories: &Directories, shard: ShardId) -> Result<Select
         match damaged_partitions(directories, &candidate.state) {
             Ok(damaged) => {
                 describe(directories, &candidate, &intact, &mut report);
+                if !is_placed(&candidate) {
+                    report.is_complete = false;
+                    let note = "the replica is outdated: the shard has moved to other replicas";
+                    report.notes.push(note.to_owned());
+                }
                 report.is_complete &= damaged.is_empty();
                 return Ok(Selection { state: Some(candidate.state), damaged, report });
             }
@@ -142,6 +156,15 @@ fn damaged_partitions(
     Ok(damaged)
 }
 
+/// Whether the catalog has replaced all of `voters`. It says nothing about voters that are newer
+/// than it.
+fn are_replaced(voters: &Voters, placement: Option<&Placement>) -> bool {
+    placement.is_some_and(|placement| {
+        let current = placement.replicas();
+        voters.iter().flatten().all(|id| placement.was_issued(*id) && !current.contains(id))
+    })
+}
+
 /// Whether every majority of the voters includes one of the `intact` replicas. One of them then has
 /// each committed entry.
 fn meets_every_quorum(voters: &Voters, intact: &BTreeSet<ReplicaId>) -> bool {
@@ -189,7 +212,29 @@ fn describe(
 
 #[cfg(test)]
 mod tests {
+    use kontiki_state::catalog::PlacementVersion;
+    use kontiki_storage::id::NodeId;
+
     use super::*;
+
+    #[test]
+    fn a_group_is_replaced_only_if_the_catalog_knew_and_dropped_all_its_voters() {
+        let id = |node, incarnation| ReplicaId::new(NodeId(node), incarnation);
+        let placement = Placement {
+            shard: ShardId(5),
+            version: PlacementVersion(3),
+            initialized: true,
+            voters: vec![id(1, 2), id(3, 1)],
+            target: None,
+            lost: Vec::new(),
+            incarnations: [(NodeId(1), 2), (NodeId(2), 1), (NodeId(3), 1)].into(),
+        };
+        let replaced = |set: &[ReplicaId]| are_replaced(&vec![set.to_vec()], Some(&placement));
+        assert!(replaced(&[id(1, 1), id(2, 1)]));
+        assert!(!replaced(&[id(2, 1), id(3, 1)]));
+        assert!(!replaced(&[id(1, 3), id(4, 1)]), "these voters are newer than the catalog");
+        assert!(!are_replaced(&vec![vec![id(1, 1)]], None));
+    }
 
     #[test]
     fn a_shard_is_complete_only_if_no_majority_is_missing() {
