@@ -327,6 +327,11 @@ def main() -> None:
         with steps.step(f"scale from {before} to {after} nodes"):
             helm("upgrade", "podAnnotations.changed=yes", f"replicas={after}")
             wait_healthy(after)
+    # The installation had three nodes, and the first scale-out had five.
+    for revision, after in [("1", 3), ("3", 5)]:
+        with steps.step(f"roll back to {after} nodes"):
+            run("helm", "rollback", "kontiki", revision, "-n", SPACE, "--timeout=10m")
+            wait_healthy(after)
     steps.table(load.finish())
     if not arguments.keep:
         run("helm", "uninstall", "kontiki", "-n", SPACE)

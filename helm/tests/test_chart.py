@@ -221,7 +221,12 @@ def test_jobs_move_data_when_nodes_come_and_go(tmp_path: Path) -> None:
         for job in (each for each in objects.values() if each["kind"] == "Job"):
             check_commands([job["spec"]["template"]])
             assert not complaint(json.dumps(job), "1.37")
-        return [name for name in objects if name.startswith("Job/")]
+        return [
+            name
+            for name, each in objects.items()
+            if name.startswith("Job/")
+            and "upgrade" in each["metadata"]["annotations"]["helm.sh/hook"]
+        ]
 
     assert jobs(3, 3) == []
     assert jobs(3, 5) == ["Job/kontiki-scale-out"]
@@ -368,7 +373,8 @@ def test_the_exposed_registry_has_a_listener_of_its_own() -> None:
 
 def test_guards_are_there_when_asked_for() -> None:
     values = yaml.safe_load((CHART / "ci/guarded.yaml").read_text())
-    usual, guarded = render(), render(values)
+    upgrade = ["template", "kontiki", "--is-upgrade"]
+    usual, guarded = render(), Objects(helm(*upgrade, CHART, values=values))
     assert guarded.keys() - usual.keys() == {"Job/kontiki-healthy"}
     check_commands([guarded["Job/kontiki-healthy"]["spec"]["template"]])
     retention = "persistentVolumeClaimRetentionPolicy"

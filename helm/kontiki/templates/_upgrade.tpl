@@ -37,3 +37,32 @@ modified. */}}
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* Number of replicas before this upgrade. 0 when installing, and with `helm template`. */}}
+{{- define "kontiki.running" -}}
+{{- $name := include "kontiki.name" . }}
+{{- dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) | int }}
+{{- end }}
+
+{{/* Like kontiki.running, but without the nodes that an unfinished scale-out has added. */}}
+{{- define "kontiki.scaledFrom" -}}
+{{- $record := printf "%s-scale-out" (include "kontiki.name" .) }}
+{{- $running := include "kontiki.running" . }}
+{{- $from := dig "data" "from" 0 (lookup "v1" "ConfigMap" .Release.Namespace $record) | int }}
+{{- min $running ($from | default $running) }}
+{{- end }}
+
+{{/* Whether this upgrade starts or continues a scale-out. */}}
+{{- define "kontiki.scalingOut" -}}
+{{- $from := include "kontiki.scaledFrom" . | int }}
+{{- if and $from (lt $from (int .Values.replicas)) }}yes{{ end }}
+{{- end }}
+
+{{/* Like kontiki.job, but logs in whenever it has credentials: the running nodes may require a login
+even if this revision does not. */}}
+{{- define "kontiki.scaleJob" -}}
+{{- $values := deepCopy .root.Values }}
+{{- $_ := set $values.access "enabled" (not (empty (include "kontiki.access.mounted" .root))) }}
+{{- $root := set (omit .root "Values") "Values" $values }}
+{{- include "kontiki.job" (set (omit . "root") "root" $root) }}
+{{- end }}
