@@ -4,6 +4,9 @@
 # Number of nodes: 1, 3, 5 or 7. `helm upgrade` moves data to added nodes, and off nodes before it
 # removes them.
 replicas: 3
+# After `helm upgrade` has added nodes, it adds shards until there are this many per node. Shards
+# cannot be removed again. 0 adds none.
+scaleOutShardsPerNode: 0
 
 image:
   repository: kontiki

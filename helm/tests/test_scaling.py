@@ -119,6 +119,16 @@ def test_an_abandoned_scale_out_is_forgotten(tmp_path: Path) -> None:
     assert "ConfigMap/kontiki-scale-out" not in release.found
 
 
+def test_shards_are_added_only_after_a_scale_out(tmp_path: Path) -> None:
+    release = Release(tmp_path)
+    assert release.upgrade(scaleOutShardsPerNode=2) == ["apply"]
+    release.upgrade("add-shards", replicas=5, scaleOutShardsPerNode=2)
+    steps = release.upgrade(replicas=5, scaleOutShardsPerNode=2)
+    assert steps == ["apply", *scale_out(5), "add-shards --per-node 2"]
+    assert release.upgrade(replicas=3, scaleOutShardsPerNode=2) == scale_in(3)
+    assert release.rollback(4) == scale_in(5) + scale_out(5)
+
+
 def test_a_rollback_logs_in_to_turn_authentication_off(tmp_path: Path) -> None:
     (revision,) = Release(tmp_path, access={"enabled": False}).revisions
     logins = {
