@@ -10,8 +10,8 @@ kind: Job
 metadata:
   name: {{ include "kontiki.name" . }}-scale-in
   namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "kontiki.labels" . | nindent 4 }}
-  annotations:
+  labels: {{- include "kontiki.job.labels" . | nindent 4 }}
+  annotations: {{- include "kontiki.job.annotations" . }}
     helm.sh/hook: {{ if $upgrade }}pre-upgrade,{{ end }}pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:

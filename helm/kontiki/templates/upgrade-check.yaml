@@ -8,8 +8,8 @@ kind: Job
 metadata:
   name: {{ include "kontiki.name" . }}-healthy
   namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "kontiki.labels" . | nindent 4 }}
-  annotations:
+  labels: {{- include "kontiki.job.labels" . | nindent 4 }}
+  annotations: {{- include "kontiki.job.annotations" . }}
     helm.sh/hook: pre-upgrade
     helm.sh/hook-weight: "-1"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded

@@ -114,7 +114,7 @@ fn an_unusable_certificate_is_refused_by_nodes_and_listeners() {
         (with(|it| it.extended_key_usages = vec![ClientAuth]), "server authentication"),
         (with(|it| drop(it.subject_alt_names.remove(0))), "advertised host \"one.example\""),
         (Files { key: working.key.clone(), ..with(renewed) }, "does not match"),
-        (Files { certificate: half, ..working.clone() }, "incomplete"),
+        (Files { certificate: half, ..working }, "incomplete"),
     ] {
         assert_refused(&node, new.clone(), reason);
         assert_refused(&listener, new, reason);
