@@ -45,11 +45,8 @@ impl Router {
         S: Fn(Shard, Request) -> F,
         F: Future<Output = Result<ReadOutput, Error>>,
     {
-        if let Some(error) = self.halted_error(shard) {
-            return Err(error);
-        }
-        let mut round = 0;
-        let mut skip_backoff = false;
+        self.halted_error(shard).map_or(Ok(()), Err)?;
+        let (mut round, mut skip_backoff) = (0, false);
         loop {
             if round > 0 {
                 let left = options.quorum_deadline.saturating_duration_since(Instant::now());

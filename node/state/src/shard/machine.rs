@@ -79,10 +79,9 @@ impl ShardMachine {
         let context = Context { view, stamp, payloads, batch, effects: &mut effects.data };
         let outcome: Outcome = match (Command::decode(command), &mut *self) {
             (Err(error), _) => Err(error.into()),
-            (
-                Ok(Command::Restore(RestoreCommand::QueueEnds { .. })),
-                Self::Restoring(restoring),
-            ) => Ok(queue_ends(&context, restoring.space)?),
+            (Ok(Command::Restore(RestoreCommand::QueueEnds { .. })), Self::Restoring(shard)) => {
+                Ok(queue_ends(&context, shard.space)?)
+            }
             (
                 Ok(Command::Restore(RestoreCommand::QueueEnds { .. })),
                 Self::Partitions(partitions, _),
