@@ -64,8 +64,16 @@ fn step(
         (Some((here, _)), None) if placement.is_some_and(|it| is_needed_for_recovery(it, here)) => {
             None
         }
+        (Some((here, false)), None) if placement.is_some_and(|it| may_still_vote(it, here)) => None,
         (Some((here, _)), _) => Some(Step::Drop(here)),
     }
+}
+
+/// Whether the shard may need the vote of a replica that its placement does not assign to the node.
+/// During a move, the replica may belong to an earlier target, which Raft adopted before the leader
+/// could report it.
+fn may_still_vote(placement: &Placement, here: ReplicaId) -> bool {
+    placement.target.is_some() && !placement.lost.contains(&here)
 }
 
 /// Whether a replica that is missing on its node must be treated as lost.

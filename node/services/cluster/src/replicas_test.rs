@@ -169,3 +169,17 @@ fn a_corrupt_majority_is_kept_although_replacements_are_planned() {
     let others = [report(healthy, Role::Leader), report(id(2, 2), Role::Follower)];
     assert!(!drops_needed_replica(&both, &planned, &others));
 }
+
+#[test]
+fn a_replica_of_an_earlier_target_is_kept_until_the_move_is_complete() {
+    let (mine, voters) = (id(1, 1), [id(2, 1), id(3, 1)]);
+    let settled = placement(true, &voters);
+    for target in [voters.to_vec(), vec![id(2, 1), id(4, 1)]] {
+        let moving = Placement { target: Some(target), ..settled.clone() };
+        assert_eq!(step(Some(&moving), NODE, Some((mine, false))), None);
+        assert_eq!(step(Some(&moving), NODE, Some((mine, true))), Some(Step::Drop(mine)));
+        let lost = Placement { lost: vec![mine], ..moving };
+        assert_eq!(step(Some(&lost), NODE, Some((mine, false))), Some(Step::Drop(mine)));
+    }
+    assert_eq!(step(Some(&settled), NODE, Some((mine, false))), Some(Step::Drop(mine)));
+}

@@ -8,7 +8,7 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use crate::cluster::REPLICATION_FACTOR_MAX;
 use crate::rejection::Rejection;
-use crate::{Catalog, NodeState, Placement, PlacementVersion, Reply};
+use crate::{Catalog, FeatureLevel, NodeState, Placement, PlacementVersion, Reply};
 
 pub(super) fn place(
     catalog: &mut Catalog,
@@ -51,7 +51,10 @@ pub(super) fn place(
     if !placement.initialized {
         placement.voters.clone_from(&target);
     }
-    placement.target = (target != placement.voters).then(|| target.clone());
+    // Raft may have completed a move that is canceled here, before its leader could report it.
+    let level = catalog.require_cluster()?.feature_level;
+    let needs_report = placement.target.is_some() && level >= FeatureLevel::CONFIRMED_CANCEL;
+    placement.target = (target != placement.voters || needs_report).then(|| target.clone());
     placement.finish_change();
     let version = placement.version;
     catalog.put_placement(placement, batch);

@@ -77,4 +77,4 @@ macro_rules! scripts {
 }
 
 scripts!(found, nodes, topics, settings, compaction, event_stores, placement, plans);
-scripts!(preferred_shards, added_shards);
+scripts!(preferred_shards, added_shards, canceled_move);
