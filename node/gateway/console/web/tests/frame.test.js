@@ -174,6 +174,8 @@ test('a page whose node stops responding is marked as stale, and recovers', asyn
 });
 
 test('every page works while a node is down, and shows the problem', async (t) => {
+  cluster.cli(['event', 'append', 'order-1', '--type=OrderPlaced'], '{}\n');
+  cluster.cli(['schema', 'register', 'orders-value', '-', '--format=avro'], '"string"');
   process.kill(cluster.pids[2], 'SIGKILL');
   const page = await cluster.open(t, '/');
   await page.getByText(/^unreachable/).waitFor();
@@ -187,6 +189,8 @@ test('every page works while a node is down, and shows the problem', async (t) =
     'topic?name=orders',
     'group?name=billing',
     'exchange?name=events',
+    'stream?name=order-1',
+    'schema?name=orders-value',
   ]) {
     await page.goto(cluster.url(`/${path}`));
     await check(page, `${path.split('?')[0]}-node-down`);
