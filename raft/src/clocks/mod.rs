@@ -127,6 +127,14 @@ impl Clocks {
         (self.wall)()
     }
 
+    /// Returns the earliest time that a recently read wall clock shows. A leader has read a quorum
+    /// of clocks, so a minority cannot move this time into the future.
+    pub(crate) fn earliest_wall_ms(&self) -> i64 {
+        let now = self.monotonic_ms(Instant::now());
+        let walls = self.collect_samples(&self.lock(), now, STALE_MS).walls;
+        walls.iter().map(|wall| wall.at_ms).fold(self.wall_ms(), i64::min)
+    }
+
     /// Returns the cluster time in milliseconds since the Unix epoch. `None` until a running peer
     /// has reported it or a quorum of wall clocks agrees.
     pub(crate) fn time_ms(&self) -> Option<i64> {

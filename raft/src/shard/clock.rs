@@ -40,23 +40,20 @@ impl ShardClock {
 
     /// Returns the timestamp that a command would get now, in milliseconds since the Unix epoch.
     pub(crate) fn now_ms(&self) -> i64 {
+        // A shard never goes back from the time of its first command, so that must not come from
+        // the local clock alone.
+        let Some(last_ms) = self.progress.time_ms() else {
+            return self.cluster_ms().unwrap_or_else(|| self.clocks.earliest_wall_ms());
+        };
         let term = self.progress.role.borrow().term;
         let (applied, now) = (self.progress.applied_ms(), Instant::now());
         let mut anchor = self.anchor.lock().expect("nothing panics under this lock");
-        let known = anchor.filter(|known| known.term == term).unwrap_or_else(|| {
-            // A shard without commands starts from the local clock. A wrong clock is harmless then,
-            // because the shard has no data to expire.
-            let time_ms = self.progress.time_ms().unwrap_or_else(|| self.clocks.wall_ms());
-            Anchor { term, time_ms, at: now }
-        });
+        let known = anchor.filter(|known| known.term == term);
+        let known = known.unwrap_or(Anchor { term, time_ms: last_ms, at: now });
         let elapsed = now.saturating_duration_since(known.at);
         let elapsed_ms = i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX);
         let steady = known.time_ms.saturating_add(elapsed_ms);
-        let cluster = if mutant::is(Mutant::TrustOwnClock) {
-            Some(self.clocks.wall_ms())
-        } else {
-            self.clocks.time_ms()
-        };
+        let cluster = self.cluster_ms();
         // The result must keep advancing, even if it is ahead of the cluster time. In that case it
         // advances more slowly, so that the cluster time catches up.
         let floor = if cluster.is_some() { steady - elapsed_ms / SLEW } else { steady };
@@ -64,6 +61,13 @@ impl ShardClock {
         let follows = time_ms > floor || elapsed >= ANCHOR_INTERVAL;
         *anchor = Some(if follows { Anchor { term, time_ms, at: now } } else { known });
         time_ms
+    }
+
+    fn cluster_ms(&self) -> Option<i64> {
+        if mutant::is(Mutant::TrustOwnClock) {
+            return Some(self.clocks.wall_ms());
+        }
+        self.clocks.time_ms()
     }
 }
 
@@ -173,8 +177,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn shard_without_commands_starts_from_the_local_clock() {
-        let fixture = Fixture::of(TestClocks::with_offsets(&[7, 0, 0]));
-        assert_eq!(fixture.error_ms(), 7);
+    async fn shard_without_commands_starts_from_the_cluster_time() {
+        for offset in [40 * DAY, -40 * DAY] {
+            let fixture = Fixture::of(TestClocks::with_offsets(&[offset, 0, 0]));
+            // The local clock is the only one known so far. It must not outlast that state.
+            assert_eq!(fixture.error_ms(), offset);
+            fixture.nodes.exchange_readings().await;
+            fixture.progress.set_applied_ms(fixture.clock.now_ms());
+            fixture.nodes.advance(1_000).await;
+            assert!(fixture.error_ms().abs() <= 10, "{} with {offset}", fixture.error_ms());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn shard_without_commands_starts_from_the_earliest_of_disagreeing_clocks() {
+        let fixture = Fixture::of(TestClocks::with_offsets(&[40 * DAY, 0, DAY]));
+        fixture.nodes.exchange_readings().await;
+        assert!(fixture.error_ms().abs() <= 10, "{}", fixture.error_ms());
     }
 }
