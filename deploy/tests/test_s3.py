@@ -177,3 +177,19 @@ def test_retention_keeps_the_newest_backups_and_those_of_other_clusters(
     assert complete == [theirs, *names[1:]]
     for name in complete:
         backup(variables, f"verify {target} --backup={name}")
+
+
+def test_a_data_directory_is_recovered_into_a_locked_bucket(
+    tmp_path: Path, store: str
+) -> None:
+    target = "s3://locked/recovered"
+    with cluster(tmp_path / "old", store) as variables:
+        kontiki(variables, "topic create letters --partitions=1")
+        kontiki(variables, "produce letters", "one\ntwo\n")
+    recover = f"recover {tmp_path}/old/node-1 --to={target} --work-dir={tmp_path}"
+    report = json.loads(kontiki(variables, f"--output=json {recover}"))
+    assert report["complete"], report
+    with cluster(tmp_path / "new", store) as variables:
+        assert backup(variables, f"restore {target}")["backup"] == report["backup"]
+        restored = kontiki(variables, "consume letters --from=earliest --until-end")
+    assert restored.splitlines() == ["one", "two"]
