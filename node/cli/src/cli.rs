@@ -45,6 +45,7 @@ pub enum Command {
     ///
     /// Use it if a cluster has lost its quorum permanently, or a shard panics at every start. The
     /// output says which data may be missing. `kontiki backup restore` restores the result.
+    /// The exit status is 6 if the backup is written, but may lack acknowledged writes.
     Recover(commands::RecoverArgs),
     /// Run benchmarks on this machine
     Bench(kontiki_bench::BenchArgs),

@@ -20,6 +20,7 @@ pub const COMMANDS: &str = "Exit status of client commands:
    3  resource not found
    4  conflict with the current state (such as a name in use), or permission denied
    5  cluster unavailable, or timed out
+   6  `kontiki recover` wrote a backup that may lack acknowledged writes
 See `kontiki help server` for the exit statuses of a server.";
 
 impl From<crate::commands::CommandError> for Failure {

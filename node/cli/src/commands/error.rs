@@ -11,7 +11,7 @@ use crate::text::LineError;
 #[derive(Debug)]
 pub struct CommandError {
     /// Exit status: 1 internal or I/O error, 2 invalid input, 3 not found, 4 conflict or permission
-    /// denied, 5 cluster unavailable or timeout.
+    /// denied, 5 cluster unavailable or timeout, 6 incomplete result.
     pub exit: u8,
     message: String,
     closed_pipe: bool,
@@ -45,6 +45,11 @@ impl CommandError {
     /// Creates a timeout error (exit status 5).
     pub(super) fn timed_out(message: impl Into<String>) -> Self {
         Self::new(5, message)
+    }
+
+    /// Creates an error for a result that was written, but may lack data (exit status 6).
+    pub(super) fn incomplete(message: impl Into<String>) -> Self {
+        Self::new(6, message)
     }
 
     /// Prepends context to the message.

@@ -24,15 +24,23 @@ pub struct RecoverArgs {
 /// Runs `kontiki recover`.
 ///
 /// # Errors
-/// No backup was made. The error includes the exit status.
+/// No backup was made, or it may lack acknowledged writes. The error includes the exit status.
 pub async fn run(args: RecoverArgs, globals: &Globals) -> Result<(), CommandError> {
     let work_dir = args.work_dir.unwrap_or_else(std::env::temp_dir);
     let options = Options { directories: args.directories, target: args.to, work_dir };
     let report = Box::pin(kontiki_recover::recover(&options)).await.map_err(command_error)?;
-    if globals.is_json() {
-        return output::json(&serde_json::json!(report));
+    let printed = match globals.is_json() {
+        true => output::json(&serde_json::json!(report)),
+        false => report.lines().iter().try_for_each(|line| output::line(line)),
+    };
+    if report.is_complete {
+        return printed;
     }
-    report.lines().iter().try_for_each(|line| output::line(line))
+    // The exit status must report the result even if the output is not read, as with `| head`.
+    Err(CommandError::incomplete(format!(
+        "backup {} was created and can be restored, but may lack acknowledged writes",
+        report.backup
+    )))
 }
 
 fn command_error(error: Error) -> CommandError {

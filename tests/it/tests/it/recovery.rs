@@ -17,6 +17,9 @@ use serde_json::Value;
 
 use crate::command_line::{expect_success, kontiki};
 
+/// The exit status for a backup that may lack acknowledged writes.
+const INCOMPLETE: i32 = 6;
+
 /// Runs the `console` blocks of a runbook in order, in a directory of its own.
 struct Runbook {
     blocks: std::vec::IntoIter<String>,
@@ -97,8 +100,21 @@ fn recover(directories: &[&Path], target: &Path) -> Output {
     command.output().expect("the command starts")
 }
 
+/// Returns the report, and checks that the exit status agrees with it.
+#[track_caller]
 fn report(output: &Output) -> Value {
-    serde_json::from_str(&expect_success(output)).expect("the output is JSON")
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    assert!(report["complete"].is_boolean(), "{output:?}");
+    let status = if report["complete"] == true { 0 } else { INCOMPLETE };
+    assert_eq!(output.status.code(), Some(status), "{output:?}");
+    report
+}
+
+/// Returns the text that describes a backup with possible losses.
+#[track_caller]
+fn expect_incomplete(output: &Output) -> String {
+    assert_eq!(output.status.code(), Some(INCOMPLETE), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[track_caller]
@@ -165,7 +181,8 @@ async fn the_runbook_restores_all_records_of_the_last_disk() {
     }
     let before = checksums(&data[2]);
     let mut commands = runbook.next_block(&[("/var/lib/kontiki", data[2].display().to_string())]);
-    let text = expect_success(&commands.output().unwrap());
+    let text = expect_incomplete(&commands.output().unwrap());
+    expect_success(&runbook.next_block(&[]).output().unwrap());
     assert_eq!(text.matches("may be incomplete; from node 3").count(), 5, "{text}");
     assert!(text.contains(&format!("topics: {TOPIC:?}")), "{text}");
     expect_refusal(&recover(&[&data[2]], &data[2].join("backup")), 2, "inside the data directory");
@@ -226,6 +243,7 @@ async fn a_shard_without_a_replica_is_reported_and_restored_empty() {
 
     let target = kept.path().join("backups");
     let report = report(&recover(&[&data[0], &data[1]], &target));
+    assert_eq!(report["complete"].as_bool(), Some(false), "{report}");
     let lost = &report["shards"][shard as usize];
     assert!(lost["source"].is_null() && lost["topics"][0] == TOPIC, "{report}");
     let (restored, ledger) = (restore(&target).await, Arc::new(Ledger::new()));
@@ -290,7 +308,7 @@ async fn the_runbook_restores_the_state_before_an_entry_that_panics() {
     let (kept, _) = take_data(cluster);
 
     let mut command = runbook.next_block(&[("/mnt", kept.path().display().to_string())]);
-    let text = expect_success(&command.env(process::PANIC_ON, POISON).output().unwrap());
+    let text = expect_incomplete(&command.env(process::PANIC_ON, POISON).output().unwrap());
     assert_eq!(text.matches("the replay stopped before entry").count(), 1, "{text}");
     assert!(text.contains("panicked: injected fault"), "{text}");
     assert_eq!(text.matches(": complete;").count(), 4, "{text}");
