@@ -6,6 +6,11 @@ use super::problems::{Problem, ProblemKind, format_list};
 use super::survey::Reports;
 use crate::describe::{ReplicaState, ShardDescription};
 
+/// The advice for an added shard that does not serve yet. It has no data to save, and cannot move.
+const STARTING: &str = "report the log line `replica halted` as a bug, and upgrade the nodes one \
+                        by one to a fixed version. The shard is starting and stores nothing yet, \
+                        but backups wait for it";
+
 /// A replica that its node reports as halted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct HaltedReplica {
@@ -29,10 +34,14 @@ pub(super) fn replicas(reports: &Reports) -> Vec<HaltedReplica> {
 
 /// Returns one problem for each shard with halted replicas. The panic's message is left to the
 /// node's log, because it may contain users' data.
-pub(super) fn problems(shards: &[ShardDescription], halted: &[HaltedReplica]) -> Vec<Problem> {
+pub(super) fn problems(
+    serving: &[ShardDescription],
+    starting: &[ShardDescription],
+    halted: &[HaltedReplica],
+) -> Vec<Problem> {
     let problem = |replicas: &[HaltedReplica]| {
         let id = replicas.first()?.shard;
-        let shard = shards.iter().find(|shard| shard.shard == id)?;
+        let shard = serving.iter().chain(starting).find(|shard| shard.shard == id)?;
         let index = replicas.iter().map(|one| one.index).min()?;
         let nodes: Vec<NodeId> = replicas.iter().map(|one| one.replica.node()).collect();
         let text = format!(
@@ -41,7 +50,11 @@ pub(super) fn problems(shards: &[ShardDescription], halted: &[HaltedReplica]) ->
         );
         let kind =
             if shard.is_halted() { ProblemKind::ShardHalted } else { ProblemKind::ReplicaHalted };
-        let advice = advice(shard, &nodes, shards);
+        let advice = if starting.contains(shard) {
+            STARTING.to_owned()
+        } else {
+            advice(shard, &nodes, serving)
+        };
         Some(Problem { kind, text, advice, since_ms: 0, nodes, shards: vec![id] })
     };
     halted.chunk_by(|one, next| one.shard == next.shard).filter_map(problem).collect()
@@ -112,6 +125,17 @@ mod tests {
             at_risk: false,
             under_replicated: false,
         }
+    }
+
+    #[test]
+    fn a_starting_shard_that_has_halted_is_reported() {
+        let replica = ReplicaId::new(NodeId(1), 1);
+        let halted = [HaltedReplica { shard: ShardId(5), replica, index: 2 }];
+        let found = problems(&[shard(0, &[CaughtUp])], &[shard(5, &[Halted])], &halted);
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert_eq!(found[0].kind, ProblemKind::ShardHalted);
+        assert_eq!(found[0].text, "shard 5 has halted on node 1: applying log entry 2 panicked");
+        assert_eq!(found[0].advice, STARTING);
     }
 
     #[test]
