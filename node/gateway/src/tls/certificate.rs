@@ -5,7 +5,7 @@ use x509_parser::parse_x509_certificate;
 use x509_parser::time::ASN1Time;
 
 /// The names, validity period and usage of a certificate.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Certificate {
     /// The common name. Falls back to the first email or URI name, then to the first of `names`.
     pub(super) subject: Option<String>,

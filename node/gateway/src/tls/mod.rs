@@ -27,7 +27,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use self::certificate::Certificate;
 pub use self::configs::ListenerKind;
 use self::configs::TlsConfigs;
-pub use self::expiry::register_expiry;
+pub use self::expiry::{CertificateFile, register_expiry};
 use self::files::{Bundle, Files};
 pub use self::options::{ClientName, PlainText, TlsOptions};
 use self::refusals::{RefusalLimit, refusal};

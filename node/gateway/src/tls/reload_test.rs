@@ -243,7 +243,7 @@ fn every_certificate_has_an_expiry_metric() {
     let node = load(&chain, None);
     let listener = load(&chain, Some(&node));
     let (mut registry, mut page) = (Registry::default(), String::new());
-    register_expiry(&mut registry, vec![node, listener]);
+    register_expiry(&mut registry, vec![node, listener], &[]);
     prometheus_client::encoding::text::encode(&mut page, &registry).unwrap();
     let labeled = |setting: &str, position: u32, subject: &str, time_s: i64| {
         format!("{{setting=\"{setting}\",position=\"{position}\",subject=\"{subject}\"}} {time_s}")

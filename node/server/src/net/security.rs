@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use kontiki_gateway::accept::ListenerSecurity;
 use kontiki_gateway::secret::Secret;
-use kontiki_gateway::tls::{ListenerKind, OwnCertificate, Tls, TlsOptions, register_expiry};
+use kontiki_gateway::tls::{
+    CertificateFile, ListenerKind, OwnCertificate, Tls, TlsOptions, register_expiry,
+};
 use prometheus_client::registry::Registry;
 
 use crate::config::{Config, ListenProtocol};
@@ -63,9 +65,9 @@ impl TransportSecurity {
         }
     }
 
-    /// Registers the certificate metrics.
-    pub fn register(&self, registry: &mut Registry) {
-        register_expiry(registry, self.certificates());
+    /// Registers the certificate metrics, which also cover `files`.
+    pub fn register(&self, registry: &mut Registry, files: &[CertificateFile]) {
+        register_expiry(registry, self.certificates(), files);
     }
 
     /// Reloads the certificates whenever their files change.

@@ -7,6 +7,7 @@ use anyhow::anyhow;
 use kontiki_amqp::Registry;
 use kontiki_broker::Broker;
 use kontiki_console::HttpEndpoint;
+use kontiki_gateway::tls::CertificateFile;
 use kontiki_management::Port;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -61,7 +62,7 @@ impl LifecycleState {
 pub async fn run(config: Config) -> Result<(), Failure> {
     let telemetry = Telemetry::install(&config.telemetry, config.node.id)
         .map_err(|error| Failure::new(Exit::Usage, error))?;
-    let ended = run_node(Arc::new(config)).await;
+    let ended = run_node(Arc::new(config), telemetry.certificates()).await;
     match &ended {
         Ok(()) => tracing::info!("node stopped"),
         Err(failure) => {
@@ -74,14 +75,14 @@ pub async fn run(config: Config) -> Result<(), Failure> {
     ended
 }
 
-async fn run_node(config: Arc<Config>) -> Result<(), Failure> {
+async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Result<(), Failure> {
     let mut signals = Signals::new()?;
     let data_dir = DataDir::lock(&config.node.data_dir)?;
     components::log_startup(&config, &config.node.data_dir);
     let metrics = Metrics::default();
     let state = LifecycleState::default();
     let security = preflight::run(&config)?;
-    metrics.register(|registry| security.register(registry));
+    metrics.register(|registry| security.register(registry, certificates));
     let listeners = Listeners::bind(&config, &metrics, &security).await?;
     let gateways = listeners.advertised;
     // Dropping the set aborts these tasks.

@@ -4,6 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use kontiki_broker::access::AUDIT_TARGET;
+use kontiki_gateway::tls::CertificateFile;
 use tracing::Dispatch;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -66,6 +67,12 @@ impl Telemetry {
             tracing::info!(collector = traces.collector, "exporting traces");
         }
         Ok(Self { traces })
+    }
+
+    /// Returns the certificates that the trace exporter uses.
+    #[must_use]
+    pub fn certificates(&self) -> &[CertificateFile] {
+        self.traces.as_ref().map(|traces| traces.certificates.as_slice()).unwrap_or_default()
     }
 
     /// Flushes pending spans. Blocks for up to 5 seconds.

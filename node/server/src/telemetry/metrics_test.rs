@@ -52,7 +52,7 @@ async fn page() -> String {
     let authenticated = broker.authenticator().authenticate(Credentials::Missing, None).await;
     assert!(authenticated.is_err(), "a client without credentials is rejected");
     let tls = certificate(dir.path());
-    metrics.register(|registry| register_expiry(registry, vec![Arc::clone(&tls)]));
+    metrics.register(|registry| register_expiry(registry, vec![Arc::clone(&tls)], &[]));
     let connections = ConnectionMetrics::default();
     metrics.register(|registry| connections.register(registry));
     let _open = connections.opened(&"client".into());

@@ -11,6 +11,7 @@ mod variables;
 
 use std::ffi::OsString;
 
+use kontiki_gateway::tls::CertificateFile;
 use opentelemetry::propagation::{Extractor, TextMapPropagator as _};
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry::{Context, KeyValue};
@@ -42,6 +43,8 @@ pub struct Traces {
     sampling: Sampling,
     /// The collector's protocol, host and port, without any credentials in its URL.
     pub collector: String,
+    /// The configured certificates, for the expiry metric.
+    pub certificates: Vec<CertificateFile>,
 }
 
 impl Traces {
@@ -54,7 +57,8 @@ impl Traces {
     ) -> (Option<Self>, Vec<String>) {
         let mut variables = Variables::new(lookup);
         let started = Settings::resolve(options, &mut variables).and_then(|settings| {
-            let started = settings.map(|settings| Self::new(settings, node)).transpose();
+            let started =
+                settings.map(|settings| Self::new(settings, node, &variables)).transpose();
             started.map_err(|error| format!("{error:#}"))
         });
         let traces = started.unwrap_or_else(|reason| {
@@ -64,7 +68,7 @@ impl Traces {
         (traces, variables.warnings)
     }
 
-    fn new(settings: Settings, node: u32) -> anyhow::Result<Self> {
+    fn new(settings: Settings, node: u32, variables: &Variables<'_>) -> anyhow::Result<Self> {
         let Settings { collector, sampling, timeout, queue_max, batch_max, delay, resource } =
             settings;
         let exporter = Exporter::new(&collector, timeout)?;
@@ -88,10 +92,15 @@ impl Traces {
             .with_sampler(links::sampler(sampling))
             .with_resource(resource)
             .build();
+        let client = collector.identity.map(|(certificate, _)| certificate);
+        let files = [("CERTIFICATE", collector.authority), ("CLIENT_CERTIFICATE", client)];
+        let certificates = files.into_iter().filter_map(|(suffix, pem)| {
+            pem.map(|pem| CertificateFile::parse(variables.exporter_name(suffix), &pem))
+        });
         let protocol = if collector.is_http { "http/protobuf" } else { "grpc" };
         let address = collector.url.authority().and_then(|it| it.as_str().rsplit('@').next());
         let collector = format!("{protocol} {}", address.unwrap_or_default());
-        Ok(Self { provider, sampling, collector })
+        Ok(Self { provider, sampling, collector, certificates: certificates.collect() })
     }
 
     /// Whether the sampler can select any span.

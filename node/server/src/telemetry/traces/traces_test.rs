@@ -212,6 +212,23 @@ async fn grpc_works_with_mutual_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_certificates_have_expiry_metrics_on_a_node_without_tls() {
+    let (address, _called) = collector(Server::builder()).await;
+    let traces = Credentials::new().start(address, "grpc");
+    let (mut registry, mut page) =
+        (prometheus_client::registry::Registry::default(), String::new());
+    kontiki_gateway::tls::register_expiry(&mut registry, Vec::new(), &traces.certificates);
+    prometheus_client::encoding::text::encode(&mut page, &registry).unwrap();
+    let expires_s = rcgen::CertificateParams::default().not_after.unix_timestamp();
+    for suffix in ["CERTIFICATE", "CLIENT_CERTIFICATE"] {
+        let labels = format!("{{setting=\"OTEL_EXPORTER_OTLP_{suffix}\",position=\"1\",");
+        let series = page.lines().find(|line| line.contains(&labels)).unwrap_or_default();
+        assert!(series.ends_with(&format!(" {expires_s}")), "{page}");
+    }
+    tokio::task::spawn_blocking(move || traces.shutdown()).await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn http_works_with_mutual_tls() {
     let credentials = Credentials::new();
     let certificate = credentials.pair.cert.der().clone();
