@@ -82,6 +82,22 @@ async fn removal_below_three_nodes_is_rejected() {
     fixture.stop_and_verify("rejected removals").await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refused_removal_of_several_nodes_removes_none() {
+    let mut cluster = Cluster::start_stable("refused-set").await;
+    cluster.add_node().await;
+    let healthy = ["cluster", "health", "--nodes", "4", "--wait", "2min"];
+    expect_success(&kontiki(&cluster, &healthy).output().expect("the command starts"));
+    for (nodes, status) in [(["--above", "1"], 4), (["4", "3"], 4), (["4", "99"], 3)] {
+        let mut remove = kontiki(&cluster, &["cluster", "remove-node"]);
+        let output = remove.args(nodes).output().expect("the command starts");
+        assert_eq!(output.status.code(), Some(status), "{output:?}");
+        assert!(output.stdout.is_empty(), "{output:?}");
+        let members = cluster.describe().await.nodes;
+        assert!(members.iter().all(|node| node.state() == NodeState::Active), "{members:?}");
+    }
+}
+
 /// Simulates a platform that scales a cluster out, in and out again, reusing node ids and disks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removed_node_can_rejoin() {

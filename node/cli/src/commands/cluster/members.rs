@@ -51,6 +51,10 @@ pub(super) async fn remove(
             return line(&format!("No nodes with an id greater than {above}"));
         }
     }
+    // The cluster checks one node at a time, so it could refuse a node after accepting others.
+    if nodes.len() > 1 && !args.cancel {
+        check_removal(&admin.describe_cluster(v1::DescribeClusterRequest {}).await?, &nodes)?;
+    }
     let mut removals = Vec::new();
     for node_id in nodes.iter().copied() {
         let shards = if args.cancel {
@@ -84,6 +88,30 @@ pub(super) async fn remove(
         Ok(one) => output::json(&Value::from(one.to_vec())),
         Err(several) => output::json(&Value::from(several)),
     }
+}
+
+/// Checks that all of `nodes` can be removed together. Accepts nodes that are already leaving or
+/// removed, so that a repeated command continues.
+fn check_removal(cluster: &v1::DescribeClusterResponse, nodes: &[u32]) -> Result<(), CommandError> {
+    if let Some(id) = nodes.iter().find(|id| cluster.nodes.iter().all(|it| it.node_id != **id)) {
+        let detail = format!("node {id} is not a member of the cluster: check the node id");
+        return Err(CommandError::not_found(detail));
+    }
+    let active = cluster.nodes.iter().filter(|node| node.state() == v1::NodeState::Active);
+    let staying = active.filter(|node| !nodes.contains(&node.node_id)).count();
+    // The catalog may have more voters than the replication factor, and can give those up.
+    let needs = cluster.shards.iter().filter_map(|shard| {
+        Some(shard.voters.len().min(shard.health.as_ref()?.replicas_wanted as usize))
+    });
+    let needed = needs.max().unwrap_or(0);
+    if staying >= needed {
+        return Ok(());
+    }
+    Err(CommandError::conflict(format!(
+        "cannot remove nodes {nodes:?}: the shards need {needed} active nodes, one for each \
+         replica, but the cluster would have {staying}; nothing was changed: remove fewer nodes, \
+         or add a node first"
+    )))
 }
 
 /// Waits until the nodes are removed. Avoids polling those nodes themselves, because a node that
@@ -126,4 +154,44 @@ fn removal_status(cluster: &v1::DescribeClusterResponse, nodes: &[u32]) -> PollS
         })
         .collect();
     if pending.is_empty() { PollStatus::Done } else { PollStatus::Pending(pending.join(", ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_client::v1::NodeState::{Active, Draining, Removed};
+
+    use super::*;
+
+    /// Returns the exit status of the check, for nodes numbered from 1 and one shard.
+    fn status(states: &[v1::NodeState], voters: u32, nodes: &[u32]) -> u8 {
+        let node = |(node_id, state): (u32, &v1::NodeState)| v1::NodeDescription {
+            node_id,
+            state: *state as i32,
+            ..Default::default()
+        };
+        let health = Some(v1::ShardHealth { replicas_wanted: 3, ..Default::default() });
+        let voters = (1..=voters).collect();
+        let cluster = v1::DescribeClusterResponse {
+            nodes: (1..).zip(states).map(node).collect(),
+            shards: vec![v1::ShardDescription { voters, health, ..Default::default() }],
+            ..Default::default()
+        };
+        check_removal(&cluster, nodes).map_or_else(|error| error.exit, |()| 0)
+    }
+
+    #[test]
+    fn a_removal_must_leave_an_active_node_for_each_replica() {
+        assert_eq!(status(&[Active; 5], 3, &[2, 3, 4, 5]), 4);
+        assert_eq!(status(&[Active; 5], 3, &[3, 4, 5]), 4);
+        assert_eq!(status(&[Active, Active, Draining, Active, Active], 3, &[4, 5]), 4);
+        assert_eq!(status(&[Active; 5], 5, &[4, 5]), 0, "surplus voters are given up");
+        assert_eq!(status(&[Active; 3], 1, &[2, 3]), 0, "the shard has only one replica");
+    }
+
+    #[test]
+    fn an_interrupted_removal_continues() {
+        for last in [[Draining, Active], [Draining, Draining], [Removed, Draining]] {
+            assert_eq!(status(&[Active, Active, Active, last[0], last[1]], 3, &[4, 5]), 0);
+        }
+    }
 }
