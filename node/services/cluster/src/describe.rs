@@ -247,7 +247,7 @@ fn describe_shard(
     let mut moving = placement.replicas();
     let stays =
         |r: &ReplicaId| placement.voters.contains(r) && placement.desired_voters().contains(r);
-    moving.retain(|replica| placement.target.is_some() && !stays(replica));
+    moving.retain(|it| placement.target.is_some() && placement.is_assigned(*it) && !stays(it));
     let replicas: Vec<ReplicaDescription> = placement
         .voters
         .iter()

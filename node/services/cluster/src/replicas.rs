@@ -71,7 +71,7 @@ fn step(
 
 /// Whether the shard may need the vote of a replica that its placement does not assign to the node.
 /// During a move, the replica may belong to an earlier target, which Raft adopted before the leader
-/// could report it.
+/// could report it. The catalog lists such replicas only from feature level 8.
 fn may_still_vote(placement: &Placement, here: ReplicaId) -> bool {
     placement.target.is_some() && !placement.lost.contains(&here)
 }
@@ -212,6 +212,8 @@ impl Cluster {
                 let _ = self.request_follow(here).await;
                 return;
             }
+            // The leader does not add a superseded replica, so a new one would never get entries.
+            Some(wanted) if !placement.is_assigned(wanted) => return,
             None if is_follower(here) => return,
             wanted => {
                 if let Err(error) = self.store_acted_at(version).await {

@@ -17,6 +17,7 @@ fn placement(bootstrapped: bool, voters: &[ReplicaId]) -> Placement {
         target: None,
         lost: Vec::new(),
         incarnations: BTreeMap::from([(NODE, 2), (NodeId(2), 1), (NodeId(3), 1)]),
+        superseded: None,
     }
 }
 
@@ -182,4 +183,13 @@ fn a_replica_of_an_earlier_target_is_kept_until_the_move_is_complete() {
         assert_eq!(step(Some(&lost), NODE, Some((mine, false))), Some(Step::Drop(mine)));
     }
     assert_eq!(step(Some(&settled), NODE, Some((mine, false))), Some(Step::Drop(mine)));
+}
+
+#[test]
+fn a_superseded_replica_that_fails_is_reported_so_that_its_id_is_not_used_again() {
+    let (mine, voters) = (id(1, 1), [id(2, 1), id(3, 1)]);
+    let (target, superseded) = (Some(voters.to_vec()), Some(vec![mine]));
+    let canceled = Placement { target, superseded, ..placement(true, &voters) };
+    assert_eq!(step(Some(&canceled), NODE, Some((mine, false))), None);
+    assert_eq!(step(Some(&canceled), NODE, Some((mine, true))), Some(Step::Report(mine)));
 }

@@ -36,6 +36,11 @@ pub struct Placement {
     /// For each node, the counter from which its replica ids are made; never decreases.
     #[cbor(n(6), with = "crate::codec::id")]
     pub incarnations: BTreeMap<NodeId, u32>,
+    /// The replicas of canceled or redirected targets that are neither in `target` nor were voters
+    /// at the time, sorted; `None` if there are none. Raft may have made them voters before its
+    /// leader could report it, so they belong to the shard until the move is complete.
+    #[cbor(n(7), with = "crate::codec::id")]
+    pub superseded: Option<Vec<ReplicaId>>,
 }
 
 impl Placement {
@@ -49,6 +54,7 @@ impl Placement {
             target: None,
             lost: Vec::new(),
             incarnations: BTreeMap::new(),
+            superseded: None,
         };
         placement.voters = nodes.iter().map(|node| placement.issue(*node)).collect();
         placement.voters.sort_unstable();
@@ -68,16 +74,16 @@ impl Placement {
         (1..=highest).contains(&replica.incarnation())
     }
 
-    /// Returns the union of the current and target voters, sorted.
+    /// Returns the union of the current voters, the target and the superseded replicas, sorted.
     pub fn replicas(&self) -> Vec<ReplicaId> {
         let mut replicas = self.voters.clone();
-        replicas.extend(self.target.iter().flatten());
+        replicas.extend(self.target.iter().chain(&self.superseded).flatten());
         replicas.sort_unstable();
         replicas.dedup();
         replicas
     }
 
-    /// Returns the current or target replica on `node`, ignoring lost replicas.
+    /// Returns the newest of the shard's replicas on `node`, ignoring lost replicas.
     pub fn replica_on(&self, node: NodeId) -> Option<ReplicaId> {
         let usable = |replica: &ReplicaId| replica.node() == node && !self.lost.contains(replica);
         self.replicas().into_iter().rev().find(usable)
@@ -87,6 +93,11 @@ impl Placement {
     /// voters if there is no move.
     pub fn desired_voters(&self) -> &[ReplicaId] {
         self.target.as_deref().unwrap_or(&self.voters)
+    }
+
+    /// Whether `replica` is a current voter or in the target, and not only superseded.
+    pub fn is_assigned(&self, replica: ReplicaId) -> bool {
+        self.voters.contains(&replica) || self.desired_voters().contains(&replica)
     }
 
     /// Finishes an update of the shard's replica list: forgets lost replicas that are no longer

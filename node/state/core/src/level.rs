@@ -113,7 +113,8 @@ impl FeatureLevel {
     pub const PREFERRED_SHARDS: Self = Self(8);
     /// The feature level from which shards can be added.
     pub const ADD_SHARDS: Self = Self(8);
-    /// A canceled move keeps a target until the shard's leader confirms its voters.
+    /// A canceled or redirected move keeps a target, and the replicas of its earlier targets, until
+    /// the shard's leader confirms its voters.
     pub const CONFIRMED_CANCEL: Self = Self(8);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(8);

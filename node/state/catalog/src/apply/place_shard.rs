@@ -54,7 +54,12 @@ pub(super) fn place(
     // Raft may have completed a move that is canceled here, before its leader could report it.
     let level = catalog.require_cluster()?.feature_level;
     let needs_report = placement.target.is_some() && level >= FeatureLevel::CONFIRMED_CANCEL;
+    let mut earlier = placement.replicas();
     placement.target = (target != placement.voters || needs_report).then(|| target.clone());
+    if needs_report {
+        earlier.retain(|it| !placement.is_assigned(*it) && !placement.lost.contains(it));
+        placement.superseded = (!earlier.is_empty()).then_some(earlier);
+    }
     placement.finish_change();
     let version = placement.version;
     catalog.put_placement(placement, batch);
@@ -118,6 +123,7 @@ pub(super) fn commit(
     placement.voters = sorted;
     if settled {
         placement.target = None;
+        placement.superseded = None;
     }
     placement.finish_change();
     let version = placement.version;
