@@ -17,12 +17,29 @@ groups:
     rules:
       # Service discovery removes the targets of deleted pods. `absent` notices that only if no other
       # cluster is scraped, so a cluster is also expected for a day after its last scrape.
+      #
+      # A cluster whose labels have changed is not missing. It is recognized by a target with the
+      # same pod name, or with the same address if it has no pod. Clusters can share those, so the
+      # number of such targets must not have dropped. Ten minutes exceed the time for which
+      # Prometheus returns both the old and the new series.
       - alert: KontikiDown
         expr: |
           sum without (instance, pod) (up{job="kontiki"}) == 0
             or (
               group without (instance, pod) (last_over_time(up{job="kontiki"}[1d]))
-                unless group without (instance, pod) (up{job="kontiki"})
+                unless group without (instance, pod) (
+                  up{job="kontiki"}
+                    or last_over_time(up{job="kontiki", pod!=""}[1d]) and on (namespace, pod) (
+                      count by (namespace, pod) (up{job="kontiki"}) >= max_over_time(
+                        min_over_time(count by (namespace, pod) (up{job="kontiki"})[10m:1m])[1d:5m]
+                      )
+                    )
+                    or last_over_time(up{job="kontiki", pod=""}[1d]) and on (instance) (
+                      count by (instance) (up{job="kontiki"}) >= max_over_time(
+                        min_over_time(count by (instance) (up{job="kontiki"})[10m:1m])[1d:5m]
+                      )
+                    )
+                )
             )
             or (absent(up{job="kontiki"}) unless on () last_over_time(up{job="kontiki"}[1d]))
         for: 5m

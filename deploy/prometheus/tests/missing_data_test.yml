@@ -16,9 +16,53 @@ tests:
         alertname: KontikiDown
         exp_alerts:
           - exp_labels: {severity: critical, job: kontiki, namespace: bad}
-            exp_annotations:
+            exp_annotations: &down
               summary: Prometheus cannot scrape any Kontiki node
               runbook_url: docs/runbooks/node-down.md
+
+  # The labels of running clusters change.
+  - interval: 1m
+    input_series:
+      # A label is added. After a restart of Prometheus, the old series has no staleness marker.
+      - {series: 'up{job="kontiki", instance="a"}', values: 1x29}
+      - {series: 'up{job="kontiki", instance="a", namespace="added"}', values: _x30 1x90}
+      # A change is reverted.
+      - {series: 'up{job="kontiki", instance="b", team="x"}', values: 1x29 stale _x29 1x60}
+      - {series: 'up{job="kontiki", instance="b", team="y"}', values: _x30 1x29 stale}
+      # A slow rolling restart changes a label and the addresses, and the cluster shrinks.
+      - {series: 'up{job="kontiki", namespace="n", pod="k-0", instance="c", v="1"}', values: 1x49 stale}
+      - {series: 'up{job="kontiki", namespace="n", pod="k-1", instance="d", v="1"}', values: 1x29 stale}
+      - {series: 'up{job="kontiki", namespace="n", pod="k-2", instance="e", v="1"}', values: 1x19 stale}
+      - {series: 'up{job="kontiki", namespace="n", pod="k-0", instance="f", v="2"}', values: _x52 1x68}
+      - {series: 'up{job="kontiki", namespace="n", pod="k-1", instance="g", v="2"}', values: _x32 1x88}
+    alert_rule_test:
+      - {eval_time: 45m, alertname: KontikiDown, exp_alerts: []}
+      - {eval_time: 58m, alertname: KontikiDown, exp_alerts: []}
+      - {eval_time: 2h, alertname: KontikiDown, exp_alerts: []}
+
+  # Failures that resemble a change of labels.
+  - interval: 1m
+    input_series:
+      # Another cluster has the same pod names, or the same addresses.
+      - {series: 'up{job="kontiki", site="bad", namespace="n", pod="k-0"}', values: 1x29 stale}
+      - {series: 'up{job="kontiki", site="good", namespace="n", pod="k-0"}', values: 1x120}
+      - {series: 'up{job="kontiki", site="bad", instance="a"}', values: 1x29 stale}
+      - {series: 'up{job="kontiki", site="good", instance="a"}', values: 1x120}
+      # A pod of a new cluster gets the address of a deleted pod.
+      - {series: 'up{job="kontiki", namespace="bad", pod="k-0", instance="b"}', values: 1x29 stale}
+      - {series: 'up{job="kontiki", namespace="good", pod="k-0", instance="b"}', values: _x30 1x90}
+      # The target cannot be scraped with its new labels.
+      - {series: 'up{job="kontiki", team="old", instance="c"}', values: 1x29 stale}
+      - {series: 'up{job="kontiki", team="new", instance="c"}', values: _x30 0x90}
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: KontikiDown
+        exp_alerts: &failed
+          - {exp_labels: {severity: critical, job: kontiki, site: bad, namespace: n}, exp_annotations: *down}
+          - {exp_labels: {severity: critical, job: kontiki, site: bad}, exp_annotations: *down}
+          - {exp_labels: {severity: critical, job: kontiki, namespace: bad}, exp_annotations: *down}
+          - {exp_labels: {severity: critical, job: kontiki, team: new}, exp_annotations: *down}
+      - {eval_time: 2h, alertname: KontikiDown, exp_alerts: *failed}
 
   # Node b cannot be scraped and node c returns no metrics, although the cluster is healthy. Other
   # alerts cover the namespaces `one-down` and `all-down`.
