@@ -355,6 +355,23 @@ def test_values_that_an_older_release_lacks_are_optional(tmp_path: Path) -> None
         render({"backup": VOLUME}, chart)
 
 
+@pytest.mark.parametrize(("gateway", "port"), [("kurrentdb", 2113), ("registry", 8081)])
+def test_an_older_release_keeps_an_external_port_of_a_newer_gateway(
+    gateway: str, port: int
+) -> None:
+    """Server-side apply rejects a container that lists a port twice."""
+    external: Object = {"enabled": True, "domain": "example.com", "port": port}
+    objects = render({"external": external})
+    ports = objects.node["ports"]
+    assert [each["name"] for each in ports if each["containerPort"] == port] == [
+        "outside"
+    ]
+    served = objects["Service/kontiki"]["spec"]["ports"]
+    assert {each["targetPort"] for each in served} <= {each["name"] for each in ports}
+    with pytest.raises(ValueError, match=f"also the port of {gateway}"):
+        render({"external": external | {"protocols": [gateway]}})
+
+
 def test_jobs_get_a_namespace_labels_and_annotations(tmp_path: Path) -> None:
     jobs = {"labels": {"team": "a"}, "annotations": {"owner": "b"}}
     objects = with_every_job(tmp_path, {"jobs": jobs})

@@ -1,12 +1,16 @@
 {{/* Container ports for SQS, AMQP, the management API, KurrentDB and the schema registry. Only
 KurrentDB advertises the addresses of nodes, and only to a client that dialed one; they default to
-the pods' DNS names. */}}
+the pods' DNS names. A node starts without a gateway whose port is external.port. */}}
 {{- define "kontiki.gateways" -}}
-sqs: 9324
-amqp: {{ ternary 5671 5672 (eq (include "kontiki.tls.plain" .) "refused") }}
-management: 15672
-kurrentdb: 2113
-registry: 8081
+{{- $amqp := ternary 5671 5672 (eq (include "kontiki.tls.plain" .) "refused") }}
+{{- $external := .Values.external }}
+{{- range $name, $port := dict "sqs" 9324 "amqp" $amqp "management" 15672 "kurrentdb" 2113 "registry" 8081 }}
+{{- if not (and $external.enabled (eq $port (int $external.port))) }}
+{{ $name }}: {{ $port }}
+{{- else if has $name $external.protocols }}
+{{- fail (printf "external.port %d is also the port of %s in external.protocols: choose another port" $port $name) }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{/* Gateway ports for external clients. They are separate because the NetworkPolicy identifies
