@@ -66,8 +66,9 @@ fn leadership<'a>(statuses: &[ReplicaReport<'a>]) -> Leadership<'a> {
     let reported =
         statuses.iter().filter(|(_, status)| status.leader != 0 && status.term > leader_term);
     let reported = reported.max_by_key(|(_, status)| status.term).filter(|(_, follower)| {
-        let leader = ReplicaId(follower.leader).node();
-        statuses.iter().any(|(node, status)| *node == leader && status.term < follower.term)
+        // Compare replicas, not nodes: the leader's node may now hold a new, empty replica.
+        let mut own = statuses.iter().filter(|(_, status)| status.replica == follower.leader);
+        own.any(|(_, status)| status.term < follower.term)
     });
     match (reported, leading) {
         (Some((_, status)), _) => {
@@ -131,6 +132,13 @@ mod tests {
         assert_eq!(leader_of(&restarted), (None, None));
         // Node 1 is down.
         assert_eq!(leader_of(&restarted[1..]), (None, None));
+    }
+
+    #[test]
+    fn a_replaced_leader_does_not_lead() {
+        let replica = ReplicaId::new(NodeId(1), 2).0;
+        let replacement = status_response::Shard { replica, ..status(1, Role::Follower, 0, 0) };
+        assert_eq!(leader_of(&[replacement, status(2, Role::Follower, 5, 1)]), (None, None));
     }
 
     #[test]
