@@ -29,6 +29,26 @@ impl Cluster {
         callers
     }
 
+    /// Joins the cluster of the nodes that have contacted this one. `callers` must not be empty.
+    pub(super) async fn join_existing(&self, callers: &[ForeignCaller]) -> Result<(), String> {
+        let mut failure = "no member has sent its address".to_owned();
+        for address in callers.iter().filter_map(|caller| caller.peer_address.as_deref()) {
+            failure = match self.identify(address).await {
+                Ok(response) => match self.join(address, &response).await {
+                    Ok(()) => return Ok(()),
+                    Err(reason) => reason,
+                },
+                Err(reason) => format!("{address}: {}", reason.message()),
+            };
+        }
+        Err(format!(
+            "node {} of the existing cluster {} expects this node, which cannot join yet \
+             ({failure}): list all nodes of that cluster in node.initial_members or, to bootstrap \
+             a new cluster, stop them and restart this node",
+            callers[0].node, callers[0].cluster_id
+        ))
+    }
+
     /// Fails if this node bootstrapped a single-node cluster, but another cluster expects it as a
     /// member. If this node already has topics, fails only if the other cluster has a quorum. The
     /// operator must resolve the conflict.

@@ -16,7 +16,6 @@ use kontiki_proto::node::{
     FoundRequest, FoundResponse, IdentifyRequest, IdentifyResponse, InviteRequest, InviteResponse,
     JoinRequest, JoinResponse, Member,
 };
-use kontiki_raft::ForeignCaller;
 use kontiki_state::catalog::{
     Command, FeatureLevel, InitCluster, Limits, NodeSpec, NodeState, Reply,
 };
@@ -113,7 +112,7 @@ impl Cluster {
             match self.identify(address).await {
                 Ok(response) if response.founded => match self.join(address, &response).await {
                     Ok(()) => return Ok(()),
-                    Err(reason) => rejection = rejection.or(Some(reason)),
+                    Err(reason) => rejection = rejection.or(Some((response.cluster_id, reason))),
                 },
                 Ok(response) => responses.push((address.clone(), response)),
                 Err(reason) => unreachable.push(format!("{address}: {}", reason.message())),
@@ -123,10 +122,21 @@ impl Cluster {
             // Meanwhile, another node has bootstrapped the cluster with this node as a member.
             return Ok(());
         }
-        if let Some(reason) = rejection {
-            return Err(reason);
+        // The configured members may all have been removed since. The current ones still contact
+        // this node if it has lost its disk.
+        let mut existing = self.existing_members(self.identity().bootstrapping.as_deref());
+        if let Some((cluster_id, reason)) = rejection {
+            existing.retain(|caller| caller.cluster_id == cluster_id);
+            if existing.is_empty() {
+                return Err(reason);
+            }
+            return self.join_existing(&existing).await.map_err(|_| reason);
         }
-        if !self.0.initial_members.contains_key(&self.0.node) {
+        let is_initial = self.0.initial_members.contains_key(&self.0.node);
+        if !existing.is_empty() && (is_initial || !addresses.is_empty()) {
+            return self.join_existing(&existing).await;
+        }
+        if !is_initial {
             let text = if addresses.is_empty() {
                 "neither node.initial_members nor node.join is set: run `kontiki cluster add-node` \
                  against the cluster"
@@ -138,10 +148,6 @@ impl Cluster {
         if !unreachable.is_empty() {
             return Err(format!("initial members are unreachable: {}", unreachable.join("; ")));
         }
-        let existing = self.existing_members(self.identity().bootstrapping.as_deref());
-        if !existing.is_empty() {
-            return self.join_existing(&existing).await;
-        }
         self.check_initial_members(&responses)?;
         if Instant::now() < bootstrap_at {
             return Err(
@@ -150,26 +156,6 @@ impl Cluster {
             );
         }
         self.bootstrap(&responses).await
-    }
-
-    /// Joins the cluster of the nodes that have contacted this one. `callers` must not be empty.
-    async fn join_existing(&self, callers: &[ForeignCaller]) -> Result<(), String> {
-        let mut failure = "no member has sent its address".to_owned();
-        for address in callers.iter().filter_map(|caller| caller.peer_address.as_deref()) {
-            failure = match self.identify(address).await {
-                Ok(response) => match self.join(address, &response).await {
-                    Ok(()) => return Ok(()),
-                    Err(reason) => reason,
-                },
-                Err(reason) => format!("{address}: {}", reason.message()),
-            };
-        }
-        Err(format!(
-            "node {} of the existing cluster {} expects this node, which cannot join yet \
-             ({failure}): list all nodes of that cluster in node.initial_members or, to bootstrap \
-             a new cluster, stop them and restart this node",
-            callers[0].node, callers[0].cluster_id
-        ))
     }
 
     pub(super) async fn identify(&self, address: &str) -> Result<IdentifyResponse, Status> {
@@ -326,7 +312,11 @@ impl Cluster {
     }
 
     /// Sends a join request to the member at `address`.
-    async fn join(&self, address: &str, member: &IdentifyResponse) -> Result<(), String> {
+    pub(super) async fn join(
+        &self,
+        address: &str,
+        member: &IdentifyResponse,
+    ) -> Result<(), String> {
         let invited_to = self.0.invited_to.lock().expect("nothing panics under this lock").clone();
         let invited = invited_to.as_ref() == Some(&member.cluster_id);
         let request = JoinRequest { spec: encode_spec(&self.spec()), invited };

@@ -146,3 +146,28 @@ async fn removed_node_can_rejoin() {
     run(&fixture, &healthy);
     fixture.stop_and_verify("a node removed and rejoined three times").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn empty_node_rejoins_after_all_initial_members_were_removed() {
+    let mut cluster = Cluster::start_stable("replaced-members").await;
+    for _ in 0..3 {
+        cluster.add_node().await;
+    }
+    let mut removed: Vec<_> = cluster.nodes.drain(..3).collect();
+    let run = |cluster: &Cluster, arguments: &[&str]| {
+        let mut command = kontiki(cluster, arguments);
+        expect_success(&command.args(["--wait", "2min"]).output().expect("the command starts"))
+    };
+    run(&cluster, &["cluster", "health", "--nodes", "6"]);
+    run(&cluster, &["cluster", "remove-node", "1", "2", "3"]);
+    for (node, are_removed_nodes_stopped) in [(4, false), (5, true)] {
+        if are_removed_nodes_stopped {
+            removed.iter_mut().for_each(kontiki_it::process::Node::kill);
+        }
+        cluster.node(node).kill();
+        cluster.node(node).wipe();
+        cluster.node(node).start();
+        cluster.node(node).wait_ready().await;
+        run(&cluster, &["cluster", "health", "--nodes", "3"]);
+    }
+}
