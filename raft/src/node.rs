@@ -314,6 +314,13 @@ impl RaftNode {
         Box::pin(self.open_unboxed(shard, replica, bound_until))
     }
 
+    fn shard_clock(&self, progress: Arc<Progress>) -> ShardClock {
+        let node = Arc::downgrade(&self.0);
+        let catalog_ms =
+            move || Self(node.upgrade()?).shard(ShardId::CATALOG)?.0.progress.time_ms();
+        ShardClock::new(self.0.clocks.clone(), progress, Box::new(catalog_ms))
+    }
+
     async fn open_unboxed(
         &self,
         shard: ShardId,
@@ -356,7 +363,7 @@ impl RaftNode {
             .map_err(|error| suspension::start_error(shard, &log, &progress, error.to_string()))?;
         quorum_probe.attach(&raft);
         let submitter = Submitter::new(shard, inner.admission.clone(), options);
-        let clock = Arc::new(ShardClock::new(inner.clocks.clone(), progress.clone()));
+        let clock = Arc::new(self.shard_clock(progress.clone()));
         crate::mutant_learners::register(replica, shard, &raft);
         let opened = Shard(Arc::new(ShardInner {
             id: shard,

@@ -18,11 +18,15 @@ use crate::mutant::{self, Mutant};
 /// rounding errors.
 const ANCHOR_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Returns the time of this node's catalog replica; `None` if it has applied no command.
+type CatalogTime = Box<dyn Fn() -> Option<i64> + Send + Sync>;
+
 /// A shard's clock for timestamping commands. It follows the time agreed across the cluster, but
 /// never goes back.
 pub(crate) struct ShardClock {
     clocks: Arc<Clocks>,
     progress: Arc<Progress>,
+    catalog_ms: CatalogTime,
     anchor: Mutex<Option<Anchor>>,
 }
 
@@ -34,16 +38,21 @@ struct Anchor {
 }
 
 impl ShardClock {
-    pub(crate) fn new(clocks: Arc<Clocks>, progress: Arc<Progress>) -> Self {
-        Self { clocks, progress, anchor: Mutex::new(None) }
+    pub(crate) fn new(
+        clocks: Arc<Clocks>,
+        progress: Arc<Progress>,
+        catalog_ms: CatalogTime,
+    ) -> Self {
+        Self { clocks, progress, catalog_ms, anchor: Mutex::new(None) }
     }
 
     /// Returns the timestamp that a command would get now, in milliseconds since the Unix epoch.
     pub(crate) fn now_ms(&self) -> i64 {
         // A shard never goes back from the time of its first command, so that must not come from
-        // the local clock alone.
+        // a single wall clock. Only the catalog of a new cluster has nothing else.
         let Some(last_ms) = self.progress.time_ms() else {
-            return self.cluster_ms().unwrap_or_else(|| self.clocks.earliest_wall_ms());
+            let known = self.cluster_ms().or_else(&self.catalog_ms);
+            return known.unwrap_or_else(|| self.clocks.earliest_wall_ms());
         };
         let term = self.progress.role.borrow().term;
         let (applied, now) = (self.progress.applied_ms(), Instant::now());
@@ -85,14 +94,18 @@ mod tests {
     struct Fixture {
         nodes: TestClocks,
         progress: Arc<Progress>,
+        catalog: Arc<Progress>,
         clock: ShardClock,
     }
 
     impl Fixture {
         fn of(nodes: TestClocks) -> Self {
             let progress = Arc::new(Progress::new(ShardId(1)));
-            let clock = ShardClock::new(nodes.clocks(0), Arc::clone(&progress));
-            Self { nodes, progress, clock }
+            let catalog = Arc::new(Progress::new(ShardId::CATALOG));
+            let shared = Arc::clone(&catalog);
+            let catalog_ms = Box::new(move || shared.time_ms());
+            let clock = ShardClock::new(nodes.clocks(0), Arc::clone(&progress), catalog_ms);
+            Self { nodes, progress, catalog, clock }
         }
 
         /// Returns the shard time minus the true time.
@@ -190,7 +203,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn shard_without_commands_starts_from_the_earliest_of_disagreeing_clocks() {
+    async fn shard_without_commands_starts_from_the_catalog_if_the_clocks_disagree() {
+        let fixture = Fixture::of(TestClocks::with_offsets(&[40 * DAY, 0, -40 * DAY]));
+        fixture.catalog.set_applied_ms(fixture.nodes.now_ms() - 10);
+        assert_eq!(fixture.error_ms(), -10);
+        fixture.nodes.exchange_readings().await;
+        assert!(fixture.error_ms().abs() <= 20, "{}", fixture.error_ms());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_cluster_starts_from_the_earliest_of_disagreeing_clocks() {
         let fixture = Fixture::of(TestClocks::with_offsets(&[40 * DAY, 0, DAY]));
         fixture.nodes.exchange_readings().await;
         assert!(fixture.error_ms().abs() <= 10, "{}", fixture.error_ms());
