@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use kontiki_proto::node::StatusResponse;
 use kontiki_state::catalog::Placement;
-use kontiki_storage::id::{NodeId, ShardId};
+use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
 use super::leaders::{Leaders, Leadership};
@@ -89,7 +89,8 @@ impl Readiness {
         let is_late = now.saturating_duration_since(self.started) >= QUORUM_WAIT;
         let (mut all, mut lagging) = (0, Vec::new());
         for placement in placements {
-            let is_here = placement.replicas().iter().any(|replica| replica.node() == node);
+            let is_assigned = |it: &ReplicaId| it.node() == node && placement.is_assigned(*it);
+            let is_here = placement.replicas().iter().any(is_assigned);
             if !is_here && placement.shard != ShardId::CATALOG {
                 continue;
             }
@@ -126,7 +127,7 @@ impl Readiness {
         let id = placement.shard;
         let here = own.shards.iter().find(|here| here.shard == id.0 && !here.failed);
         let Some(here) = here else { return false };
-        let is_wanted = match placement.replica_on(node) {
+        let is_wanted = match placement.replica_on(node).filter(|it| placement.is_assigned(*it)) {
             // A new replica counts as caught up only once it is a voter, because until then the
             // shard has one voter too few.
             Some(wanted) => here.replica == wanted.0 && placement.voters.contains(&wanted),

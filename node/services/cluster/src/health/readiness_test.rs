@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use kontiki_proto::node::status_response::{self, shard::Role};
 use kontiki_state::catalog::PlacementVersion;
-use kontiki_storage::id::ReplicaId;
 
 use super::*;
 use crate::describe::{ReplicaDescription, ReplicaState};
@@ -184,4 +183,16 @@ fn a_starting_node_is_not_ready_if_only_its_own_replica_halts() {
     let mut fixture = Fixture::new();
     fixture.halted[1] = &[3];
     assert!(fixture.check(60).is_err());
+}
+
+#[test]
+fn a_superseded_replica_does_not_delay_readiness() {
+    for number in [0, 1] {
+        let mut fixture = Fixture::new();
+        let placement = &mut fixture.placements[number];
+        placement.voters = vec![replica(1, 1), replica(2, 1), replica(4, 1)];
+        placement.target = Some(vec![replica(1, 1), replica(2, 1), replica(5, 1)]);
+        placement.superseded = Some(vec![replica(3, 1)]);
+        assert_eq!(fixture.check(0), Ok(()), "shard {number}");
+    }
 }
