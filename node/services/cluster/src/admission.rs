@@ -32,8 +32,12 @@ impl Cluster {
     /// Joins the cluster of the nodes that have contacted this one. `callers` must not be empty.
     pub(super) async fn join_existing(&self, callers: &[ForeignCaller]) -> Result<(), String> {
         let mut failure = "no member has sent its address".to_owned();
-        for address in callers.iter().filter_map(|caller| caller.peer_address.as_deref()) {
+        for caller in callers {
+            let Some(address) = &caller.peer_address else { continue };
             failure = match self.identify(address).await {
+                Ok(response) if response.cluster_id != caller.cluster_id => {
+                    format!("{address} no longer belongs to that cluster")
+                }
                 Ok(response) => match self.join(address, &response).await {
                     Ok(()) => return Ok(()),
                     Err(reason) => reason,
@@ -47,6 +51,19 @@ impl Cluster {
              a new cluster, stop them and restart this node",
             callers[0].node, callers[0].cluster_id
         ))
+    }
+
+    /// Tries to join through `callers` after the configured addresses have failed. If a cluster has
+    /// invited or rejected this node, only that cluster is tried.
+    pub(super) async fn join_callers(
+        &self,
+        callers: &[ForeignCaller],
+        rejected_by: Option<String>,
+    ) -> bool {
+        let invited_to = self.0.invited_to.lock().expect("nothing panics under this lock").clone();
+        let (intended, mut callers) = (invited_to.or(rejected_by), callers.to_vec());
+        callers.retain(|caller| intended.as_ref().is_none_or(|id| *id == caller.cluster_id));
+        !callers.is_empty() && self.join_existing(&callers).await.is_ok()
     }
 
     /// Fails if this node bootstrapped a single-node cluster, but another cluster expects it as a

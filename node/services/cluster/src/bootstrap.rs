@@ -29,6 +29,9 @@ use kontiki_shards::{Code, Error};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// How long an empty node tries only its configured addresses. A node that was moved to another
+/// cluster is still contacted by the former one, and must not return there after a brief outage.
+const FALLBACK_DELAY: Duration = Duration::from_secs(10);
 
 impl Cluster {
     /// Bootstraps or joins a cluster unless the node is already a member, then starts as a member.
@@ -122,21 +125,21 @@ impl Cluster {
             // Meanwhile, another node has bootstrapped the cluster with this node as a member.
             return Ok(());
         }
-        // The configured members may all have been removed since. The current ones still contact
-        // this node if it has lost its disk.
-        let mut existing = self.existing_members(self.identity().bootstrapping.as_deref());
-        if let Some((cluster_id, reason)) = rejection {
-            existing.retain(|caller| caller.cluster_id == cluster_id);
-            if existing.is_empty() {
-                return Err(reason);
-            }
-            return self.join_existing(&existing).await.map_err(|_| reason);
+        let existing = self.existing_members(self.identity().bootstrapping.as_deref());
+        // The configured members may all have been removed. The current ones still contact this
+        // node if it has lost its disk.
+        let rejected_by = rejection.as_ref().map(|(cluster_id, _)| cluster_id.clone());
+        let has_failed = rejection.is_some() || !unreachable.is_empty();
+        if has_failed
+            && Instant::now() >= bootstrap_at + FALLBACK_DELAY
+            && self.join_callers(&existing, rejected_by).await
+        {
+            return Ok(());
         }
-        let is_initial = self.0.initial_members.contains_key(&self.0.node);
-        if !existing.is_empty() && (is_initial || !addresses.is_empty()) {
-            return self.join_existing(&existing).await;
+        if let Some((_, reason)) = rejection {
+            return Err(reason);
         }
-        if !is_initial {
+        if !self.0.initial_members.contains_key(&self.0.node) {
             let text = if addresses.is_empty() {
                 "neither node.initial_members nor node.join is set: run `kontiki cluster add-node` \
                  against the cluster"
@@ -147,6 +150,9 @@ impl Cluster {
         }
         if !unreachable.is_empty() {
             return Err(format!("initial members are unreachable: {}", unreachable.join("; ")));
+        }
+        if !existing.is_empty() {
+            return self.join_existing(&existing).await;
         }
         self.check_initial_members(&responses)?;
         if Instant::now() < bootstrap_at {
