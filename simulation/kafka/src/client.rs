@@ -1,7 +1,7 @@
 //! A Kafka wire client with one request in flight. It finds leaders and coordinators, and retries
 //! as real clients do. After a timeout it reconnects, so the abandoned request may still arrive.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
@@ -40,6 +40,9 @@ pub(crate) struct Client {
     request_timeout: Duration,
     /// The bootstrap addresses, and those of the nodes in the latest metadata.
     nodes: Vec<String>,
+    /// The nodes that have failed since the last successful lookup. Real clients also try the
+    /// others first, so that removed bootstrap nodes cannot use up a deadline.
+    failed: BTreeSet<String>,
     routes: BTreeMap<Target, String>,
     /// Idle connections, by address.
     connections: BTreeMap<String, Box<dyn Socket>>,
@@ -52,6 +55,7 @@ impl Client {
             has_unanswered: false,
             request_timeout: actor.random_duration(800..=3_000),
             nodes: actor.environment.bootstrap.clone(),
+            failed: BTreeSet::new(),
             routes: BTreeMap::new(),
             connections: BTreeMap::new(),
             correlation_id: 0,
@@ -102,12 +106,18 @@ impl Client {
         if let Some(address) = self.routes.get(target) {
             return Ok(address.clone());
         }
-        let node = self.nodes.choose(&mut self.actor.rng).expect("there are nodes").clone();
+        if self.nodes.iter().all(|node| self.failed.contains(node)) {
+            self.failed.clear();
+        }
+        let untried: Vec<_> = self.nodes.iter().filter(|it| !self.failed.contains(*it)).collect();
+        let node = String::clone(untried.choose(&mut self.actor.rng).expect("there are nodes"));
+        self.failed.insert(node.clone());
         let address = match target {
             Target::Leader(at) => self.find_leader(&node, at).await?,
             Target::GroupCoordinator(key) => self.find_coordinator(&node, 0, key).await?,
             Target::TransactionCoordinator(key) => self.find_coordinator(&node, 1, key).await?,
         };
+        self.failed.clear();
         self.routes.insert(target.clone(), address.clone());
         Ok(address)
     }
