@@ -78,7 +78,7 @@ pub(crate) fn quorum_reading(
 }
 
 /// Returns the latest time that at least `quorum` of the clocks have certainly reached.
-fn quorum_lower_bound(readings: &[Reading], quorum: usize) -> Option<i64> {
+pub(super) fn quorum_lower_bound(readings: &[Reading], quorum: usize) -> Option<i64> {
     let mut earliest: Vec<i64> = readings.iter().map(|reading| reading.earliest_ms()).collect();
     earliest.sort_unstable_by(|one, other| other.cmp(one));
     earliest.get(quorum.checked_sub(1)?).copied()

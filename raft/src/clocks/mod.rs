@@ -26,7 +26,7 @@ use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 
 pub(crate) use self::agreement::SLEW;
-use self::agreement::{ClockSamples, Reading, corrected_time, quorum_reading};
+use self::agreement::{ClockSamples, Reading, corrected_time, quorum_lower_bound, quorum_reading};
 use self::report::{ClockEvent, ClockReporter};
 use crate::host::Clock;
 use crate::metrics::Metrics;
@@ -127,12 +127,13 @@ impl Clocks {
         (self.wall)()
     }
 
-    /// Returns the earliest time that a recently read wall clock shows. A leader has read a quorum
-    /// of clocks, so a minority cannot move this time into the future.
-    pub(crate) fn earliest_wall_ms(&self) -> i64 {
+    /// Returns the latest time that a quorum of recently read wall clocks has reached or, with
+    /// fewer readings, the earliest one. A minority cannot move this time into the future.
+    pub(crate) fn quorum_wall_ms(&self) -> i64 {
         let now = self.monotonic_ms(Instant::now());
-        let walls = self.collect_samples(&self.lock(), now, STALE_MS).walls;
-        walls.iter().map(|wall| wall.at_ms).fold(self.wall_ms(), i64::min)
+        let ClockSamples { walls, quorum, .. } = self.collect_samples(&self.lock(), now, STALE_MS);
+        let earliest = || walls.iter().map(|wall| wall.at_ms).fold(self.wall_ms(), i64::min);
+        quorum_lower_bound(&walls, quorum).unwrap_or_else(earliest)
     }
 
     /// Returns the cluster time in milliseconds since the Unix epoch. `None` until a running peer

@@ -52,7 +52,7 @@ impl ShardClock {
         // a single wall clock. Only the catalog of a new cluster has nothing else.
         let Some(last_ms) = self.progress.time_ms() else {
             let known = self.cluster_ms().or_else(&self.catalog_ms);
-            return known.unwrap_or_else(|| self.clocks.earliest_wall_ms());
+            return known.unwrap_or_else(|| self.clocks.quorum_wall_ms());
         };
         let term = self.progress.role.borrow().term;
         let (applied, now) = (self.progress.applied_ms(), Instant::now());
@@ -212,9 +212,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn new_cluster_starts_from_the_earliest_of_disagreeing_clocks() {
-        let fixture = Fixture::of(TestClocks::with_offsets(&[40 * DAY, 0, DAY]));
-        fixture.nodes.exchange_readings().await;
-        assert!(fixture.error_ms().abs() <= 10, "{}", fixture.error_ms());
+    async fn new_cluster_starts_from_the_median_of_disagreeing_clocks() {
+        for offsets in [[40 * DAY, 0, -2_000], [0, 2_000, -40 * DAY], [-40 * DAY, 0, 40 * DAY]] {
+            let fixture = Fixture::of(TestClocks::with_offsets(&offsets));
+            fixture.nodes.exchange_readings().await;
+            assert!(fixture.error_ms().abs() <= 10, "{} with {offsets:?}", fixture.error_ms());
+        }
     }
 }
