@@ -37,9 +37,12 @@ pub async fn run(args: RecoverArgs, globals: &Globals) -> Result<(), CommandErro
         return printed;
     }
     // The exit status must report the result even if the output is not read, as with `| head`.
+    let unprinted = printed.err().filter(|error| !error.is_closed_pipe());
+    let unprinted = unprinted.map(|error| format!("; failed to write the report: {error}"));
     Err(CommandError::incomplete(format!(
-        "backup {} was created and can be restored, but may lack acknowledged writes",
-        report.backup
+        "backup {} was created and can be restored, but may lack acknowledged writes{}",
+        report.backup,
+        unprinted.unwrap_or_default()
     )))
 }
 

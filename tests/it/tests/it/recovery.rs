@@ -244,6 +244,10 @@ async fn a_shard_without_a_replica_is_reported_and_restored_empty() {
     let target = kept.path().join("backups");
     let report = report(&recover(&[&data[0], &data[1]], &target));
     assert_eq!(report["complete"].as_bool(), Some(false), "{report}");
+    let mut unprinted = Command::new(process::binary());
+    unprinted.arg("recover").arg(&data[0]).arg("--to").arg(kept.path().join("unprinted"));
+    let unprinted = unprinted.stdout(std::fs::File::create("/dev/full").unwrap()).output().unwrap();
+    expect_refusal(&unprinted, INCOMPLETE, "failed to write the report");
     let lost = &report["shards"][shard as usize];
     assert!(lost["source"].is_null() && lost["topics"][0] == TOPIC, "{report}");
     let (restored, ledger) = (restore(&target).await, Arc::new(Ledger::new()));
