@@ -134,7 +134,8 @@ impl Readiness {
             // Every node replicates the catalog, even if it is not a voter.
             None => id == ShardId::CATALOG,
         };
-        if !is_wanted || placement.lost.iter().any(|replica| replica.node() == node) {
+        let is_assigned = |it: &ReplicaId| it.node() == node && placement.is_assigned(*it);
+        if !is_wanted || placement.lost.iter().any(is_assigned) {
             return false;
         }
         if leadership.leader == Some(node) {

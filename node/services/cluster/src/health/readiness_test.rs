@@ -196,3 +196,14 @@ fn a_superseded_replica_does_not_delay_readiness() {
         assert_eq!(fixture.check(0), Ok(()), "shard {number}");
     }
 }
+
+#[test]
+fn a_lost_superseded_catalog_replica_does_not_delay_readiness() {
+    let mut fixture = Fixture::new();
+    let placement = &mut fixture.placements[0];
+    placement.voters = vec![replica(1, 1), replica(2, 1), replica(4, 1)];
+    placement.target = Some(vec![replica(1, 1), replica(2, 1), replica(5, 1)]);
+    placement.superseded = Some(vec![replica(3, 1)]);
+    placement.lost = vec![replica(3, 1)];
+    assert_eq!(fixture.check(0), Ok(()));
+}
