@@ -53,15 +53,23 @@ impl Cluster {
         ))
     }
 
+    /// Returns those of `callers` that have contacted this node since the last call. The cluster of
+    /// the others may have removed this node, and a join would undo the removal.
+    pub(super) fn take_recent_callers(&self, callers: &[ForeignCaller]) -> Vec<ForeignCaller> {
+        let mut recent = self.0.raft.foreign_callers().take_recent();
+        recent.retain(|caller| callers.contains(caller));
+        recent
+    }
+
     /// Tries to join through `callers` after the configured addresses have failed. If a cluster has
     /// invited or rejected this node, only that cluster is tried.
     pub(super) async fn join_callers(
         &self,
-        callers: &[ForeignCaller],
+        mut callers: Vec<ForeignCaller>,
         rejected_by: Option<String>,
     ) -> bool {
         let invited_to = self.0.invited_to.lock().expect("nothing panics under this lock").clone();
-        let (intended, mut callers) = (invited_to.or(rejected_by), callers.to_vec());
+        let intended = invited_to.or(rejected_by);
         callers.retain(|caller| intended.as_ref().is_none_or(|id| *id == caller.cluster_id));
         !callers.is_empty() && self.join_existing(&callers).await.is_ok()
     }

@@ -37,11 +37,11 @@ impl Cluster {
     /// Bootstraps or joins a cluster unless the node is already a member, then starts as a member.
     pub(super) async fn bootstrap_or_join(&self) -> Result<(), Error> {
         let mut wait = BACKOFF_MIN;
-        let mut logged = String::new();
+        let (mut logged, mut rejected_by) = (String::new(), None);
         let bootstrap_at = Instant::now() + Duration::from_millis(self.0.options.founding_wait_ms);
         while self.identity().membership.is_none() {
             let attempted_at = Instant::now();
-            match self.try_bootstrap_or_join(bootstrap_at).await {
+            match self.try_bootstrap_or_join(bootstrap_at, &mut rejected_by).await {
                 Ok(()) => break,
                 Err(reason) => {
                     if reason != logged {
@@ -102,7 +102,12 @@ impl Cluster {
         initialized.map_err(|error| Error::internal(error.to_string()))
     }
 
-    async fn try_bootstrap_or_join(&self, bootstrap_at: Instant) -> Result<(), String> {
+    /// `rejected_by` keeps the id of the last cluster that rejected this node, across attempts.
+    async fn try_bootstrap_or_join(
+        &self,
+        bootstrap_at: Instant,
+        rejected_by: &mut Option<String>,
+    ) -> Result<(), String> {
         let join = self.0.join.lock().expect("nothing panics under this lock").clone();
         let mut addresses = join;
         let others = self.0.initial_members.iter().filter(|(node, _)| **node != self.0.node);
@@ -128,11 +133,12 @@ impl Cluster {
         let existing = self.existing_members(self.identity().bootstrapping.as_deref());
         // The configured members may all have been removed. The current ones still contact this
         // node if it has lost its disk.
-        let rejected_by = rejection.as_ref().map(|(cluster_id, _)| cluster_id.clone());
+        *rejected_by = rejection.as_ref().map(|(id, _)| id.clone()).or(rejected_by.take());
+        let recent = self.take_recent_callers(&existing);
         let has_failed = rejection.is_some() || !unreachable.is_empty();
         if has_failed
             && Instant::now() >= bootstrap_at + FALLBACK_DELAY
-            && self.join_callers(&existing, rejected_by).await
+            && self.join_callers(recent, rejected_by.clone()).await
         {
             return Ok(());
         }

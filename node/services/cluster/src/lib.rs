@@ -189,6 +189,8 @@ struct Inner {
     busy: Mutex<std::collections::BTreeSet<ShardId>>,
     /// Shards whose local replica has failed and is being restarted.
     resuming: Mutex<std::collections::BTreeSet<ShardId>>,
+    /// Since when the catalog's leader has not listed this node's catalog replica as a member.
+    unlisted_since: Mutex<Option<Instant>>,
     disks: disks::Disks,
     health: health::Health,
     member_state: Mutex<MemberState>,
@@ -222,6 +224,7 @@ impl Cluster {
             wake: Notify::new(),
             busy: Mutex::default(),
             resuming: Mutex::default(),
+            unlisted_since: Mutex::default(),
             disks: disks::Disks::default(),
             health: health::Health::new(node),
             member_state: Mutex::new(MemberState::Unknown),

@@ -7,6 +7,7 @@
 //! part in Raft.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, ControlShardResponse, status_response};
@@ -21,6 +22,9 @@ use super::{Cluster, is_follower, new_follower};
 
 /// The version of a shard's replica list right after its Raft group was bootstrapped.
 const BOOTSTRAPPED: PlacementVersion = PlacementVersion(2);
+
+/// How long a new catalog replica waits for the leader to add it, beyond two check intervals.
+const UNLISTED_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An action that makes this node's replica of a data shard match the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -229,19 +233,26 @@ impl Cluster {
         }
     }
 
-    /// Whether the catalog's leader reports that a newer replica on this node has replaced this
-    /// one. That happens when the node starts from an outdated disk.
+    /// Whether the catalog's leader lists another replica on this node, but not this one. That
+    /// happens when the node starts from an outdated disk, or when the move that created this
+    /// replica was canceled before the replica received its membership.
     fn is_superseded(&self, own: &Status) -> bool {
         let here = own.replica;
+        let is_unlisted = self.catalog_leader_reports(|leader| {
+            let members = || leader.voters.iter().chain(&leader.learners).map(|id| ReplicaId(*id));
+            leader.applied_index.min(leader.last_index) >= own.last.0
+                && members().all(|member| member != here)
+                && members().any(|member| member.node() == here.node())
+        });
         let was_member = own.voters.contains(&here) || own.learners.contains(&here);
-        was_member
-            && self.catalog_leader_reports(|leader| {
-                let members =
-                    || leader.voters.iter().chain(&leader.learners).map(|id| ReplicaId(*id));
-                leader.applied_index.min(leader.last_index) >= own.last.0
-                    && members().all(|member| member != here)
-                    && members().any(|member| member.node() == here.node())
-            })
+        let mut since = self.0.unlisted_since.lock().expect("nothing panics under this lock");
+        if was_member || !is_unlisted {
+            *since = None;
+            return is_unlisted;
+        }
+        // The replica is new, so the leader may be about to add it.
+        let timeout = UNLISTED_TIMEOUT + self.0.options.check_interval() * 2;
+        since.get_or_insert_with(Instant::now).elapsed() >= timeout
     }
 
     /// Replaces this node's corrupt catalog replica once the catalog's leader has accepted a new

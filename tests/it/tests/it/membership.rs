@@ -1,6 +1,9 @@
 //! Tests adding and removing nodes while idempotent producers write.
 
+use std::time::Duration;
+
 use kontiki_it::api::CallError;
+use kontiki_it::process::{Node, NodeSpec};
 use kontiki_it::{Cluster, LaunchConfig, wait};
 use kontiki_proto::v1::{self, NodeState};
 
@@ -162,7 +165,7 @@ async fn empty_node_rejoins_after_all_initial_members_were_removed() {
     run(&cluster, &["cluster", "remove-node", "1", "2", "3"]);
     for (node, are_removed_nodes_stopped) in [(4, false), (5, true)] {
         if are_removed_nodes_stopped {
-            removed.iter_mut().for_each(kontiki_it::process::Node::kill);
+            removed.iter_mut().for_each(Node::kill);
         }
         cluster.node(node).kill();
         cluster.node(node).wipe();
@@ -170,4 +173,72 @@ async fn empty_node_rejoins_after_all_initial_members_were_removed() {
         cluster.node(node).wait_ready().await;
         run(&cluster, &["cluster", "health", "--nodes", "3"]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_moved_to_another_cluster_does_not_return_to_the_former_one() {
+    /// Longer than an empty node tries only its configured addresses.
+    const FALLBACK_WAIT: Duration = Duration::from_secs(14);
+    let mut cluster = Cluster::start_stable("moved-node").await;
+    let directory = cluster.directory().join("other");
+    std::fs::create_dir(&directory).unwrap();
+    // The other cluster rejects node 4, because its only member has the same id.
+    let spec = NodeSpec::new(4, &directory);
+    let other_address = spec.peer;
+    let mut other = Node::new(spec, &format!("4={other_address}"), None);
+    other.start();
+    other.wait_ready().await;
+    cluster.add_node().await;
+    let mut former = cluster.nodes.remove(3);
+    former.kill();
+    former.wipe();
+    let mut moved = Node::new(former.spec.clone(), &format!("5={other_address}"), None);
+    let log = moved.spec.log.clone();
+    let joins = || std::fs::read_to_string(&log).unwrap().matches("as a cluster member").count();
+    assert_eq!(joins(), 1);
+
+    moved.start();
+    tokio::time::sleep(FALLBACK_WAIT).await;
+    other.kill();
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(joins(), 1, "the node returned during an outage: {}", moved.log_tail());
+
+    // The former cluster contacts the restarted node, and then removes it.
+    moved.kill();
+    moved.start();
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let mut remove = kontiki(&cluster, &["cluster", "remove-node", "4", "--wait", "2min"]);
+    expect_success(&remove.output().expect("the command starts"));
+    tokio::time::sleep(FALLBACK_WAIT).await;
+    let members = cluster.describe().await.nodes;
+    let is_member = |node: &&v1::NodeDescription| node.state() != NodeState::Removed;
+    assert_eq!(members.iter().filter(is_member).count(), 3, "{members:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_follows_the_catalog_after_a_canceled_move() {
+    // A leader whose membership change is interrupted starts the next one at its next check.
+    let config = Some("[cluster]\ncheck_ms = 3000\n".to_owned());
+    let launch = LaunchConfig { config, ..LaunchConfig::default() };
+    let mut cluster = Cluster::launch("canceled-move", 3, launch).await;
+    cluster.add_node().await;
+    cluster.add_node().await;
+    cluster.wait_until_stable(3).await;
+    cluster.nodes.remove(4).kill();
+    let any = cluster.any_node();
+    for last in [5, 4, 3] {
+        any.retry("a move of the catalog", |api| async move {
+            let request = v1::MoveShardRequest { shard: 0, nodes: vec![1, 2, last] };
+            Ok(api.cluster().move_shard(request).await?.into_inner())
+        })
+        .await;
+        tokio::time::sleep(Duration::from_millis(if last == 5 { 4_000 } else { 500 })).await;
+    }
+    cluster.wait_until_stable(3).await;
+    cluster.create_topic("later", 1).await;
+    let api = cluster.api(4);
+    wait::until("node 4 to find the new topic", || async {
+        api.offsets("later", 0).await.map_err(|error| error.to_string())
+    })
+    .await;
 }
