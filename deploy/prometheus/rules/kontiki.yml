@@ -21,7 +21,8 @@ groups:
       # A cluster whose labels have changed is not missing. It is recognized by a target with the
       # same pod name, or with the same address if it has no pod. Clusters can share those, so the
       # number of such targets must not have dropped. Ten minutes exceed the time for which
-      # Prometheus returns both the old and the new series.
+      # Prometheus returns both the old and the new series. Only the targets of a cluster's last ten
+      # minutes count, because earlier ones may have moved to another cluster.
       - alert: KontikiDown
         expr: |
           sum without (instance, pod) (up{job="kontiki"}) == 0
@@ -29,14 +30,20 @@ groups:
               group without (instance, pod) (last_over_time(up{job="kontiki"}[1d]))
                 unless group without (instance, pod) (
                   up{job="kontiki"}
-                    or last_over_time(up{job="kontiki", pod!=""}[1d]) and on (namespace, pod) (
-                      count by (namespace, pod) (up{job="kontiki"}) >= max_over_time(
-                        min_over_time(count by (namespace, pod) (up{job="kontiki"})[10m:1m])[1d:5m]
+                    or (
+                      max_over_time(timestamp(up{job="kontiki"})[1d:5m]) + 600
+                        >= ignoring (instance, pod) group_left ()
+                        max without (instance, pod) (max_over_time(timestamp(up{job="kontiki"})[1d:5m]))
+                    ) and (
+                      last_over_time(up{job="kontiki", pod!=""}[1d]) and on (namespace, pod) (
+                        count by (namespace, pod) (up{job="kontiki"}) >= max_over_time(
+                          min_over_time(count by (namespace, pod) (up{job="kontiki"})[10m:1m])[1d:5m]
+                        )
                       )
-                    )
-                    or last_over_time(up{job="kontiki", pod=""}[1d]) and on (instance) (
-                      count by (instance) (up{job="kontiki"}) >= max_over_time(
-                        min_over_time(count by (instance) (up{job="kontiki"})[10m:1m])[1d:5m]
+                      or last_over_time(up{job="kontiki", pod=""}[1d]) and on (instance) (
+                        count by (instance) (up{job="kontiki"}) >= max_over_time(
+                          min_over_time(count by (instance) (up{job="kontiki"})[10m:1m])[1d:5m]
+                        )
                       )
                     )
                 )

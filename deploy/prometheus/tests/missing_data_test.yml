@@ -51,6 +51,13 @@ tests:
       # A pod of a new cluster gets the address of a deleted pod.
       - {series: 'up{job="kontiki", namespace="bad", pod="k-0", instance="b"}', values: 1x29 stale}
       - {series: 'up{job="kontiki", namespace="good", pod="k-0", instance="b"}', values: _x30 1x90}
+      # Another cluster took over an address or a pod name long before the failure.
+      - {series: 'up{job="kontiki", zone="bad", instance="d"}', values: 1x4 stale}
+      - {series: 'up{job="kontiki", zone="bad", instance="e"}', values: 1x29 stale}
+      - {series: 'up{job="kontiki", zone="good", instance="d"}', values: _x5 1x115}
+      - {series: 'up{job="kontiki", zone="bad", namespace="m", pod="k-1"}', values: 1x4 stale}
+      - {series: 'up{job="kontiki", zone="bad", namespace="m", pod="k-0"}', values: 1x29 stale}
+      - {series: 'up{job="kontiki", zone="good", namespace="m", pod="k-1"}', values: _x5 1x115}
       # The target cannot be scraped with its new labels.
       - {series: 'up{job="kontiki", team="old", instance="c"}', values: 1x29 stale}
       - {series: 'up{job="kontiki", team="new", instance="c"}', values: _x30 0x90}
@@ -61,6 +68,8 @@ tests:
           - {exp_labels: {severity: critical, job: kontiki, site: bad, namespace: n}, exp_annotations: *down}
           - {exp_labels: {severity: critical, job: kontiki, site: bad}, exp_annotations: *down}
           - {exp_labels: {severity: critical, job: kontiki, namespace: bad}, exp_annotations: *down}
+          - {exp_labels: {severity: critical, job: kontiki, zone: bad}, exp_annotations: *down}
+          - {exp_labels: {severity: critical, job: kontiki, zone: bad, namespace: m}, exp_annotations: *down}
           - {exp_labels: {severity: critical, job: kontiki, team: new}, exp_annotations: *down}
       - {eval_time: 2h, alertname: KontikiDown, exp_alerts: *failed}
 
