@@ -368,6 +368,9 @@ def test_an_older_release_keeps_an_external_port_of_a_newer_gateway(
     ]
     served = objects["Service/kontiki"]["spec"]["ports"]
     assert {each["targetPort"] for each in served} <= {each["name"] for each in ports}
+    install = ["install", "kontiki", str(CHART), "--dry-run=client"]
+    notes = helm(*install, values={"external": external}).partition("NOTES:")[2]
+    assert ".svc:9324" in notes and f".svc:{port}" not in notes
     with pytest.raises(ValueError, match=f"also the port of {gateway}"):
         render({"external": external | {"protocols": [gateway]}})
 
