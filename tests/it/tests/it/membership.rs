@@ -217,24 +217,23 @@ async fn node_moved_to_another_cluster_does_not_return_to_the_former_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_follows_the_catalog_after_a_canceled_move() {
-    // A leader whose membership change is interrupted starts the next one at its next check.
-    let config = Some("[cluster]\ncheck_ms = 3000\n".to_owned());
-    let launch = LaunchConfig { config, ..LaunchConfig::default() };
-    let mut cluster = Cluster::launch("canceled-move", 3, launch).await;
+    let mut cluster = Cluster::start_stable("canceled-move").await;
     cluster.add_node().await;
-    cluster.add_node().await;
-    cluster.wait_until_stable(3).await;
-    cluster.nodes.remove(4).kill();
-    let any = cluster.any_node();
-    for last in [5, 4, 3] {
-        any.retry("a move of the catalog", |api| async move {
+    let api = &cluster.api(1);
+    // A move is refused if the previous one completes at the same time.
+    let move_catalog = |last: u32| {
+        wait::until("a move of the catalog", move || async move {
             let request = v1::MoveShardRequest { shard: 0, nodes: vec![1, 2, last] };
-            Ok(api.cluster().move_shard(request).await?.into_inner())
+            api.cluster().move_shard(request).await.map_err(|error| error.to_string())
         })
-        .await;
-        tokio::time::sleep(Duration::from_millis(if last == 5 { 4_000 } else { 500 })).await;
+    };
+    // In some rounds, node 4 has created its new replica, but has not received an entry for it.
+    for delay_ms in [0, 0, 0, 0, 1, 1, 1, 2, 2, 3, 5, 8, 13] {
+        move_catalog(4).await;
+        tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+        move_catalog(3).await;
+        cluster.wait_until_stable(3).await;
     }
-    cluster.wait_until_stable(3).await;
     cluster.create_topic("later", 1).await;
     let api = cluster.api(4);
     wait::until("node 4 to find the new topic", || async {
