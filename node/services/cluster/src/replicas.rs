@@ -233,24 +233,25 @@ impl Cluster {
         }
     }
 
-    /// Whether the catalog's leader lists another replica on this node, but not this one. That
-    /// happens when the node starts from an outdated disk, or when the move that created this
-    /// replica was canceled before the replica received its membership.
+    /// Whether the catalog's leader no longer replicates to this replica. That happens when the
+    /// node starts from an outdated disk, or when the move that created the replica was canceled
+    /// before the replica received its membership.
     fn is_superseded(&self, own: &Status) -> bool {
         let here = own.replica;
+        let mut has_successor = false;
         let is_unlisted = self.catalog_leader_reports(|leader| {
             let members = || leader.voters.iter().chain(&leader.learners).map(|id| ReplicaId(*id));
+            has_successor = members().any(|member| member.node() == here.node());
             leader.applied_index.min(leader.last_index) >= own.last.0
                 && members().all(|member| member != here)
-                && members().any(|member| member.node() == here.node())
         });
         let was_member = own.voters.contains(&here) || own.learners.contains(&here);
         let mut since = self.0.unlisted_since.lock().expect("nothing panics under this lock");
-        if was_member || !is_unlisted {
+        if !is_unlisted || (was_member && has_successor) {
             *since = None;
             return is_unlisted;
         }
-        // The replica is new, so the leader may be about to add it.
+        // The leader may be about to add the replica, or to report the removal of this node.
         let timeout = UNLISTED_TIMEOUT + self.0.options.check_interval() * 2;
         since.get_or_insert_with(Instant::now).elapsed() >= timeout
     }
@@ -259,9 +260,15 @@ impl Cluster {
     /// one. Until then the old data is kept, because it may be the only copy.
     async fn replace_corrupt_catalog(&self, corrupt: ReplicaId) {
         let new = new_follower(self.0.node, (self.0.random)());
+        let last = || self.0.raft.shard(ShardId::CATALOG).map(|shard| shard.status().last);
+        let last_before = last();
         if !self.request_follow(new).await {
             tracing::error!(replica = %corrupt, "the catalog replica is corrupt and cannot be \
                  rebuilt yet, because no other node leads the catalog; keeping its data");
+            return;
+        }
+        if last() != last_before {
+            // The leader has added the replica meanwhile, and may have made it a voter.
             return;
         }
         if let Err(error) = self.replace_catalog(corrupt, new).await {

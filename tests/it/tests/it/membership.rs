@@ -205,11 +205,16 @@ async fn node_moved_to_another_cluster_does_not_return_to_the_former_one() {
 
     // The former cluster contacts the restarted node, and then removes it.
     moved.kill();
+    let removal_time = Duration::from_secs(15);
+    let config = format!("[cluster]\nfounding_wait_ms = {}\n", removal_time.as_millis());
+    let mut moved = Node::new(former.spec.clone(), &format!("5={other_address}"), Some(&config));
+    let fallback_at = tokio::time::Instant::now() + removal_time + FALLBACK_WAIT;
     moved.start();
     tokio::time::sleep(Duration::from_secs(3)).await;
     let mut remove = kontiki(&cluster, &["cluster", "remove-node", "4", "--wait", "2min"]);
     expect_success(&remove.output().expect("the command starts"));
-    tokio::time::sleep(FALLBACK_WAIT).await;
+    tokio::time::sleep_until(fallback_at).await;
+    assert!(moved.is_running(), "{}", moved.log_tail());
     let members = cluster.describe().await.nodes;
     let is_member = |node: &&v1::NodeDescription| node.state() != NodeState::Removed;
     assert_eq!(members.iter().filter(is_member).count(), 3, "{members:?}");
