@@ -4,16 +4,19 @@
 //! With low disk space, a node accepts no new records, and the broker transfers its leaderships to
 //! nodes that have space.
 //!
-//! Also detects stalled syncs; see [`crate::stall`].
+//! Also detects poisoned storage, and stalled syncs; see [`crate::stall`].
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kontiki_storage::Error;
 use kontiki_storage::id::NodeId;
 use tokio::sync::watch;
 
+use crate::error::FatalError;
+use crate::host::FatalHook;
 use crate::node::{NodeInner, RaftNode};
 use crate::syncs;
 
@@ -155,12 +158,20 @@ pub(crate) async fn run(node: Weak<NodeInner>) {
     }
 }
 
-/// Detects stalled syncs. Runs as a separate task that does no I/O, so a stall cannot block it.
-pub(crate) async fn watch_syncs(node: Weak<NodeInner>) {
+/// Detects stalled and failed syncs. Runs as a separate task that does no I/O, so a stall cannot
+/// block it.
+pub(crate) async fn watch_syncs(node: Weak<NodeInner>, fatal: FatalHook) {
     let mut was_stalled = false;
     loop {
         tokio::time::sleep(syncs::CHECK_INTERVAL).await;
         let Some(node) = node.upgrade() else { return };
+        // Compaction and snapshot transfers also write and sync. The Raft log writer would notice
+        // their failure only at its next write to that store, which may never come.
+        let (engine, payloads) = (&node.staging.engine, &node.staging.payloads);
+        if let Some(reason) = engine.poison_reason().or_else(|| payloads.poison_reason()) {
+            fatal(FatalError::Storage(Arc::new(Error::Poisoned(reason))));
+            return;
+        }
         node.syncs.publish();
         if node.syncs.needs_probe() {
             node.staging.queue.probe();
@@ -181,7 +192,38 @@ pub(crate) async fn watch_syncs(node: Weak<NodeInner>) {
 
 #[cfg(test)]
 mod tests {
+    use kontiki_storage::memory::{self, Device};
+    use tokio::sync::mpsc;
+
     use super::*;
+    use crate::{RaftNodeConfig, testing};
+
+    /// Compaction and snapshot transfers sync without the Raft log writer. A node that receives no
+    /// log entries afterwards must still exit.
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_sync_outside_the_log_writer_is_fatal() {
+        for device in [Device::Rows, Device::Payloads] {
+            let (disk, (sender, mut errors)) = (memory::Disk::new(), mpsc::channel(8));
+            let node = testing::start(RaftNodeConfig {
+                fatal: Arc::new(move |error| drop(sender.try_send(error))),
+                ..testing::config(NodeId(1), &disk)
+            });
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            assert!(errors.is_empty(), "{device:?}");
+            disk.faults().fail_next_sync(device);
+            let staging = &node.0.staging;
+            let cause = match device {
+                Device::Rows => staging.engine.sync().await.unwrap_err(),
+                Device::Payloads => staging.payloads.sync().await.unwrap_err(),
+            };
+            let error = tokio::time::timeout(Duration::from_secs(1), errors.recv()).await;
+            let error = error.expect("the node reports a fatal error").unwrap();
+            assert!(matches!(error, FatalError::Storage(_)), "{error}");
+            let text = error.to_string();
+            assert!(text.contains(&cause.to_string()), "{text}");
+            assert_eq!(text.matches("restart the node").count(), 1, "{text}");
+        }
+    }
 
     #[test]
     fn low_space_clears_a_quarter_above_the_limit() {

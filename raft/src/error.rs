@@ -118,11 +118,19 @@ pub enum ControlError {
     Storage(std::sync::Arc<kontiki_storage::Error>),
 }
 
+/// Returns the text of a storage failure, without the advice that [`FatalError`] repeats.
+fn cause(error: &kontiki_storage::Error) -> String {
+    match error {
+        kontiki_storage::Error::Poisoned(reason) => reason.clone(),
+        other => other.to_string(),
+    }
+}
+
 /// An error that terminates the process, because continuing could lose acknowledged data.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum FatalError {
     /// A write or a sync failed. Never retried: the kernel may have dropped the data.
-    #[error("storage failed: {0}; restart the node, and replace the disk if this recurs")]
+    #[error("storage failed: {}; restart the node, and replace the disk if this recurs", cause(.0))]
     Storage(std::sync::Arc<kontiki_storage::Error>),
     /// openraft stopped a shard with a fatal error.
     #[error("Raft stopped on shard {shard}: {reason}; restart the node")]

@@ -156,7 +156,7 @@ impl RaftNode {
         let staging = Staging::new(engine, payloads, accounting, queue);
         let clocks = Clocks::new(node, start.clock, &options, start.metrics.clone());
         let admission = Admission::new(node, &options);
-        let supervisor = Supervisor::new(start.fatal, Arc::clone(&admission));
+        let supervisor = Supervisor::new(start.fatal.clone(), Arc::clone(&admission));
         let links = Links::new(node, dialer, Arc::clone(&clocks), supervisor.clone(), &options);
         let lost = links.watch_lost();
         let inner = NodeInner {
@@ -183,7 +183,7 @@ impl RaftNode {
         let inner = Arc::new(inner);
         inner.supervisor.spawn(crate::failover::run(Arc::downgrade(&inner), lost));
         inner.supervisor.spawn(clocks::run(Arc::downgrade(&inner.clocks)));
-        inner.supervisor.spawn(disk::watch_syncs(Arc::downgrade(&inner)));
+        inner.supervisor.spawn(disk::watch_syncs(Arc::downgrade(&inner), start.fatal));
         Ok((Self(inner), committer))
     }
 

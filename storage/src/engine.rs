@@ -191,6 +191,9 @@ pub trait Engine: View {
     /// Returns a point-in-time view that later writes don't affect.
     fn snapshot(&self) -> Arc<dyn View>;
 
+    /// Returns the failure that poisoned the engine, if any. Does no I/O.
+    fn poison_reason(&self) -> Option<String>;
+
     /// Returns the current resource usage.
     fn stats(&self) -> EngineStats;
 

@@ -126,6 +126,9 @@ pub trait Payloads: Send + Sync {
     /// I/O errors.
     fn remove(&self, segment: SegmentId) -> Result<bool, Error>;
 
+    /// Returns the failure that poisoned the store, if any. Does no I/O.
+    fn poison_reason(&self) -> Option<String>;
+
     /// Returns the current resource usage.
     fn stats(&self) -> PayloadStats;
 }

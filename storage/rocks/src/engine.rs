@@ -416,6 +416,10 @@ impl Engine for RocksEngine {
         Arc::new(Snapshot::new(Arc::clone(&self.store)))
     }
 
+    fn poison_reason(&self) -> Option<String> {
+        self.store.poison.get().cloned()
+    }
+
     fn stats(&self) -> EngineStats {
         self.store.stats()
     }

@@ -40,4 +40,5 @@ fn repeated_mark_sync_failures_poison_the_store() {
         }
     };
     assert!(matches!(&error, Error::Poisoned(reason) if reason.contains(FILE)), "{error}");
+    assert!(engine.poison_reason().is_some_and(|reason| reason.contains(FILE)));
 }

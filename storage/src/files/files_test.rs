@@ -191,6 +191,7 @@ fn a_failed_write_or_sync_poisons_the_store() {
         assert!(matches!(files.append(SHARD, &[payload(1, 9)]), Err(Error::Poisoned(_))));
         assert!(matches!(sync(files), Err(Error::Poisoned(_))));
         assert!(matches!(files.remove(SegmentId(1)), Err(Error::Poisoned(_))));
+        assert!(files.poison_reason().is_some());
     };
     let dir = tempfile::tempdir().unwrap();
     let files = open(dir.path());

@@ -223,6 +223,10 @@ impl Payloads for Files {
             .unwrap_or(Ok(false))
     }
 
+    fn poison_reason(&self) -> Option<String> {
+        self.poison.get().cloned()
+    }
+
     fn stats(&self) -> PayloadStats {
         let (segments, disk_bytes) = self.table.size();
         // If querying the disk space fails, report unlimited space, so that the disk does not look

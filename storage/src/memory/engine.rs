@@ -254,6 +254,10 @@ impl Engine for MemoryEngine {
         Arc::new(Snapshot { disk: self.disk.clone(), epoch: self.epoch, sequence })
     }
 
+    fn poison_reason(&self) -> Option<String> {
+        self.disk.rows().status.poison.clone()
+    }
+
     fn stats(&self) -> EngineStats {
         let device = self.disk.rows();
         let memory_bytes = device.log.bytes() + device.state.bytes();

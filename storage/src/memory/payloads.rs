@@ -290,6 +290,10 @@ impl Payloads for MemoryPayloads {
         removed.unwrap_or(Ok(false))
     }
 
+    fn poison_reason(&self) -> Option<String> {
+        self.disk.payloads().status.poison.clone()
+    }
+
     fn stats(&self) -> PayloadStats {
         let device = self.disk.payloads();
         PayloadStats {
