@@ -103,7 +103,7 @@ impl Compactor {
     /// shard's state. If it skips the call, that shard's payloads stay where they are.
     ///
     /// # Errors
-    /// Storage errors. Corrupt rows and payloads are reported in the result, not as errors.
+    /// Storage errors. A shard's corrupt rows and payloads are reported in the result instead.
     pub async fn step(
         &self,
         candidates: &BTreeSet<SegmentId>,
@@ -160,7 +160,7 @@ impl Compactor {
         for id in dead {
             // Check again that the segment is unused: a snapshot received during the sync may refer
             // to it.
-            if self.is_dead(id) && self.payloads.remove(id)? {
+            if self.is_dead(id) && self.try_remove(id) {
                 batch.delete_range(Family::State, key::payload_refs(id));
                 removed += 1;
             }
@@ -169,6 +169,15 @@ impl Compactor {
             self.engine.write(batch)?;
         }
         Ok(removed)
+    }
+
+    /// Returns whether the segment was removed. An error is only logged, so that one file does not
+    /// prevent the removal of the others.
+    fn try_remove(&self, segment: SegmentId) -> bool {
+        self.payloads.remove(segment).unwrap_or_else(|error| {
+            tracing::error!(%segment, %error, "failed to remove an unused segment");
+            false
+        })
     }
 
     /// Returns the segments that are worth compacting, emptiest first.
@@ -190,30 +199,45 @@ impl Compactor {
     fn plan_step(&self, segments: Vec<SegmentId>) -> Result<StepPlan, Error> {
         let mut work = StepPlan::default();
         for segment in segments {
-            let mut range = key::payload_refs(segment);
-            let (mut references, mut dangling) = (0, Vec::new());
-            loop {
-                let limit = ScanLimit::rows(REFERENCES_PER_SCAN);
-                let rows = self.engine.scan(Family::State, range.clone(), FORWARD, limit)?;
-                let Some((last, _)) = rows.last() else { break };
-                range = range.after(last);
-                references += rows.len();
-                for (reference, owner) in rows {
-                    if work.bytes >= self.options.bytes_per_step {
-                        return Ok(work);
-                    }
-                    let offset = key::payload_ref_of(&reference).map(|(_, offset)| offset);
-                    let offset = offset.expect("the range contains only reference keys");
-                    if !self.collect_payload(segment, offset, owner, &mut work)? {
-                        dangling.push(offset);
-                    }
-                }
+            if work.bytes >= self.options.bytes_per_step {
+                break;
             }
-            if references == dangling.len() || !dangling.is_empty() {
-                self.accounting.remove_dangling(self.engine.as_ref(), segment, &dangling)?;
+            match self.plan_segment(segment, &mut work) {
+                // References belong to no shard, so no rebuild repairs them. The segment is removed
+                // once all its payloads are unused.
+                Err(error) if error.is_corrupt() => {
+                    tracing::error!(%segment, %error, "cannot compact segment: corrupt references");
+                }
+                planned => planned?,
             }
         }
         Ok(work)
+    }
+
+    fn plan_segment(&self, segment: SegmentId, work: &mut StepPlan) -> Result<(), Error> {
+        let mut range = key::payload_refs(segment);
+        let (mut references, mut dangling) = (0, Vec::new());
+        loop {
+            let limit = ScanLimit::rows(REFERENCES_PER_SCAN);
+            let rows = self.engine.scan(Family::State, range.clone(), FORWARD, limit)?;
+            let Some((last, _)) = rows.last() else { break };
+            range = range.after(last);
+            references += rows.len();
+            for (reference, owner) in rows {
+                if work.bytes >= self.options.bytes_per_step {
+                    return Ok(());
+                }
+                let offset = key::payload_ref_of(&reference).map(|(_, offset)| offset);
+                let offset = offset.expect("the range contains only reference keys");
+                if !self.collect_payload(segment, offset, owner, work)? {
+                    dangling.push(offset);
+                }
+            }
+        }
+        if references == dangling.len() || !dangling.is_empty() {
+            self.accounting.remove_dangling(self.engine.as_ref(), segment, &dangling)?;
+        }
+        Ok(())
     }
 
     /// Adds a payload to the compaction plan `work` if it must be moved. Returns whether a row

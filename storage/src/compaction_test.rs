@@ -4,6 +4,7 @@ use futures_util::FutureExt;
 
 use super::*;
 use crate::engine::View;
+use crate::files::{self, Files};
 use crate::id::{Offset, PartitionId};
 use crate::memory::{CrashRetention, Device, Disk, Faults, MemoryEngine, MemoryPayloads};
 
@@ -358,6 +359,46 @@ fn corruption_is_reported_and_other_shards_are_still_compacted() {
     fixture.accounting.delete_space(&*fixture.engine, space()).unwrap();
     assert_eq!(fixture.steps().removed_segments, 1);
     fixture.check(other, 0..4);
+}
+
+#[test]
+fn a_corrupt_reference_blocks_only_its_own_segment() {
+    let fixture = Fixture::new();
+    fixture.add(space(), 0..30);
+    let [first, second] = [0, 12].map(|n| fixture.location(space(), n).unwrap());
+    fixture.release(space(), (1..12).chain(13..20));
+    fixture.faults().corrupt_row(Family::State, &key::payload_ref(first.segment, first.offset));
+    fixture.steps();
+    let segments = fixture.segments();
+    assert!(segments.contains(&first.segment.0), "{segments:?}");
+    assert!(!segments.contains(&second.segment.0), "{segments:?}");
+    for n in [0, 12] {
+        let at = fixture.location(space(), n).unwrap();
+        assert_eq!(fixture.payloads.read(at).unwrap(), payload(n));
+    }
+}
+
+#[test]
+fn a_segment_that_cannot_be_removed_does_not_block_the_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let options =
+        files::Options { segment_bytes: 4 << 10, free_bytes_min: 0, ..Default::default() };
+    let payloads = Arc::new(Files::open(dir.path(), options).unwrap());
+    let append = |_| payloads.append(SHARD, &[vec![1; 3_000].into()]).unwrap()[0].segment;
+    let [first, _, _, newest] = [(); 4].map(append);
+    // Removing a file fails if the path is a directory, even with all permissions.
+    let paths = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
+    let oldest = paths.min().unwrap();
+    std::fs::remove_file(&oldest).unwrap();
+    std::fs::create_dir(&oldest).unwrap();
+    let Fixture { engine, accounting, .. } = Fixture::new();
+    let compactor = Compactor::new(engine, payloads.clone(), accounting, Options::default());
+    let candidates = (0..100).map(SegmentId).collect();
+    for _ in 0..2 {
+        compactor.step(&candidates, &|_, change| change()).now_or_never().unwrap().unwrap();
+    }
+    let left: Vec<_> = payloads.segments().iter().map(|segment| segment.id).collect();
+    assert_eq!(left, [first, newest]);
 }
 
 #[test]
