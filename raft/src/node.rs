@@ -35,7 +35,7 @@ use crate::replica::Raft;
 use crate::replica::{ReplicaContext, StateMachine};
 use crate::reversion::{self, Followers};
 use crate::shard::{Admission, Progress, Shard, ShardClock, ShardInner, Submitter};
-use crate::snapshot::{self, Staging};
+use crate::snapshot::Staging;
 use crate::stall::StallGuard;
 use crate::supervisor::Supervisor;
 use crate::syncs::SyncMonitor;
@@ -465,14 +465,7 @@ impl RaftNode {
     /// Deletes a shard's current state and any partly received snapshot. Returns a batch that the
     /// caller must write to delete the shard's remaining rows.
     fn erase_state(&self, shard: ShardId) -> Result<WriteBatch, ControlError> {
-        let staging = &self.0.staging;
-        let failed = |error: Error| ControlError::Storage(Arc::new(error));
-        let current = snapshot::current_space(staging.engine.as_ref(), shard).map_err(failed)?;
-        let next = key::Space { shard, generation: current.generation + 1 };
-        for space in [next, current] {
-            let engine = staging.engine.as_ref();
-            staging.accounting.delete_space(engine, space).map_err(failed)?;
-        }
+        self.0.staging.clear_shard(shard).map_err(|error| ControlError::Storage(error.into()))?;
         let mut rows = WriteBatch::new();
         rows.delete_range(Family::State, key::shard_state(shard));
         Ok(rows)

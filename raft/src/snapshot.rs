@@ -214,6 +214,17 @@ impl Staging {
         Ok(())
     }
 
+    /// Deletes a shard's current state and any partly received snapshot, and frees their payloads.
+    pub(crate) fn clear_shard(&self, shard: ShardId) -> Result<(), Error> {
+        let spaces = match current_space(self.engine.as_ref(), shard) {
+            Ok(current) => vec![Space { shard, generation: current.generation + 1 }, current],
+            // A corrupt replica must be deletable, so that it can be rebuilt.
+            Err(error) if error.is_corrupt() => Vec::from_iter(self.accounting.spaces(shard)),
+            Err(error) => return Err(error),
+        };
+        spaces.into_iter().try_for_each(|space| self.clear(space))
+    }
+
     fn clear(&self, space: Space) -> Result<(), Error> {
         self.accounting.delete_space(self.engine.as_ref(), space)
     }

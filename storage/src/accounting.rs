@@ -4,7 +4,7 @@
 //! Each payload in use has a row that holds the key of the row that refers to it. Other rows count
 //! the bytes in use in each segment file, for each copy of a shard's state. Compaction reads both.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
@@ -95,6 +95,12 @@ impl Accounting {
         let from = (segment, first);
         let totals = self.lock();
         totals.range(from..).take_while(|((of, _), _)| *of == segment).map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Returns the copies of a shard's state that use any segment.
+    #[must_use]
+    pub fn spaces(&self, shard: ShardId) -> BTreeSet<Space> {
+        self.lock().keys().map(|(_, space)| *space).filter(|space| space.shard == shard).collect()
     }
 
     /// Writes a batch, and records which payloads it starts or stops using. They must all belong to

@@ -1,4 +1,4 @@
-//! Link tests between real nodes: stale DNS names and partial network partitions.
+//! Link tests between real nodes: stale DNS names, partial network partitions and snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -7,13 +7,16 @@ use std::time::Duration;
 use futures_util::stream;
 use kontiki_proto::node::SnapshotPart;
 use kontiki_proto::node::raft_client::RaftClient;
-use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
+use kontiki_proto::node::snapshot_part::Head;
+use kontiki_storage::id::{NodeId, Offset, PartitionId, ReplicaId, ShardId};
 use kontiki_storage::memory::Disk;
+use kontiki_storage::{Family, WriteBatch, key};
 use tokio::net::TcpListener;
 use tonic::transport::{Channel, Endpoint};
 
 use super::is_misdirected;
-use crate::{Dialer, RaftNode, RaftNodeConfig, testing};
+use crate::types::{SnapshotMeta, Vote};
+use crate::{Dialer, RaftNode, RaftNodeConfig, codec, testing};
 
 /// A test dialer with a fake DNS table. Like the real dialer, it resolves a host name only once per
 /// gRPC channel.
@@ -88,6 +91,42 @@ async fn misdirected_call_is_rejected_and_the_next_call_redials() {
         let status = client.snapshot(stream::iter([SnapshotPart::default()])).await.unwrap_err();
         assert_eq!(is_misdirected(&status), is_wrong, "{status}");
     }
+}
+
+#[tokio::test]
+async fn a_replica_too_corrupt_to_receive_a_snapshot_fails_and_can_be_replaced() {
+    const SHARD: ShardId = ShardId(1);
+    let [old, new] = [1, 2].map(|incarnation| ReplicaId::new(NodeId(2), incarnation));
+    let disk = Disk::new();
+    let (node, address) = start(testing::config(NodeId(2), &disk)).await;
+    node.create_replica(SHARD, old).await.unwrap();
+    let (staging, space) = (&node.0.staging, key::Space { shard: SHARD, generation: 5 });
+    let at = staging.payloads.append(SHARD, &[vec![1; 100].into()]).unwrap()[0];
+    let mut rows = WriteBatch::new();
+    rows.put(Family::State, key::generation(SHARD), key::encode_generation(space.generation));
+    rows.acquire(at, key::batch(space, PartitionId(1), Offset(0)));
+    staging.accounting.write(staging.engine.as_ref(), space, rows).unwrap();
+    disk.faults().corrupt_row(Family::State, &key::generation(SHARD));
+
+    let head = Head {
+        version: super::VERSION,
+        cluster_id: "test".to_owned(),
+        shard: SHARD.0,
+        from: ReplicaId::new(NodeId(1), 1).0,
+        to: old.0,
+        vote: codec::encode_vote(&Vote::new_committed(1, 1)),
+        meta: codec::encode_meta(&SnapshotMeta::default()),
+    };
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+    let mut client = RaftClient::new(endpoint.connect_lazy());
+    let part = SnapshotPart { head: Some(head), ..SnapshotPart::default() };
+    let status = client.snapshot(stream::iter([part])).await.unwrap_err();
+    assert!(status.message().contains("corrupt"), "{status}");
+    assert_eq!(node.failed(), [(SHARD, old)]);
+
+    node.drop_replica(SHARD, old).await.unwrap();
+    node.create_replica(SHARD, new).await.unwrap();
+    assert_eq!(staging.accounting.live_bytes(at.segment), 0);
 }
 
 #[tokio::test]

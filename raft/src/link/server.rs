@@ -175,6 +175,10 @@ impl RaftRpc for RaftService {
             return Err(Status::resource_exhausted("disk is nearly full"));
         }
         let staged = self.node.0.staging.begin(shard.id());
+        if let Some(error) = staged.as_ref().err().filter(|error| error.is_corrupt()) {
+            // Every retry would fail the same way, so the replica must be rebuilt.
+            shard.quarantine_for(error).await;
+        }
         let mut receiver = staged
             .map_err(|error| Status::internal(error.to_string()))?
             .ok_or_else(|| Status::aborted("another snapshot of the shard is in progress"))?;
