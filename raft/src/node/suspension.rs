@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
-use kontiki_storage::id::{ReplicaId, ShardId};
+use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
 use kontiki_storage::{Error, WriteBatch};
 use tokio::time::Instant;
 
@@ -45,6 +45,21 @@ impl RaftNode {
     /// Marks a replica that stopped after a failed read as corrupt, so that it is never restarted.
     pub fn confirm_corruption(&self, shard: ShardId) {
         self.set_suspended(shard, None);
+    }
+
+    /// Stops a replica that is about to be dropped because its log ends at `last`. Returns false if
+    /// the log has grown, so that the replica may have acknowledged entries and must be kept. It is
+    /// then [suspended](Self::suspended), unless it had failed already.
+    pub async fn stop_replica_at(&self, shard: ShardId, last: LogIndex) -> bool {
+        let Some(running) = self.shard(shard) else { return true };
+        running.0.progress.suspend();
+        running.0.progress.mark_corrupt();
+        stop(&running).await;
+        let is_unchanged = running.status().last == last;
+        if is_unchanged {
+            self.confirm_corruption(shard);
+        }
+        is_unchanged
     }
 
     /// Reopens, under the same id, a replica that was taken out of service after a failed read.
@@ -157,6 +172,27 @@ mod tests {
         assert!(node.failed().is_empty());
         assert_eq!(resumed.replica(), old.replica());
         assert!(resumed.applied() >= old.applied());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_whose_log_has_grown_can_resume_after_it_was_stopped() {
+        let (node, old) = leader().await;
+        let last = old.status().last;
+        old.add_learner(ReplicaId::new(NodeId(2), 1)).await.unwrap();
+        assert!(!node.stop_replica_at(SHARD, last).await);
+        node.resume_replica(SHARD).await.unwrap();
+        let resumed = node.shard(SHARD).unwrap();
+        resumed.watch().wait_for(|role| role.ready).await.unwrap();
+        assert!(node.failed().is_empty() && resumed.status().last > last);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_stopped_with_an_unchanged_log_accepts_no_entries() {
+        let (node, shard) = leader().await;
+        assert!(node.stop_replica_at(SHARD, shard.status().last).await);
+        node.resume_replica(SHARD).await.unwrap();
+        assert_eq!(node.failed(), [(SHARD, shard.replica())]);
+        shard.add_learner(ReplicaId::new(NodeId(2), 1)).await.unwrap_err();
     }
 
     #[tokio::test(start_paused = true)]

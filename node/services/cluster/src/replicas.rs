@@ -166,6 +166,10 @@ impl Cluster {
     pub(super) async fn check_catalog_replica(&self) {
         let raft = &self.0.raft;
         let node = self.0.node;
+        if self.resuming().contains(&ShardId::CATALOG) {
+            // The replica counts as failed until it has reopened.
+            return;
+        }
         let failed = raft.failed().into_iter().find(|(shard, _)| *shard == ShardId::CATALOG);
         if let Some((_, failed)) = failed {
             self.replace_corrupt_catalog(failed).await;
@@ -260,15 +264,18 @@ impl Cluster {
     /// one. Until then the old data is kept, because it may be the only copy.
     async fn replace_corrupt_catalog(&self, corrupt: ReplicaId) {
         let new = new_follower(self.0.node, (self.0.random)());
-        let last = || self.0.raft.shard(ShardId::CATALOG).map(|shard| shard.status().last);
-        let last_before = last();
+        let raft = &self.0.raft;
+        let last = raft.shard(ShardId::CATALOG).map(|shard| shard.status().last);
         if !self.request_follow(new).await {
             tracing::error!(replica = %corrupt, "the catalog replica is corrupt and cannot be \
                  rebuilt yet, because no other node leads the catalog; keeping its data");
             return;
         }
-        if last() != last_before {
+        if let Some(last) = last
+            && !raft.stop_replica_at(ShardId::CATALOG, last).await
+        {
             // The leader has added the replica meanwhile, and may have made it a voter.
+            self.spawn_resume(ShardId::CATALOG);
             return;
         }
         if let Err(error) = self.replace_catalog(corrupt, new).await {

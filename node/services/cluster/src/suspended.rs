@@ -52,7 +52,7 @@ impl Cluster {
 
     /// Restarts a replica that stopped after a failed read. Runs in its own task, because the disk
     /// may hang and a timeout must not cancel the restart.
-    fn spawn_resume(&self, shard: ShardId) {
+    pub(super) fn spawn_resume(&self, shard: ShardId) {
         self.resuming().insert(shard);
         let cluster = self.clone();
         tokio::spawn(async move {
