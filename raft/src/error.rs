@@ -120,10 +120,10 @@ pub enum ControlError {
 
 /// Returns the text of a storage failure, without the advice that [`FatalError`] repeats.
 fn cause(error: &kontiki_storage::Error) -> String {
-    match error {
-        kontiki_storage::Error::Poisoned(reason) => reason.clone(),
-        other => other.to_string(),
+    if let kontiki_storage::Error::Poisoned(reason) = error {
+        return reason.clone();
     }
+    error.to_string()
 }
 
 /// An error that terminates the process, because continuing could lose acknowledged data.
