@@ -200,19 +200,11 @@ impl Cluster {
         let Some(placement) = placement.filter(|_| self.catalog_is_current()) else { return };
         let version = self.with_catalog(|catalog| catalog.version().0);
         let wanted = placement.replica_on(node);
-        // Check whether a replica has been in use. This node's catalog may be stale, so also ask
-        // the leader and check which replica this node last dropped.
-        let dropped = self.identity().membership.and_then(|it| it.dropped_replica);
-        let is_used = |replica: ReplicaId| {
-            dropped == Some(replica.0)
-                || placement.voters.contains(&replica)
-                || self.catalog_leader_reports(|leader| leader.voters.contains(&replica.0))
-        };
         let replaced = match wanted {
             Some(wanted) if wanted == here || is_later(here, wanted) => return,
             // The catalog replica assigned to this node once existed here but is gone, so report it
             // as lost.
-            Some(wanted) if is_follower(here) && is_used(wanted) => {
+            Some(wanted) if is_follower(here) && self.was_used(wanted, &placement) => {
                 let (shard, replica) = (ShardId::CATALOG, wanted);
                 let _ = self.propose(Command::MarkReplicaLost { shard, replica }).await;
                 // Ask again to replicate the catalog as a non-voter. Until the loss is recorded,
@@ -235,6 +227,14 @@ impl Cluster {
         if let Err(error) = replaced {
             tracing::warn!(%error, "failed to replace the catalog replica; retrying");
         }
+    }
+
+    /// Whether a catalog replica has been in use. This node's catalog may be stale, so also asks
+    /// the leader and checks which replica this node last dropped.
+    fn was_used(&self, replica: ReplicaId, placement: &Placement) -> bool {
+        self.identity().membership.and_then(|it| it.dropped_replica) == Some(replica.0)
+            || placement.voters.contains(&replica)
+            || self.catalog_leader_reports(|leader| leader.voters.contains(&replica.0))
     }
 
     /// Whether the catalog's leader no longer replicates to this replica. That happens when the
