@@ -53,7 +53,7 @@ impl RaftNode {
     pub async fn stop_replica_at(&self, shard: ShardId, last: LogIndex) -> bool {
         let Some(running) = self.shard(shard) else { return true };
         running.0.progress.suspend();
-        running.0.progress.mark_corrupt();
+        running.0.progress.stop_serving();
         stop(&running).await;
         let is_unchanged = running.status().last == last;
         if is_unchanged {
@@ -193,6 +193,14 @@ mod tests {
         node.resume_replica(SHARD).await.unwrap();
         assert_eq!(node.failed(), [(SHARD, shard.replica())]);
         shard.add_learner(ReplicaId::new(NodeId(2), 1)).await.unwrap_err();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stopping_an_intact_replica_does_not_count_as_corruption() {
+        let (node, shard) = leader().await;
+        assert!(node.stop_replica_at(SHARD, shard.status().last).await);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(node.0.metrics.corrupt.get(), 0);
     }
 
     #[tokio::test(start_paused = true)]

@@ -270,7 +270,8 @@ impl Progress {
         self.halted_at.get().copied()
     }
 
-    fn stop_serving(&self) {
+    /// Marks the replica as failed and ends its leadership, without reporting corruption.
+    pub(crate) fn stop_serving(&self) {
         self.failed.store(true, Ordering::Release);
         // Copy the term first: calling `set_leader` while `role` is borrowed would deadlock.
         let term = self.role.borrow().term;
