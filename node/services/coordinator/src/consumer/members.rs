@@ -128,6 +128,10 @@ impl Member {
         if request.connection == Some(0) {
             row.connection += 1;
             *context.changed = true;
+            // A successful response would give the replaced connection the new connection number.
+            if let Some(replaced) = self.long_poll.take() {
+                context.respond(replaced.token, Err(GroupRejection::InstanceFenced));
+            }
         }
         let mut changed = false;
         if let Some(mut subscription) = request.subscription {

@@ -331,6 +331,22 @@ fn requests_from_a_replaced_connection_are_fenced() {
 }
 
 #[test]
+fn long_poll_of_a_replaced_connection_is_fenced() {
+    let mut group = Group::new();
+    group.topics.set("orders", 1, 2);
+    let mut ann = Client { connection: Some(0), ..Client::default() };
+    send_heartbeat(&mut group, &mut ann);
+    let base = heartbeat_request(&group, &ann, "orders");
+    let long_poll = Heartbeat { connection: Some(1), wait_ms: 100, ..base.clone() };
+    let pending = group.submit(CoordinatorRequest::Heartbeat(long_poll));
+    assert!(!group.responses.contains_key(&pending), "the assignment has not changed");
+    let resume = Heartbeat { connection: Some(0), ..base };
+    group.call(CoordinatorRequest::Heartbeat(resume)).expect("ann can reconnect");
+    group.advance(100);
+    assert_eq!(group.responses.remove(&pending), Some(Err(GroupRejection::InstanceFenced)));
+}
+
+#[test]
 fn a_member_that_misses_several_epochs_stays_and_keeps_its_partitions() {
     let mut group = Group::new();
     group.topics.set("orders", 1, 1);
