@@ -145,8 +145,11 @@ impl Member {
 
     fn recovery_for(&self, failure: &Error) -> Recovery {
         match failure.code {
-            code::GROUP_UNKNOWN_MEMBER | code::GROUP_EPOCH_FENCED => Recovery::Rejoin,
-            code::GROUP_INSTANCE_FENCED if self.options.instance.is_empty() => Recovery::Rejoin,
+            // A stream is fenced only by another stream with the same member id: an earlier one of
+            // this client whose first request was delayed.
+            code::GROUP_UNKNOWN_MEMBER | code::GROUP_EPOCH_FENCED | code::GROUP_INSTANCE_FENCED => {
+                Recovery::Rejoin
+            }
             // The coordinator may briefly still consider this member's previous session alive, so
             // retry.
             code::GROUP_INSTANCE_IN_USE | code::GROUP_EPOCH_STALE => Recovery::Reconnect,

@@ -69,6 +69,8 @@ pub struct Environment<'a> {
     pub topics: &'a dyn Topics,
     /// Generates a unique suffix for a member id.
     pub new_name: &'a dyn Fn() -> String,
+    /// Generates a random number.
+    pub random: &'a dyn Fn() -> u32,
     /// Whether members of both protocols may share a group. Older releases cannot load such a
     /// group.
     pub allows_mixed_groups: bool,

@@ -345,9 +345,13 @@ impl GroupTask {
         let node = Arc::clone(&self.groups.node);
         let groups = Arc::clone(&self.groups);
         let topics = CatalogTopics { catalog: &node.catalog, index: &groups.topics };
-        let new_name = || node.random_name();
-        let allows_mixed_groups = node.feature_level() >= FeatureLevel::MIXED_GROUPS;
-        let env = Environment { now_ms, topics: &topics, new_name: &new_name, allows_mixed_groups };
+        let env = Environment {
+            now_ms,
+            topics: &topics,
+            new_name: &|| node.random_name(),
+            random: &|| node.random().first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes)),
+            allows_mixed_groups: node.feature_level() >= FeatureLevel::MIXED_GROUPS,
+        };
         for QueuedRequest { operation, response } in batch.drain(..) {
             self.last_token += 1;
             let (request, pending) = match operation {

@@ -9,6 +9,7 @@ use kontiki_client::{
     Client, GroupConsumer, GroupOptions, NewRecord, Options, ProducerOptions, v1,
 };
 use kontiki_it::{Cluster, process, wait};
+use tokio_stream::StreamExt as _;
 
 const GROUP: &str = "billing";
 const TOPIC: &str = "orders";
@@ -204,6 +205,40 @@ async fn join_rebalances_but_coordinator_failover_does_not() {
     tokio::spawn(poll_until_error(second));
     wait_for_partitions(&mut third, 4, Instant::now()).await;
     third.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn static_member_survives_delayed_join_requests_of_its_earlier_streams() {
+    let cluster = Cluster::start_three("groups-delayed").await;
+    cluster.create_topic(TOPIC, PARTITIONS).await;
+    let client = client(&cluster, 0);
+    let mut options = GroupOptions::new(GROUP, &[TOPIC]);
+    options.instance = "first".to_owned();
+    let mut consumer = client.join_group(options).await.unwrap();
+    wait_for_partitions(&mut consumer, 12, Instant::now()).await;
+
+    let request = v1::DescribeGroupRequest { group: GROUP.to_owned(), after: None };
+    let described = client.admin().describe_group(request).await.unwrap();
+    let member = v1::join_group_request::Member {
+        group: GROUP.to_owned(),
+        topics: vec![TOPIC.to_owned()],
+        member_id: described.members[0].member_id.clone(),
+        instance: "first".to_owned(),
+        ..Default::default()
+    };
+    let address = format!("http://{}", addresses(&cluster)[1]);
+    let channel = tonic::transport::Endpoint::new(address).unwrap().connect().await.unwrap();
+    let mut groups = v1::groups_client::GroupsClient::new(channel);
+    for _ in 0..50 {
+        let join = v1::JoinGroupRequest { member: Some(member.clone()), ..Default::default() };
+        let requests = tokio_stream::once(join).chain(tokio_stream::pending());
+        let mut responses = groups.join(requests).await.unwrap().into_inner();
+        responses.message().await.unwrap().expect("the coordinator accepts the request");
+    }
+
+    write(client.clone(), 0..1).await;
+    let read = tokio::time::timeout(wait::TIMEOUT, consumer.next()).await;
+    read.expect("the record arrives in time").expect("the consumer is still a member");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -126,11 +126,17 @@ impl Member {
         row.session_ms = request.session_ms.unwrap_or(row.session_ms);
         row.rebalance_ms = request.rebalance_ms.unwrap_or(row.rebalance_ms);
         if request.connection == Some(0) {
-            row.connection += 1;
+            // A removed member rejoins with the same id but a new row. A random first number keeps
+            // its earlier connections fenced; half of the range is left for reconnects.
+            let previous =
+                if row.connection == 0 { (context.env.random)() / 2 } else { row.connection };
+            row.connection = previous + 1;
             *context.changed = true;
             // A successful response would give the replaced connection the new connection number.
+            // The error is one on which clients reconnect, because `request` may be a delayed one
+            // from a connection that the client has abandoned.
             if let Some(replaced) = self.long_poll.take() {
-                context.respond(replaced.token, Err(GroupRejection::InstanceFenced));
+                context.respond(replaced.token, Err(GroupRejection::EpochStale));
             }
         }
         let mut changed = false;

@@ -90,6 +90,7 @@ impl Group {
             now_ms: self.now_ms,
             topics: &self.topics,
             new_name: &new_name,
+            random: &|| new_name().parse::<u32>().expect("a number") * 1_000,
             allows_mixed_groups: self.allows_mixed_groups,
         };
         let done = act(&mut self.coordinator, &env);
