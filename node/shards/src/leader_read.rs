@@ -66,6 +66,33 @@ impl ReadContext<'_> {
         self.check_corruption(found).await
     }
 
+    /// Confirms that this replica is still the leader in `term`, so that the in-memory state of
+    /// that term is current.
+    pub async fn confirm_term(&self, term: u64) -> Result<(), Error> {
+        self.read_confirmed(|_, _| Ok(())).await?;
+        if self.replica.role().term == term {
+            return Ok(());
+        }
+        Err(Error::not_leader(&format!("shard {}", self.replica.id()), None))
+    }
+
+    /// Runs a request that is decided from the leader's in-memory state, and confirms leadership
+    /// before it returns a rejection that clients do not retry. An isolated leader does not know
+    /// that it was deposed, and would reject clients that its successor has accepted.
+    pub async fn confirm_rejection<T>(
+        &self,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let term = self.replica.role().term;
+        match request.await {
+            Err(error) if matches!(error.kind, Kind::NotFound | Kind::Fenced | Kind::Conflict) => {
+                self.confirm_term(term).await?;
+                Err(error)
+            }
+            result => result,
+        }
+    }
+
     /// Reads rows from one consistent state; retries if a snapshot replaces the state meanwhile.
     pub fn read_rows<T>(
         &self,

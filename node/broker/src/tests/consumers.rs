@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::cluster::{TestCluster, three_nodes};
 use super::node::{TestNode, eventually, node};
 use crate::queues::{
     Action, BreakerState, Create, Description, Message, NewMessage, Receive, Send, Settle,
 };
 use crate::transactions::unit::{IdempotencyKey, Unit, UnitWrite};
-use crate::{Code, Error, Kind};
+use crate::{Code, Error, Kind, Options};
 
 impl TestNode {
     async fn declare(&self, name: &str, settings: &[(&str, &str)]) -> String {
@@ -283,5 +284,54 @@ async fn queue_names_are_generated_and_queue_gauges_are_exported() {
     for (name, available) in [(&names[0], 0), (&names[1], 1)] {
         let line = format!("broker_queue_available{{queue=\"{name}\"}} {available}");
         assert!(page.lines().any(|one| one == line), "{line} in {page}");
+    }
+}
+
+/// Attaches consumer `a` to a new queue `q`, isolates the queue's leader, and attaches `b` at the
+/// next leader. Returns the deposed leader and another node.
+async fn depose_leader(cluster: &TestCluster, settings: &[(&str, &str)], sole: bool) -> (u32, u32) {
+    cluster.nodes[&1].declare("q", settings).await;
+    cluster.nodes[&1].session.attach("q", "a", sole).await.expect("the queue has no consumer");
+    for node in cluster.nodes.values() {
+        eventually("the node knows the queue", || !node.is_deleted("q")).await;
+    }
+    let deposed = cluster.leader("q");
+    let other = deposed % 3 + 1;
+    cluster.cut(deposed);
+    while let Err(error) = cluster.nodes[&other].session.attach("q", "b", false).await {
+        assert!(error.is_retryable(), "{error}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    (deposed, other)
+}
+
+async fn heal_soon(cluster: &TestCluster, node: u32) {
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    cluster.heal(node);
+}
+
+#[tokio::test]
+async fn a_deposed_leader_does_not_delete_a_queue_that_is_in_use() {
+    let cluster = three_nodes(Options::default()).await;
+    let (deposed, other) = depose_leader(&cluster, &[("auto_delete", "true")], false).await;
+    let cancel = cluster.nodes[&deposed].broker.services.queues.detach("q", "a", true);
+    let _ = tokio::join!(cancel, heal_soon(&cluster, deposed));
+    // Leave time for the cleanup task's next rounds.
+    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    assert!(!cluster.nodes[&other].is_deleted("q"));
+}
+
+#[tokio::test]
+async fn a_deposed_leader_does_not_reject_a_consumer_of_its_successor() {
+    let cluster = three_nodes(Options::default()).await;
+    let (deposed, _) = depose_leader(&cluster, &[], true).await;
+    let node = &cluster.nodes[&deposed];
+    let (attached, received, ()) = tokio::join!(
+        node.session.attach("q", "b", false),
+        node.consume("q", ("b", 0), 0),
+        heal_soon(&cluster, deposed)
+    );
+    for error in [attached.err(), received.err()].into_iter().flatten() {
+        assert!(error.is_retryable(), "{error}");
     }
 }

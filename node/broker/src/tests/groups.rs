@@ -342,3 +342,30 @@ async fn a_pattern_follows_new_topics_and_changed_rules() {
     node.broker.authenticator().add_rule(rule).await.expect("the rule is valid");
     await_partitions(&mut ann, 2).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deposed_coordinator_does_not_reject_a_member_of_its_successor() {
+    let cluster = super::cluster::three_nodes(Options::default()).await;
+    cluster.nodes[&1].create("orders", 1, Overrides::default()).await;
+    let join_at_coordinator = async |except: u32| loop {
+        for (id, node) in cluster.nodes.iter().filter(|(id, _)| **id != except) {
+            match heartbeat(node, join_request()).await {
+                Ok(member) => return (*id, member),
+                Err(error) => assert!(error.is_retryable(), "{error}"),
+            }
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    };
+    let (deposed, _) = join_at_coordinator(0).await;
+    cluster.cut(deposed);
+    let (_, bob) = join_at_coordinator(deposed).await;
+
+    let request = Heartbeat { member: bob.member, epoch: bob.epoch, ..join_request() };
+    let heal = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        cluster.heal(deposed);
+    };
+    let (response, ()) = tokio::join!(heartbeat(&cluster.nodes[&deposed], request), heal);
+    let error = response.expect_err("the node is no longer the coordinator");
+    assert!(error.is_retryable(), "{error}");
+}

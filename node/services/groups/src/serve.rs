@@ -53,7 +53,7 @@ impl Groups {
                     let (shard, leader) = (reading.replica.id(), None);
                     return Err(Error::not_leader(&format!("shard {shard}"), leader));
                 }
-                self.call_task(reading, group, operation).await?
+                reading.confirm_rejection(self.call_task(reading, group, operation)).await?
             }
         };
         Ok(Response::from(response).into())

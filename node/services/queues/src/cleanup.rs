@@ -14,6 +14,7 @@ use futures_util::stream::{self, StreamExt as _};
 use kontiki_consumers::ConsumerTracker;
 use kontiki_consumers::DeleteReason;
 use kontiki_raft::Shard;
+use kontiki_shards::leader_read::ReadContext;
 use kontiki_state::catalog::{AlterTopic, Catalog, CatalogVersion, Topic};
 use kontiki_state::queue::read as rows;
 use kontiki_state::settings::Overrides;
@@ -100,15 +101,16 @@ pub(super) async fn run(queues: &Arc<Queues>) {
                 continue;
             };
             let Some(shard) = shards.get(&known.shard) else { continue };
+            let term = shard.role().term;
             if let Some(reason) = sweep(queues, shard, queue, &known) {
-                expired.push((queue, reason, Arc::clone(&known)));
+                let (tracker, shard) = (Arc::clone(&known), shard.clone());
+                expired.push(Unused { queue, reason, tracker, shard, term });
             } else if labelling.len() < LABELS_PER_ROUND && lacks_label(queues, queue, &known) {
                 labelling.push(label(queues, queue));
             }
             sweeps.set(queue, known.lock().next_sweep(now).min(now + SWEEP_MAX));
         }
-        let expired = stream::iter(expired);
-        let deleted = expired.map(|(queue, reason, known)| delete(queues, queue, reason, known));
+        let deleted = stream::iter(expired).map(|unused| delete(queues, unused));
         deleted.buffer_unordered(PROPOSALS_MAX).collect::<()>().await;
         join_all(labelling).await;
         if now >= prune_at {
@@ -227,12 +229,17 @@ async fn label(queues: &Queues, queue: PartitionId) {
     }
 }
 
-pub(crate) async fn delete(
-    queues: &Arc<Queues>,
-    queue: PartitionId,
-    reason: DeleteReason,
-    known: Arc<ConsumerTracker>,
-) {
+/// A queue that this node found unused while it led `shard` in `term`.
+pub(crate) struct Unused {
+    pub(crate) queue: PartitionId,
+    pub(crate) reason: DeleteReason,
+    pub(crate) tracker: Arc<ConsumerTracker>,
+    pub(crate) shard: Shard,
+    pub(crate) term: u64,
+}
+
+pub(crate) async fn delete(queues: &Arc<Queues>, unused: Unused) {
+    let Unused { queue, reason, tracker: known, shard, term } = unused;
     let found = queues.node.catalog.read(|catalog| {
         let topic = catalog.partition(queue).and_then(|found| catalog.topic(found.topic));
         let is_permanent = |topic: &Topic| topic.queue.as_ref().is_some_and(|q| !q.is_transient());
@@ -245,7 +252,16 @@ pub(crate) async fn delete(
         Some((_, _, true)) => return known.lock().cancel_deletion(),
         None => return queues.consumers.remove(queue),
     };
-    match queues.topics.delete_by_id(topic, &name, Instant::now() + CATALOG_TIMEOUT).await {
+    let started = Instant::now();
+    let deadline = started + CATALOG_TIMEOUT;
+    let deleted = async {
+        // The catalog accepts the deletion from any node, and a deposed leader does not know the
+        // consumers of its successor.
+        let reading = ReadContext { node: &queues.node, replica: &shard, deadline, started };
+        reading.confirm_term(term).await?;
+        queues.topics.delete_by_id(topic, &name, deadline).await
+    };
+    match deleted.await {
         Ok(()) => {
             tracing::info!(queue = name, why = reason.text(), "deleted unused queue");
             queues.metrics.queues_gone.inc();

@@ -190,7 +190,8 @@ pub(crate) async fn apply_presence(
         && settings.auto_delete
         && let Some(reason) = cleanup::sweep(queues, reading.replica, queue, &tracker)
     {
-        cleanup::delete(queues, queue, reason, tracker).await;
+        let (shard, term) = (reading.replica.clone(), role.term);
+        cleanup::delete(queues, cleanup::Unused { queue, reason, tracker, shard, term }).await;
     }
     Ok(Response::Recorded.into())
 }

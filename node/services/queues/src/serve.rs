@@ -50,12 +50,15 @@ impl Queues {
         request: QueueRequest,
     ) -> Result<ReadOutput, Error> {
         match request {
-            QueueRequest::Receive(asked) => Box::pin(receive(self, reading, asked)).await,
+            QueueRequest::Receive(asked) => {
+                reading.confirm_rejection(Box::pin(receive(self, reading, asked))).await
+            }
             QueueRequest::Peek(asked) => Box::pin(peek(reading, asked)).await,
             QueueRequest::Counts(ids) => counts(self, reading, &ids).await,
             QueueRequest::Redrives(queue) => redrives(reading, queue).await,
             QueueRequest::Consumer(presence) => {
-                Box::pin(crate::presence::apply_presence(self, reading, presence)).await
+                let applied = crate::presence::apply_presence(self, reading, presence);
+                reading.confirm_rejection(Box::pin(applied)).await
             }
         }
     }
