@@ -335,3 +335,28 @@ async fn a_deposed_leader_does_not_reject_a_consumer_of_its_successor() {
         assert!(error.is_retryable(), "{error}");
     }
 }
+
+#[tokio::test]
+async fn an_interrupted_automatic_deletion_does_not_block_the_queue() {
+    let cluster = three_nodes(Options::default()).await;
+    cluster.nodes[&1].declare("q", &[("auto_delete", "true")]).await;
+    cluster.nodes[&1].session.attach("q", "a", false).await.expect("the queue exists");
+    let leader = cluster.leader("q");
+    let node = &cluster.nodes[&leader];
+    eventually("the leader knows the queue", || !node.is_deleted("q")).await;
+    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    followers.into_iter().for_each(|follower| cluster.stall(follower));
+    tokio::time::sleep(Duration::from_millis(1_500)).await;
+
+    let cancel = node.broker.services.queues.detach("q", "a", true);
+    assert!(futures_util::FutureExt::now_or_never(cancel).is_none(), "there is no quorum");
+    followers.into_iter().for_each(|follower| cluster.heal(follower));
+    // The same leader repeats the deletion. A new one does not know of the consumer.
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while let Err(error) = node.session.attach("q", "b", false).await
+        && !node.is_deleted("q")
+    {
+        assert!(Instant::now() < deadline, "{error}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}

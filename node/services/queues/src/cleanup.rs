@@ -238,8 +238,21 @@ pub(crate) struct Unused {
     pub(crate) term: u64,
 }
 
+/// Lets a queue accept consumers again if its deletion fails, or if the request that started the
+/// deletion is dropped.
+struct DeletionGuard(Option<Arc<ConsumerTracker>>);
+
+impl Drop for DeletionGuard {
+    fn drop(&mut self) {
+        if let Some(tracker) = &self.0 {
+            tracker.lock().cancel_deletion();
+        }
+    }
+}
+
 pub(crate) async fn delete(queues: &Arc<Queues>, unused: Unused) {
-    let Unused { queue, reason, tracker: known, shard, term } = unused;
+    let Unused { queue, reason, tracker, shard, term } = unused;
+    let mut guard = DeletionGuard(Some(tracker));
     let found = queues.node.catalog.read(|catalog| {
         let topic = catalog.partition(queue).and_then(|found| catalog.topic(found.topic));
         let is_permanent = |topic: &Topic| topic.queue.as_ref().is_some_and(|q| !q.is_transient());
@@ -249,8 +262,11 @@ pub(crate) async fn delete(queues: &Arc<Queues>, unused: Unused) {
     let (topic, name) = match found {
         Some((topic, name, false)) => (topic, name),
         // The queue's settings have just changed and no longer allow automatic deletion.
-        Some((_, _, true)) => return known.lock().cancel_deletion(),
-        None => return queues.consumers.remove(queue),
+        Some((_, _, true)) => return,
+        None => {
+            guard.0 = None;
+            return queues.consumers.remove(queue);
+        }
     };
     let started = Instant::now();
     let deadline = started + CATALOG_TIMEOUT;
@@ -265,11 +281,11 @@ pub(crate) async fn delete(queues: &Arc<Queues>, unused: Unused) {
         Ok(()) => {
             tracing::info!(queue = name, why = reason.text(), "deleted unused queue");
             queues.metrics.queues_gone.inc();
+            guard.0 = None;
             queues.consumers.remove(queue);
         }
         Err(error) => {
             tracing::warn!(queue = name, %error, "failed to delete unused queue; retrying");
-            known.lock().cancel_deletion();
         }
     }
 }
