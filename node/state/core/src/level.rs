@@ -116,8 +116,20 @@ impl FeatureLevel {
     /// A canceled or redirected move keeps a target, and the replicas of its earlier targets, until
     /// the shard's leader confirms its voters.
     pub const CONFIRMED_CANCEL: Self = Self(8);
+    /// The feature level from which a queue's consumers are stored in its shard's state, instead of
+    /// only in its leader's memory.
+    pub const STORED_CONSUMERS: Self = Self(9);
+    /// The feature level from which a publish that a node retries is stored once.
+    pub const IDEMPOTENT_PUBLISH: Self = Self(9);
+    /// The feature level from which a purge also removes dead letters that wait for their target.
+    pub const PURGE_DEAD_LETTERS: Self = Self(9);
+    /// The feature level from which a redrive waits for room in its target queue.
+    pub const REDRIVE_WAITS: Self = Self(9);
+    /// The feature level that introduces the topic settings of Kafka 4.4, and delays the automatic
+    /// creation of a topic whose settings were refused.
+    pub const KAFKA_TOPIC_SETTINGS: Self = Self(9);
     /// The newest level that this release supports.
-    pub const NEWEST: Self = Self(8);
+    pub const NEWEST: Self = Self(9);
 }
 
 impl fmt::Display for FeatureLevel {
