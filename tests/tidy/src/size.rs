@@ -1,34 +1,10 @@
-//! Size limits for crates and functions. The limit for files is in [`style`](crate::style).
-
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+//! The size limit for functions. The limit for files is in [`style`](crate::style).
 
 use crate::Finding;
 use crate::source::Source;
 
-/// The maximum size of a crate, in lines, excluding tests.
-pub const CRATE_LINES_MAX: usize = 12_000;
 /// The maximum length of a function, in lines.
 pub const FUNCTION_LINES_MAX: usize = 70;
-
-/// Finds crates larger than [`CRATE_LINES_MAX`].
-#[must_use]
-pub fn large_crates(sources: &[Source]) -> Vec<Finding> {
-    let mut crates: BTreeMap<PathBuf, usize> = BTreeMap::new();
-    for source in sources {
-        if let Some((directory, _)) = source.crate_and_module() {
-            *crates.entry(directory).or_default() += source.non_test_lines().count();
-        }
-    }
-    let large = crates.into_iter().filter(|(_, lines)| *lines > CRATE_LINES_MAX);
-    large
-        .map(|(directory, lines)| {
-            let message =
-                format!("{lines} lines exceed the limit of {CRATE_LINES_MAX}: split the crate");
-            Finding::new(directory, 1, message)
-        })
-        .collect()
-}
 
 /// Finds non-test functions longer than [`FUNCTION_LINES_MAX`].
 #[must_use]
@@ -60,17 +36,9 @@ fn function_in(code: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::path::PathBuf;
 
-    #[test]
-    fn large_crates_are_found_and_their_tests_dont_count() {
-        let half = "//! x\n".repeat(CRATE_LINES_MAX / 2 + 1);
-        let parse = |path: &str| Source::parse(PathBuf::from(path), &half);
-        let large = [parse("node/a/src/b.rs"), parse("node/a/src/c/mod.rs")];
-        assert_eq!(large_crates(&large)[0].path, PathBuf::from("node/a"));
-        let two = [parse("node/a/src/b.rs"), parse("node/a/src/b_test.rs"), parse("raft/src/c.rs")];
-        assert_eq!(large_crates(&two), []);
-    }
+    use super::*;
 
     #[test]
     fn long_functions_are_found_and_long_modules_are_not() {

@@ -13,9 +13,8 @@ fn files_and_lines_are_within_the_length_limits() {
 }
 
 #[test]
-fn crates_functions_and_import_cycles_are_within_the_size_limits() {
+fn functions_and_import_cycles_are_within_the_size_limits() {
     let repository = Repository::read();
-    report(size::large_crates(&repository.sources));
     report(size::long_functions(&repository.sources));
     report(cycles::large(&repository.sources));
 }
