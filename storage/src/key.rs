@@ -46,6 +46,7 @@
 //!   31 floor       [] no partition with a lower id can be created any more
 //!   32 to 51: message state of a queue, see [`queue`]; each [partition u64]...
 //!   52 to 59: transactions, their parts and idempotency keys, see [`transaction`]
+//!   62 consumer    [partition u64][key u64] a consumer of a queue
 //!   shard u32::MAX, generation 0: node-local rows
 //!   64 identity    [] this node's identity
 //!   65 replica     [shard u32] id of the shard's local replica

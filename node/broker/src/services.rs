@@ -80,6 +80,9 @@ impl ReadHandler for Services {
                 Request::Queues(ids) => QueueRequest::Counts(ids),
                 Request::Redrives(queue) => QueueRequest::Redrives(PartitionId(queue)),
                 Request::Consumer(consumer) => QueueRequest::Consumer(consumer),
+                Request::GatewayHeartbeat { gateway, digest } => {
+                    QueueRequest::Heartbeat { gateway, digest }
+                }
             };
             self.queues.serve(&reading, queue_request).await
         })

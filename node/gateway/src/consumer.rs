@@ -9,12 +9,15 @@
 //! [`SETTLE_CALLS_MAX`] settle calls, and one batch of received messages.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
 use futures_util::{FutureExt as _, future};
-use kontiki_broker::queues::{Action, MESSAGES_MAX, Message, Receive, Settle, SettlementResult};
+use kontiki_broker::queues::{
+    Action, Attachment, Departure, MESSAGES_MAX, Message, Receive, Settle, SettlementResult,
+};
 use kontiki_broker::{Code, Error, Kind, Session};
 use tokio::time::Instant;
 
@@ -37,8 +40,10 @@ const RECEIVE_BACKOFF: Duration = Duration::from_millis(500);
 pub type ReceiveFuture = BoxFuture<'static, Result<Vec<Message>, Error>>;
 /// The future of a settle call, with one result per receipt.
 pub type SettleFuture = BoxFuture<'static, Result<Vec<Result<SettlementResult, Error>>, Error>>;
-/// The future of a heartbeat or detach call.
+/// The future of a heartbeat.
 pub type NotifyFuture = BoxFuture<'static, Result<(), Error>>;
+/// The future of a detach, which tells whether the consumer's messages were released.
+pub type DetachFuture = BoxFuture<'static, Result<bool, Error>>;
 /// A receipt and the result of settling it.
 pub type SettleOutcome = (String, Result<SettlementResult, Error>);
 
@@ -54,11 +59,11 @@ pub trait QueueOperations: Send + Sync + 'static {
         self.settle(queue, settlements)
     }
     /// Tells the queue that a consumer is still alive. See [`Session::consumer_heartbeat`].
-    fn heartbeat(&self, queue: &str, consumer: &str) -> NotifyFuture;
+    fn heartbeat(&self, consumer: &Arc<Attachment>) -> NotifyFuture;
     /// Returns how often a consumer must send heartbeats while it has no receive request in flight.
     fn heartbeat_interval(&self, queue: &str) -> Duration;
-    /// Unregisters a consumer, so that another one can take over immediately.
-    fn detach(&self, queue: &str, consumer: &str) -> NotifyFuture;
+    /// Detaches a consumer. See [`Session::detach`].
+    fn detach(&self, consumer: &Arc<Attachment>, departure: Departure) -> DetachFuture;
     /// Generates an id for a consumer that has none.
     fn consumer_id(&self) -> String;
     /// Returns the time that the cluster's nodes agree on, in milliseconds since 1970.
@@ -81,18 +86,18 @@ impl QueueOperations for Session {
         Box::pin(async move { session.release_held(&queue, settlements).await })
     }
 
-    fn heartbeat(&self, queue: &str, consumer: &str) -> NotifyFuture {
-        let (session, queue, consumer) = (self.clone(), queue.to_owned(), consumer.to_owned());
-        Box::pin(async move { session.consumer_heartbeat(&queue, &consumer).await })
+    fn heartbeat(&self, consumer: &Arc<Attachment>) -> NotifyFuture {
+        let (session, consumer) = (self.clone(), Arc::clone(consumer));
+        Box::pin(async move { session.consumer_heartbeat(&consumer).await })
     }
 
     fn heartbeat_interval(&self, queue: &str) -> Duration {
         Self::heartbeat_interval(self, queue)
     }
 
-    fn detach(&self, queue: &str, consumer: &str) -> NotifyFuture {
-        let (session, queue, consumer) = (self.clone(), queue.to_owned(), consumer.to_owned());
-        Box::pin(async move { session.detach(&queue, &consumer).await })
+    fn detach(&self, consumer: &Arc<Attachment>, departure: Departure) -> DetachFuture {
+        let (session, consumer) = (self.clone(), Arc::clone(consumer));
+        Box::pin(async move { session.detach(&consumer, departure).await })
     }
 
     fn consumer_id(&self) -> String {
@@ -102,19 +107,6 @@ impl QueueOperations for Session {
     fn time_ms(&self) -> i64 {
         Self::time_ms(self)
     }
-}
-
-/// The parameters of a consumer.
-#[derive(Debug, Clone, Default)]
-pub struct ConsumerConfig {
-    /// The queue's name.
-    pub queue: String,
-    /// Lease duration; `None` uses the queue's default.
-    pub lease_ms: Option<i64>,
-    /// The consumer ID; generated if empty.
-    pub consumer: String,
-    /// Consumers of a higher priority are served first.
-    pub priority: i32,
 }
 
 /// An event that the gateway passes on to the client.
@@ -136,7 +128,9 @@ struct CompletedSettle {
 /// One client's consumer of a queue, with its credit and unsettled messages.
 pub struct Consumer<Q: QueueOperations = Session> {
     queues: Q,
-    config: ConsumerConfig,
+    attachment: Arc<Attachment>,
+    /// Lease duration; `None` uses the queue's default.
+    lease_ms: Option<i64>,
     credit: u32,
     /// The receipt of each unsettled message, and when its lease expires, in milliseconds since the
     /// Unix epoch.
@@ -155,13 +149,11 @@ pub struct Consumer<Q: QueueOperations = Session> {
 
 impl<Q: QueueOperations> Consumer<Q> {
     /// Creates a consumer without credit.
-    pub fn new(queues: Q, mut config: ConsumerConfig) -> Self {
-        if config.consumer.is_empty() {
-            config.consumer = queues.consumer_id();
-        }
+    pub fn new(queues: Q, attachment: Arc<Attachment>, lease_ms: Option<i64>) -> Self {
         Self {
             queues,
-            config,
+            attachment,
+            lease_ms,
             credit: 0,
             unsettled: BTreeMap::new(),
             lost_receives: 0,
@@ -206,7 +198,7 @@ impl<Q: QueueOperations> Consumer<Q> {
         let ends = |one: &Settle| !matches!(one.action, Action::Extend { .. });
         let receipts: Vec<(String, bool)> =
             settlements.iter().map(|one| (one.receipt.clone(), ends(one))).collect();
-        let settled = self.queues.settle(&self.config.queue, settlements);
+        let settled = self.queues.settle(&self.attachment.queue, settlements);
         self.settling.push_back(Box::pin(async move {
             // If the whole call fails, every receipt gets its error.
             let outcomes = settled.await.unwrap_or_else(|error| vec![Err(error); receipts.len()]);
@@ -235,7 +227,7 @@ impl<Q: QueueOperations> Consumer<Q> {
                     self.receiving = None;
                     let now = Instant::now();
                     if !needs_tick && self.next_tick <= now {
-                        self.next_tick = now + self.queues.heartbeat_interval(&self.config.queue);
+                        self.next_tick = now + self.queues.heartbeat_interval(&self.attachment.queue);
                     }
                     if let Some(messages) = self.on_received(received)? {
                         return Ok(ConsumerEvent::Received(messages));
@@ -255,10 +247,9 @@ impl<Q: QueueOperations> Consumer<Q> {
     /// Runs periodically. Sends the consumer's heartbeat if one is needed, and stops tracking
     /// messages whose leases have expired.
     fn tick(&mut self) {
-        let ConsumerConfig { queue, consumer, .. } = &self.config;
-        self.next_tick = Instant::now() + self.queues.heartbeat_interval(queue);
+        self.next_tick = Instant::now() + self.queues.heartbeat_interval(&self.attachment.queue);
         if self.receiving.is_none() && self.pending_heartbeat.is_none() {
-            self.pending_heartbeat = Some(self.queues.heartbeat(queue, consumer));
+            self.pending_heartbeat = Some(self.queues.heartbeat(&self.attachment));
         }
         // If the consumer is close to its limit of unsettled messages, make room by forgetting
         // those whose leases have expired.
@@ -275,14 +266,15 @@ impl<Q: QueueOperations> Consumer<Q> {
         if max == 0 {
             return None;
         }
-        let ConsumerConfig { queue, lease_ms, consumer, priority } = self.config.clone();
+        let Attachment { queue, id, priority, .. } = &*self.attachment;
         let receive = Receive {
-            queue,
+            queue: queue.clone(),
             max,
-            lease_ms,
-            wait_ms: staggered_wait_ms(&consumer, WAIT_MS_MAX),
-            consumer,
-            priority,
+            lease_ms: self.lease_ms,
+            wait_ms: staggered_wait_ms(id, WAIT_MS_MAX),
+            consumer: id.clone(),
+            priority: *priority,
+            attachment: Some(Arc::clone(&self.attachment)),
             ..Receive::default()
         };
         let receiving = self.queues.receive(receive);
@@ -355,28 +347,29 @@ impl<Q: QueueOperations> Consumer<Q> {
         Some(self.on_settled(done))
     }
 
-    /// Releases all unsettled messages to other consumers. Unless `failed` is set, the delivery
-    /// does not count as an attempt, so a node shutdown uses up no attempts.
-    pub async fn release_unsettled(&mut self, failed: bool) {
+    /// Detaches the consumer, and releases its unsettled messages to other consumers. Unless `failed`
+    /// is set, the delivery does not count as an attempt, so a node shutdown uses up no attempts.
+    pub async fn leave(mut self, failed: bool) {
+        // The detach would otherwise overtake acknowledgements.
+        while self.drain_settlement().await.is_some() {}
+        (self.receiving, self.pending_heartbeat) = (None, None);
+        let departure = if failed { Departure::closed(None, true) } else { Departure::INTERRUPTED };
+        match self.queues.detach(&self.attachment, departure).await {
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(error) => tracing::debug!(%error, "failed to detach consumer; it will time out"),
+        }
         let action =
             if failed { Action::Release { delay_ms: None, failed } } else { Action::Return };
         let settle = |receipt| Settle { receipt, action, cause: None };
         let unsettled: Vec<Settle> =
             std::mem::take(&mut self.unsettled).into_keys().map(settle).collect();
         for batch in unsettled.chunks(MESSAGES_MAX) {
-            let done = self.queues.release_held(&self.config.queue, batch.to_vec()).await;
+            let done = self.queues.release_held(&self.attachment.queue, batch.to_vec()).await;
             if let Err(error) = done {
                 tracing::debug!(%error, "failed to release messages; they become available when \
                      their leases expire");
             }
-        }
-    }
-
-    /// Detaches the consumer from its queue, so that another consumer can take over.
-    pub async fn leave(self) {
-        let ConsumerConfig { queue, consumer, .. } = &self.config;
-        if let Err(error) = self.queues.detach(queue, consumer).await {
-            tracing::debug!(%error, "failed to detach consumer; it will time out instead");
         }
     }
 }
@@ -402,6 +395,7 @@ async fn await_optional<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
 /// ignored, because the next heartbeat tries again.
 fn fatal_heartbeat_error(heartbeat_result: Result<(), Error>) -> Result<(), Error> {
     match heartbeat_result {
+        Err(error) if error.code == Code::CONSUMER_DETACHED => Err(error),
         Err(error) if matches!(error.kind, Kind::Invalid | Kind::NotFound | Kind::Conflict) => {
             Err(error)
         }

@@ -40,6 +40,8 @@ impl QueueEvents for RecordedExchanges {
 
     fn queues_loaded(&self, _: ShardId, _: &Queues) {}
     fn queues_changed(&self, _: ShardId, _: Option<&Queues>, _: BTreeSet<PartitionId>, _: i64) {}
+    fn consumers_changed(&self, _: ShardId, _: &Queues, _: &[(PartitionId, u64)]) {}
+
     fn submitted(&self, _: &Shard, _: ConsumerWakeup) {}
 }
 

@@ -41,6 +41,10 @@ pub trait QueueEvents: Send + Sync {
         time_ms: i64,
     );
 
+    /// Called when consumers have changed, each given by its queue and key. The key 0 stands for a
+    /// queue that was closed or deleted.
+    fn consumers_changed(&self, shard: ShardId, queues: &Queues, changed: &[(PartitionId, u64)]);
+
     /// Called when a leader on this node is given a command that may make messages available to
     /// consumers.
     fn submitted(&self, replica: &Shard, brings: ConsumerWakeup);
@@ -70,6 +74,7 @@ impl MachineFactory for Machines {
                 changed: BTreeSet::new(),
                 changed_queues: BTreeSet::new(),
                 queues_changed_ms: 0,
+                changed_consumers: Vec::new(),
             })
         }
     }
@@ -165,6 +170,7 @@ struct PartitionsReplica {
     changed_queues: BTreeSet<PartitionId>,
     /// The timestamp of the last command that changed a queue.
     queues_changed_ms: i64,
+    changed_consumers: Vec<(PartitionId, u64)>,
 }
 
 impl PartitionsReplica {
@@ -205,8 +211,12 @@ impl Machine for PartitionsReplica {
                 | Effect::LogStartMoved { partition, .. }
                 | Effect::StreamChanged { watch_id: partition }
                 | Effect::LookupsChanged { partition }
-                | Effect::PartitionCreated { partition }
-                | Effect::PartitionDeleted { partition } => {
+                | Effect::PartitionCreated { partition } => {
+                    self.changed.insert(partition);
+                }
+                Effect::ConsumerChanged { queue, key } => self.changed_consumers.push((queue, key)),
+                Effect::PartitionDeleted { partition } => {
+                    self.changed_consumers.push((partition, 0));
                     self.changed.insert(partition);
                 }
                 Effect::QueueChanged { queue } => {
@@ -223,6 +233,15 @@ impl Machine for PartitionsReplica {
     fn written(&mut self) {
         if std::mem::take(&mut self.restored) {
             self.notify_loaded();
+        }
+        if !self.changed_consumers.is_empty()
+            && let Some(queues) = self.machine.as_ref().and_then(ShardMachine::queues)
+        {
+            self.queues.consumers_changed(
+                self.shard,
+                queues,
+                &std::mem::take(&mut self.changed_consumers),
+            );
         }
         if !self.changed_queues.is_empty() {
             let queues = self.machine.as_ref().and_then(ShardMachine::queues);

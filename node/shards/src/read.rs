@@ -72,7 +72,9 @@ impl Node {
     ) -> Result<(Response, Result<Vec<Bytes>, Error>), Error> {
         // During shutdown, allow only consumer requests, so that departing queue consumers can be
         // reported and replaced.
-        if self.is_stopping() && !matches!(request, Request::Consumer(_)) {
+        if self.is_stopping()
+            && !matches!(request, Request::Consumer(_) | Request::GatewayHeartbeat { .. })
+        {
             return Err(Error::stopping());
         }
         let handler = self.read_handler();

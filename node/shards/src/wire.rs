@@ -16,7 +16,8 @@ use minicbor::{Decode, Encode};
 
 pub use self::isolation::Isolation;
 pub use self::queue::{
-    Consumer, ConsumerEvent, DeliveredMessage, Peek, QueueConsumers, QueueCounts, Receive,
+    Attachment, Consumer, ConsumerEvent, DeliveredMessage, Peek, QueueConsumers, QueueCounts,
+    Receive,
 };
 pub use self::select::{
     Attach, AttachAction, AttachResponse, Positions, Select, SelectPart, SelectedPart,
@@ -101,6 +102,16 @@ pub enum Request {
     /// A search for messages, in the encoding of the tracking service. Earlier releases reject it.
     #[n(18)]
     Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    /// Keeps the queue consumers of a process attached. Earlier releases reject it.
+    #[n(19)]
+    GatewayHeartbeat {
+        /// The random id of the process.
+        #[n(0)]
+        gateway: u64,
+        /// The exclusive or of the keys of its consumers in this shard.
+        #[n(1)]
+        digest: u64,
+    },
 }
 
 impl Request {
@@ -125,6 +136,7 @@ impl Request {
             | Self::AppendEvents(_)
             | Self::Lookup(_)
             | Self::Tracking(_)
+            | Self::GatewayHeartbeat { .. }
             | Self::Consumer(_) => 0,
         }
     }
@@ -150,6 +162,7 @@ impl Request {
             | Self::AppendEvents(_)
             | Self::Lookup(_)
             | Self::Tracking(_)
+            | Self::GatewayHeartbeat { .. }
             | Self::Consumer(_) => {}
         }
     }
@@ -281,6 +294,17 @@ pub enum Response {
     FeedPauses(#[n(0)] Vec<String>),
     #[n(18)]
     Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    /// The result of [`Request::GatewayHeartbeat`]: the queue and key of each consumer of that
+    /// process, or `None` if they match the digest.
+    #[n(19)]
+    GatewayConsumers(#[n(0)] Option<Vec<(u64, u64)>>),
+    /// The result of [`Request::Consumer`], if the queue stores its consumers.
+    #[n(20)]
+    ConsumerStored {
+        /// The number of delivered messages that a detach has released.
+        #[n(0)]
+        released: u64,
+    },
 }
 
 /// One partition's part of [`Response::Fetched`].

@@ -23,6 +23,7 @@
 //! 49 track        [bucket u64][page u64]            steps of the tracked messages in a bucket
 //! 50 alias        [alias 16 bytes][offset u64]      another id of a tracked message
 //! 51 removal      [time u64][bucket u64]            tracked messages left the queue by this time
+//! 62 consumer     [key u64]                         an attached consumer
 //! ```
 
 use std::ops::Range;
@@ -52,6 +53,7 @@ const RENUMBERED: u8 = 48;
 const TRACK: u8 = 49;
 const ALIAS: u8 = 50;
 const REMOVAL: u8 = 51;
+const CONSUMER: u8 = 62;
 
 /// Length in bytes of the part that all these keys start with, which ends with the queue's
 /// partition id.
@@ -359,6 +361,18 @@ pub fn all_redrives(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, REDRIVE, 0))
 }
 
+/// Key of an attached consumer.
+#[must_use]
+pub fn consumer(space: Space, queue: PartitionId, key: u64) -> Bytes {
+    with_u64(space, CONSUMER, queue, key)
+}
+
+/// Key range of the consumers of all queues in a shard.
+#[must_use]
+pub fn all_consumers(space: Space) -> KeyRange {
+    KeyRange::prefix(&state_key(space, CONSUMER, 0))
+}
+
 /// Key of a row with steps of tracked messages. `bucket` is the first of a fixed number of offsets.
 #[must_use]
 pub fn track_page(space: Space, queue: PartitionId, bucket: Offset, page: u64) -> Bytes {
@@ -421,7 +435,7 @@ pub fn lasting_rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item =
     kinds.into_iter().map(move |kind| KeyRange::prefix(&queue_prefix(space, kind, queue, 0)))
 }
 
-/// Key ranges that cover all rows of a queue except its record batches and
+/// Key ranges that cover all rows of a queue except its record batches, its consumers and
 /// [`tracking_rows_of`].
 pub fn rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
     (QUEUE..=RENUMBERED).map(move |kind| KeyRange::prefix(&queue_prefix(space, kind, queue, 0)))

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Pattern, Permission, Right, Scope};
+use kontiki_queues::DeleteIf;
 use kontiki_shards::{Code, Error, RetryPolicy};
 use kontiki_state::catalog::{
     CatalogVersion, Command, Component, FeatureLevel, Parameter, ParameterKey, host,
@@ -132,6 +133,14 @@ impl Session {
     /// # Errors
     /// Fails if the client lacks permission to delete it, or if the catalog is unavailable.
     pub async fn delete_by_id(&self, id: u64) -> Result<(), Error> {
+        self.delete_by_id_if(id, DeleteIf::default()).await
+    }
+
+    /// Like [`delete_by_id`](Self::delete_by_id), but a queue must meet `conditions`.
+    ///
+    /// # Errors
+    /// Also those of [`Queues::close_if`](kontiki_queues::Queues::close_if).
+    pub async fn delete_by_id_if(&self, id: u64, conditions: DeleteIf) -> Result<(), Error> {
         let (node, id) = (&self.services.node, TopicId(id));
         let found = node
             .catalog
@@ -139,6 +148,7 @@ impl Session {
         let Some((name, is_queue)) = found else { return Ok(()) };
         let verb = if is_queue { Verb::DeleteQueue } else { Verb::DeleteTopic };
         let call = self.caller.start(verb, &name)?;
+        let call = call.ensure(Box::pin(self.services.queues.close_if(id, conditions)).await)?;
         let result = self.services.topics.delete_by_id(id, &name, node.default_deadline()).await;
         call.finish(result)
     }

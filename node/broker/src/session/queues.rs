@@ -7,8 +7,9 @@ use std::time::Duration;
 use kontiki_access::{Kind, Principal, Right};
 use kontiki_queues::requests::{Reply, ReplyMessage, Request};
 use kontiki_queues::{
-    Create, Description, List, Message, PeekPage, QueueInfo, QueueListing, QueueSettings, Receive,
-    Redrive, RedriveHandle, Send, SendOutcome, Settle, SettlementResult, Status, Task,
+    Attachment, Create, Departure, Description, List, Message, PeekPage, QueueInfo, QueueListing,
+    QueueSettings, Receive, Redrive, RedriveHandle, Send, SendOutcome, Settle, SettlementResult,
+    Status, Task,
 };
 use kontiki_shards::{Code, Error, Kind as ErrorKind, validation};
 use kontiki_topics::Locator;
@@ -282,30 +283,30 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
-    pub async fn consumer_heartbeat(&self, queue: &str, consumer: &str) -> Result<(), Error> {
-        self.caller.authorize_verb(Verb::Receive, queue)?;
-        self.services.queues.heartbeat(queue, consumer).await
+    pub async fn consumer_heartbeat(&self, consumer: &Arc<Attachment>) -> Result<(), Error> {
+        self.caller.authorize_verb(Verb::Receive, &consumer.queue)?;
+        self.services.queues.heartbeat(consumer).await
     }
 
-    /// Registers a consumer until it detaches or times out. `exclusive` excludes all other
-    /// consumers.
+    /// Attaches a connected consumer, unless it is known to be attached.
     ///
     /// # Errors
     /// The queue does not exist, another consumer conflicts, or the leader times out.
-    pub async fn attach(&self, queue: &str, consumer: &str, exclusive: bool) -> Result<(), Error> {
-        self.caller.authorize_verb(Verb::Receive, queue)?;
-        self.services.queues.attach(queue, consumer, exclusive).await
+    pub async fn attach(&self, consumer: &Arc<Attachment>) -> Result<(), Error> {
+        self.caller.authorize_verb(Verb::Receive, &consumer.queue)?;
+        self.services.queues.attach(consumer).await
     }
 
-    /// Unregisters a consumer, so that another one can take over immediately.
+    /// Detaches a consumer, so that another one can take over immediately. Returns whether its
+    /// unsettled messages were released too; otherwise the caller must release them.
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
-    pub async fn detach(&self, queue: &str, consumer: &str) -> Result<(), Error> {
+    pub async fn detach(&self, consumer: &Attachment, departure: Departure) -> Result<bool, Error> {
         // An AMQP consumer never comes back, so its queue may be auto-deleted. Consumers of other
         // protocols may reconnect with the same id.
         let permanent = self.caller.protocol == Protocol::Amqp;
-        self.services.queues.detach(queue, consumer, permanent).await
+        self.services.queues.detach(consumer, departure, permanent).await
     }
 
     /// Starts a redrive, which moves messages to another queue. Returns the redrive's number.

@@ -15,7 +15,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Channel, Endpoint, Server};
 
 use super::node::{BEGIN_MS, TestNode, eventually, spec};
-use crate::{BrokerConfig, Options, cluster, testing};
+use crate::{BrokerConfig, FeatureLevel, Options, cluster, testing};
 
 /// The network state of a node, as its peers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +47,11 @@ impl Dialer for ProxyDialer {
 
 /// Starts three nodes, and waits until they are ready.
 pub(super) async fn three_nodes(options: Options) -> TestCluster {
+    three_nodes_at(FeatureLevel::NEWEST, options).await
+}
+
+/// Like [`three_nodes`], for a release whose newest feature level is `level`.
+pub(super) async fn three_nodes_at(level: FeatureLevel, options: Options) -> TestCluster {
     let mut links = BTreeMap::new();
     let mut listeners = BTreeMap::new();
     for node in 1..=3 {
@@ -67,7 +72,7 @@ pub(super) async fn three_nodes(options: Options) -> TestCluster {
         }
         nodes.insert(
             node,
-            start_node(node, &members, listener, ProxyDialer(proxy), options.clone()).await,
+            start_node(node, &members, listener, ProxyDialer(proxy), options.clone(), level).await,
         );
     }
     for node in nodes.values() {
@@ -82,6 +87,7 @@ async fn start_node(
     listener: TcpListener,
     dialer: ProxyDialer,
     mut options: Options,
+    newest: FeatureLevel,
 ) -> TestNode {
     options.timers.topics_check_ms = 20;
     let disk = Disk::new();
@@ -89,7 +95,7 @@ async fn start_node(
     let clock = Arc::clone(&time_ms);
     let numbers = AtomicU64::new(u64::from(node) << 32);
     let start = BrokerConfig {
-        spec: spec(node, &members[&node], FeatureRange::THIS_RELEASE),
+        spec: spec(node, &members[&node], FeatureRange { newest, ..FeatureRange::THIS_RELEASE }),
         engine: MemoryEngine::open(&disk),
         payloads: MemoryPayloads::open(&disk, kontiki_storage::memory::Options::default()),
         dialer: Arc::new(dialer),

@@ -2,20 +2,22 @@
 //! timeouts has unit tests with explicit times.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::cluster::{TestCluster, three_nodes};
+use super::cluster::{TestCluster, three_nodes_at};
 use super::node::{TestNode, eventually, node};
 use crate::queues::{
-    Action, BreakerState, Create, Description, Message, NewMessage, Receive, Send, Settle,
+    Action, Attachment, BreakerState, Create, Departure, Description, Message, NewMessage, Receive,
+    Send, Settle,
 };
 use crate::transactions::unit::{IdempotencyKey, Unit, UnitWrite};
-use crate::{Code, Error, Kind, Options};
+use crate::{Code, Error, FeatureLevel, Kind, Options};
 
 impl TestNode {
-    async fn declare(&self, name: &str, settings: &[(&str, &str)]) -> String {
+    pub(super) async fn declare(&self, name: &str, settings: &[(&str, &str)]) -> String {
         let settings: BTreeMap<String, String> =
             settings.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
         let queue = name.to_owned();
@@ -23,14 +25,14 @@ impl TestNode {
         self.session.create_queue(create).await.expect("create succeeds").1
     }
 
-    async fn send_text(&self, queue: &str, body: &'static str) {
+    pub(super) async fn send_text(&self, queue: &str, body: &'static str) {
         let message = NewMessage { body: body.into(), ..NewMessage::default() };
         let (queue, timeout) = (queue.to_owned(), Duration::from_secs(5));
         let sent = self.session.send(Send { queue, messages: vec![message], timeout });
         sent.await.expect("send succeeds");
     }
 
-    async fn consume(
+    pub(super) async fn consume(
         &self,
         queue: &str,
         (consumer, priority): (&str, i32),
@@ -56,7 +58,7 @@ impl TestNode {
         settled.await.expect("the request is valid").remove(0).expect("settle succeeds");
     }
 
-    async fn describe(&self, queue: &str) -> Description {
+    pub(super) async fn describe(&self, queue: &str) -> Description {
         self.session.describe_queue(queue).await.expect("the queue exists")
     }
 
@@ -71,12 +73,12 @@ impl TestNode {
             .expect("consumers are waiting");
     }
 
-    fn is_deleted(&self, queue: &str) -> bool {
+    pub(super) fn is_deleted(&self, queue: &str) -> bool {
         self.broker.services.queues.queue(queue).is_err()
     }
 }
 
-fn bodies(received: Result<Vec<Message>, Error>) -> Vec<String> {
+pub(super) fn bodies(received: Result<Vec<Message>, Error>) -> Vec<String> {
     let text = |message: Message| String::from_utf8_lossy(&message.body).into_owned();
     received.expect("receive succeeds").into_iter().map(text).collect()
 }
@@ -87,19 +89,17 @@ const FAIL: Action = Action::Release { delay_ms: Some(0), failed: true };
 #[tokio::test(start_paused = true)]
 async fn a_receive_registers_its_consumer_as_exclusive() {
     let node = node().await;
-    let queue = node.declare("jobs", &[]).await;
-    let sole = |consumer: &str| {
-        let (queue, consumer) = (queue.clone(), consumer.to_owned());
-        node.session.receive(Receive { queue, max: 1, consumer, sole: true, ..Receive::default() })
-    };
-    assert_eq!(sole("first").await, Ok(Vec::new()));
+    node.declare("jobs", &[]).await;
+    let [first, second] = ["first", "second"].map(|id| Attachment::new("jobs", id, 0, true));
+    let sole = |consumer| node.receive_as(consumer, 1, 0);
+    assert_eq!(sole(&first).await, Ok(Vec::new()));
     assert_eq!(
         node.consume("jobs", ("second", 0), 0).await.unwrap_err().code,
         Code::QUEUE_EXCLUSIVE
     );
-    assert_eq!(sole("second").await.unwrap_err().code, Code::QUEUE_EXCLUSIVE);
-    node.session.detach("jobs", "first").await.unwrap();
-    assert_eq!(sole("second").await, Ok(Vec::new()));
+    assert_eq!(sole(&second).await.unwrap_err().code, Code::QUEUE_EXCLUSIVE);
+    node.session.detach(&first, Departure::CANCELED).await.unwrap();
+    assert_eq!(sole(&second).await, Ok(Vec::new()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -141,15 +141,16 @@ async fn a_standby_consumer_takes_over_when_the_active_one_leaves() {
     let active = || async { node.describe("q").await.active_consumer };
     assert_eq!(active().await.as_deref(), Some("a"));
     // A consumer stays active as long as it holds a lease.
-    assert_eq!(bodies(node.consume("q", ("b", 0), 1_000).await), [""; 0]);
+    let b = node.connect("b", false).await.expect("the queue exists");
+    assert_eq!(bodies(node.receive_as(&b, 1, 1_000).await), [""; 0]);
     node.settle_as("q", &leased[0], Action::Acknowledge).await;
-    assert_eq!(bodies(node.consume("q", ("b", 0), 5_000).await), ["2"]);
+    assert_eq!(bodies(node.receive_as(&b, 1, 5_000).await), ["2"]);
     assert_eq!(active().await.as_deref(), Some("b"));
     // When the active consumer disconnects, a standby consumer takes over immediately.
     let waits = node.consume("q", ("a", 0), 5_000);
     let detach = async {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        node.session.detach("q", "b").await.expect("detach succeeds");
+        node.session.detach(&b, Departure::CANCELED).await.expect("detach succeeds");
     };
     let started = Instant::now();
     let (received, ()) = tokio::join!(waits, detach);
@@ -287,22 +288,28 @@ async fn queue_names_are_generated_and_queue_gauges_are_exported() {
     }
 }
 
+/// Starts a cluster whose leaders have consumers only in memory.
+async fn cluster_at_level_8() -> TestCluster {
+    three_nodes_at(FeatureLevel(8), Options::default()).await
+}
+
 /// Attaches consumer `a` to a new queue `q`, isolates the queue's leader, and attaches `b` at the
-/// next leader. Returns the deposed leader and another node.
-async fn depose_leader(cluster: &TestCluster, settings: &[(&str, &str)], sole: bool) -> (u32, u32) {
+/// next leader. Returns the deposed leader, another node, and `a`.
+async fn depose_leader(
+    cluster: &TestCluster,
+    settings: &[(&str, &str)],
+    sole: bool,
+) -> (u32, u32, Arc<Attachment>) {
     cluster.nodes[&1].declare("q", settings).await;
-    cluster.nodes[&1].session.attach("q", "a", sole).await.expect("the queue has no consumer");
+    let a = cluster.nodes[&1].connect("a", sole).await.expect("the queue has no consumer");
     for node in cluster.nodes.values() {
         eventually("the node knows the queue", || !node.is_deleted("q")).await;
     }
     let deposed = cluster.leader("q");
     let other = deposed % 3 + 1;
     cluster.cut(deposed);
-    while let Err(error) = cluster.nodes[&other].session.attach("q", "b", false).await {
-        assert!(error.is_retryable(), "{error}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    (deposed, other)
+    cluster.nodes[&other].connect("b", false).await.expect("the new leader does not know `a`");
+    (deposed, other, a)
 }
 
 async fn heal_soon(cluster: &TestCluster, node: u32) {
@@ -312,9 +319,10 @@ async fn heal_soon(cluster: &TestCluster, node: u32) {
 
 #[tokio::test]
 async fn a_deposed_leader_does_not_delete_a_queue_that_is_in_use() {
-    let cluster = three_nodes(Options::default()).await;
-    let (deposed, other) = depose_leader(&cluster, &[("auto_delete", "true")], false).await;
-    let cancel = cluster.nodes[&deposed].broker.services.queues.detach("q", "a", true);
+    let cluster = cluster_at_level_8().await;
+    let (deposed, other, a) = depose_leader(&cluster, &[("auto_delete", "true")], false).await;
+    let cancel =
+        cluster.nodes[&deposed].broker.services.queues.detach(&a, Departure::CANCELED, true);
     let _ = tokio::join!(cancel, heal_soon(&cluster, deposed));
     // Leave time for the cleanup task's next rounds.
     tokio::time::sleep(Duration::from_millis(1_500)).await;
@@ -323,11 +331,12 @@ async fn a_deposed_leader_does_not_delete_a_queue_that_is_in_use() {
 
 #[tokio::test]
 async fn a_deposed_leader_does_not_reject_a_consumer_of_its_successor() {
-    let cluster = three_nodes(Options::default()).await;
-    let (deposed, _) = depose_leader(&cluster, &[], true).await;
+    let cluster = cluster_at_level_8().await;
+    let (deposed, ..) = depose_leader(&cluster, &[], true).await;
     let node = &cluster.nodes[&deposed];
+    let b = Attachment::new("q", "b", 0, false);
     let (attached, received, ()) = tokio::join!(
-        node.session.attach("q", "b", false),
+        node.session.attach(&b),
         node.consume("q", ("b", 0), 0),
         heal_soon(&cluster, deposed)
     );
@@ -338,9 +347,9 @@ async fn a_deposed_leader_does_not_reject_a_consumer_of_its_successor() {
 
 #[tokio::test]
 async fn an_interrupted_automatic_deletion_does_not_block_the_queue() {
-    let cluster = three_nodes(Options::default()).await;
+    let cluster = cluster_at_level_8().await;
     cluster.nodes[&1].declare("q", &[("auto_delete", "true")]).await;
-    cluster.nodes[&1].session.attach("q", "a", false).await.expect("the queue exists");
+    let a = cluster.nodes[&1].connect("a", false).await.expect("the queue exists");
     let leader = cluster.leader("q");
     let node = &cluster.nodes[&leader];
     eventually("the leader knows the queue", || !node.is_deleted("q")).await;
@@ -348,12 +357,12 @@ async fn an_interrupted_automatic_deletion_does_not_block_the_queue() {
     followers.into_iter().for_each(|follower| cluster.stall(follower));
     tokio::time::sleep(Duration::from_millis(1_500)).await;
 
-    let cancel = node.broker.services.queues.detach("q", "a", true);
+    let cancel = node.broker.services.queues.detach(&a, Departure::CANCELED, true);
     assert!(futures_util::FutureExt::now_or_never(cancel).is_none(), "there is no quorum");
     followers.into_iter().for_each(|follower| cluster.heal(follower));
-    // The same leader repeats the deletion. A new one does not know of the consumer.
+    // The queue must either be deleted or accept consumers.
     let deadline = Instant::now() + Duration::from_secs(30);
-    while let Err(error) = node.session.attach("q", "b", false).await
+    while let Err(error) = node.session.attach(&Attachment::new("q", "b", 0, false)).await
         && !node.is_deleted("q")
     {
         assert!(Instant::now() < deadline, "{error}");

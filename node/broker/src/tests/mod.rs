@@ -20,6 +20,7 @@ mod clock_steps;
 mod cluster;
 mod compaction;
 mod connections;
+mod consumer_failover;
 mod consumers;
 mod credentials;
 mod draining;

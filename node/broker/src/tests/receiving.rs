@@ -229,9 +229,10 @@ async fn the_heartbeat_interval_is_shorter_than_the_consumer_timeout() {
     node.create_q(&[("auto_delete", "true"), ("consumer_timeout_ms", "600")]).await;
     assert_eq!(node.session.heartbeat_interval("q"), Duration::from_millis(200));
     assert_eq!(node.session.heartbeat_interval("unknown"), Duration::from_secs(5));
+    let consumer = crate::queues::Attachment::new("q", "c", 0, false);
     let until = tokio::time::Instant::now() + Duration::from_secs(3);
     while tokio::time::Instant::now() < until {
-        node.session.consumer_heartbeat("q", "c").await.expect("heartbeat succeeds");
+        node.session.consumer_heartbeat(&consumer).await.expect("heartbeat succeeds");
         tokio::time::sleep(node.session.heartbeat_interval("q")).await;
     }
     assert!(node.broker.services.queues.queue("q").is_ok(), "heartbeats keep the queue");

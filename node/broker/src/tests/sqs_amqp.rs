@@ -114,11 +114,11 @@ async fn an_exclusive_consumer_blocks_others_and_its_detach_deletes_the_queue() 
     send(session, text("got")).await.unwrap();
     receive(session, "q").await;
     assert_eq!(session.describe_queue("q").await.unwrap().consumers, 0, "a get is not a consumer");
-    session.attach("q", "one", true).await.unwrap();
+    let one = node.connect("one", true).await.unwrap();
     for sole in [false, true] {
-        assert_eq!(session.attach("q", "two", sole).await.unwrap_err().code, Code::QUEUE_EXCLUSIVE);
+        assert_eq!(node.connect("two", sole).await.unwrap_err().code, Code::QUEUE_EXCLUSIVE);
     }
-    session.detach("q", "one").await.unwrap();
+    session.detach(&one, crate::queues::Departure::CANCELED).await.unwrap();
     assert_eq!(session.queue_info("q").unwrap_err().code, Code::UNKNOWN_QUEUE);
 }
 

@@ -1,32 +1,37 @@
-//! The leader's view of a queue's consumers: which are present, which is active, which owns an
-//! exclusive queue, and whether the queue is unused and must be deleted.
+//! The recent requests of a queue's consumers, which tell its leader when a consumer or the queue
+//! has been idle for too long. A new leader starts with none, and restarts all timers.
 //!
-//! This state is not replicated. A new leader starts with no consumers and restarts all timers.
+//! Until a queue stores its consumers (feature level 9), the registry also decides which one is
+//! active, which owns the queue, and whether the last one has left.
 //!
 //! Memory: about 200 bytes per consumer, at most [`CONSUMERS_MAX`] per queue. If consumers can time
 //! out, also 16 bytes for each of a consumer's last [`LEASES_MAX`] leases.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::mutant::{self, Mutant};
-use kontiki_state::queue::{Grant, QueueSettings};
-use kontiki_storage::id::{Offset, PartitionId, ShardId};
+use kontiki_state::queue::{
+    ConsumerChange, ConsumerRow, ConsumerSummary, Grant, QueueSettings, QueueState,
+};
+use kontiki_storage::id::Offset;
 use tokio::time::Instant;
 
 use crate::breaker::{Breaker, BreakerState, millis};
+use crate::errors::{exclusive_consumer_error, in_use_error, owned_error};
 
 /// Maximum number of tracked consumers per queue.
-const CONSUMERS_MAX: usize = 16_384;
+pub const CONSUMERS_MAX: usize = 16_384;
 /// Maximum number of leases remembered per consumer; the oldest are forgotten first. They are
 /// remembered because a consumer that holds a lease counts as alive.
 const LEASES_MAX: usize = 1_024;
 
 /// Minimum time that consumers have to reconnect to a new leader.
-const RECONNECT_MIN: Duration = Duration::from_secs(10);
+pub const RECONNECT_MIN: Duration = Duration::from_secs(10);
+/// How long a standby consumer waits for the node of a departed one to release its messages.
+const HANDOVER_MAX: Duration = Duration::from_secs(1);
 
 /// A function that tests whether the message at an offset is still leased under the given lease
 /// number.
@@ -34,7 +39,7 @@ type IsLive<'a> = &'a dyn Fn(Offset, u64) -> bool;
 
 /// The queue settings that affect consumer tracking.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct ConsumerRules {
+pub(crate) struct ConsumerRules {
     single_active: bool,
     exclusive: bool,
     auto_delete: bool,
@@ -54,7 +59,7 @@ impl ConsumerRules {
     }
 
     /// Whether the settings require checking that consumers are still alive.
-    fn watched(&self) -> bool {
+    pub(crate) fn watched(&self) -> bool {
         self.single_active || self.exclusive || self.auto_delete || self.expires.is_some()
     }
 }
@@ -62,6 +67,9 @@ impl ConsumerRules {
 #[derive(Debug)]
 struct Consumer {
     priority: i32,
+    since: Instant,
+    /// Whether the consumer has sent a receive to this leader.
+    has_requested: bool,
     /// Number of pending receives.
     waiting: usize,
     /// Time of the consumer's last request or response.
@@ -112,6 +120,8 @@ impl DeleteReason {
 pub struct DeliveryPlan {
     /// If set, the only consumer that may be served.
     pub only: Option<Arc<str>>,
+    /// If set, consumers above this priority may request messages too, in order to become active.
+    pub or_above: Option<i32>,
     /// If set, the maximum number of messages to deliver.
     pub at_most: Option<u32>,
     /// When to recompute these delivery restrictions even if no event occurs.
@@ -132,9 +142,9 @@ pub struct ConsumerStats {
 /// The state of one queue's consumers during one leader term.
 #[derive(Debug)]
 pub struct ConsumerRegistry {
-    term: u64,
+    pub(crate) term: u64,
     started_at: Instant,
-    rules: ConsumerRules,
+    pub(crate) rules: ConsumerRules,
     consumers: HashMap<Arc<str>, Consumer>,
     /// Consumers that unregistered while their receive requests were still waiting.
     detached: Vec<Arc<str>>,
@@ -151,10 +161,18 @@ pub struct ConsumerRegistry {
     /// Whether the queue is being deleted.
     deleting: bool,
     breaker: Option<Breaker>,
+    /// The queue's stored consumers, as last observed.
+    pub stored: ConsumerSummary,
+    /// Whether the queue had leased messages when it was last observed.
+    has_leases: Option<bool>,
+    /// Until this time, busy consumers of an earlier leader may be missing.
+    incomplete_until: Option<Instant>,
+    /// Until this time, the former active consumer's node may still be releasing its messages.
+    handover_until: Option<Instant>,
 }
 
 impl ConsumerRegistry {
-    fn new(term: u64, now: Instant) -> Self {
+    pub(crate) fn new(term: u64, now: Instant) -> Self {
         Self {
             term,
             started_at: now,
@@ -170,11 +188,15 @@ impl ConsumerRegistry {
             last_used: now,
             deleting: false,
             breaker: None,
+            stored: ConsumerSummary::default(),
+            has_leases: None,
+            incomplete_until: None,
+            handover_until: None,
         }
     }
 
     /// Applies the queue's current settings.
-    fn apply_settings(&mut self, settings: &QueueSettings) {
+    pub(crate) fn apply_settings(&mut self, settings: &QueueSettings) {
         self.rules = ConsumerRules::of(settings);
         let known = self.breaker.as_ref().map(Breaker::settings);
         if known != settings.breaker() {
@@ -183,6 +205,57 @@ impl ConsumerRegistry {
         if !self.rules.single_active {
             self.active = None;
         }
+    }
+
+    /// Records the queue's current state.
+    pub fn observe(&mut self, now: Instant, state: &QueueState) {
+        if self.has_leases.replace(state.leased > 0).is_none() && state.leased > 0 {
+            self.incomplete_until = Some(now + RECONNECT_MIN);
+        }
+        if state.consumers.is_stored {
+            if state.consumers.count > 0 || state.consumers.revision != self.stored.revision {
+                self.last_used = now;
+            }
+            self.stored = state.consumers;
+        }
+    }
+
+    fn is_incomplete(&self, now: Instant) -> bool {
+        self.incomplete_until.is_some_and(|until| now < until)
+    }
+
+    /// Returns the command that stores these consumers, unless that is done or must wait.
+    pub fn adoption(&self, now: Instant, key: fn(&str) -> u64) -> Option<ConsumerChange> {
+        let is_undecided = self.rules.single_active
+            && self.active.is_none()
+            && self.has_leases == Some(true)
+            && self.consumers.values().any(|consumer| consumer.waiting > 0);
+        if self.stored.is_stored || self.deleting || self.is_incomplete(now) || is_undecided {
+            return None;
+        }
+        let named = self.consumers.iter().filter(|(id, _)| !id.is_empty() || self.rules.watched());
+        let mut named: Vec<_> = named.collect();
+        named.sort_by_key(|(id, consumer)| (consumer.since, *id));
+        let consumers = named.into_iter().map(|(id, consumer)| {
+            let (priority, is_exclusive) = (consumer.priority, self.sole.as_ref() == Some(id));
+            let row = ConsumerRow { priority, is_exclusive, ..ConsumerRow::default() };
+            (key(id), ConsumerRow { id: id.to_string(), ..row })
+        });
+        let active = self.active.as_ref().or(self.busy_consumer()).map(|id| key(id));
+        Some(ConsumerChange::Adopt { consumers: consumers.collect(), active })
+    }
+
+    /// Returns the consumer that was active under an earlier leader and still holds its messages.
+    /// Unlike a standby consumer, it sends only heartbeats.
+    fn busy_consumer(&self) -> Option<&Arc<str>> {
+        let may_exist = self.rules.single_active && self.has_leases == Some(true);
+        let busy = self.consumers.iter().filter(|(_, consumer)| !consumer.has_requested);
+        self.incomplete_until.filter(|_| may_exist).and_then(|_| busy.map(|(id, _)| id).min())
+    }
+
+    /// Returns the time of a consumer's last request or response; `now` if a receive is pending.
+    pub fn last_seen(&self, now: Instant, id: &str) -> Option<Instant> {
+        self.consumers.get(id).map(|one| if one.waiting > 0 { now } else { one.last_seen })
     }
 
     /// Records that a consumer is alive: it sent a receive request (`waits` is true) or a
@@ -200,10 +273,9 @@ impl ConsumerRegistry {
             return Err(Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail));
         }
         self.claim_ownership(id)?;
-        self.sole.take_if(|sole| !self.consumers.contains_key(sole));
+        self.sole.take_if(|sole| self.stored.is_stored || !self.consumers.contains_key(sole));
         if self.sole.as_ref().is_some_and(|sole| sole != id) {
-            let detail = "queue has an exclusive consumer: retry after that consumer leaves";
-            return Err(Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail));
+            return Err(exclusive_consumer_error());
         }
         self.last_used = now;
         self.had_consumer = true;
@@ -216,6 +288,8 @@ impl ConsumerRegistry {
         }
         let consumer = self.consumers.entry(Arc::clone(id)).or_insert_with(|| Consumer {
             priority,
+            since: now,
+            has_requested: false,
             waiting: 0,
             last_seen: now,
             leases: VecDeque::new(),
@@ -224,15 +298,15 @@ impl ConsumerRegistry {
         if waits {
             consumer.priority = priority;
             consumer.waiting += 1;
+            consumer.has_requested = true;
         }
         Ok(())
     }
 
     /// Registers a consumer as the queue's exclusive consumer.
     pub fn register_sole(&mut self, now: Instant, id: &Arc<str>) -> Result<(), Error> {
-        if self.consumers.keys().any(|other| other != id) {
-            let detail = "queue has other consumers: consume non-exclusively, or retry later";
-            return Err(Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail));
+        if !self.stored.is_stored && self.consumers.keys().any(|other| other != id) {
+            return Err(in_use_error());
         }
         self.register(now, id, 0, false)?;
         self.sole = Some(Arc::clone(id));
@@ -247,23 +321,20 @@ impl ConsumerRegistry {
 
     /// Makes the consumer the owner of an exclusive queue. Fails if it has another owner.
     pub fn claim_ownership(&mut self, id: &Arc<str>) -> Result<(), Error> {
-        if !self.rules.exclusive {
+        if !self.rules.exclusive || self.stored.is_stored {
             return Ok(());
         }
         let owner = self.owner.get_or_insert_with(|| Arc::clone(id));
         if owner == id {
             return Ok(());
         }
-        let detail = format!(
-            "queue is exclusive to consumer {owner:?}: use another queue, or use that consumer id"
-        );
         self.consumers.remove(id);
-        Err(Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail))
+        Err(owned_error(owner))
     }
 
     /// Records that a consumer's receive has completed with these leases.
     pub fn complete_receive(&mut self, now: Instant, id: &str, grants: &[Grant]) {
-        let watched = self.rules.watched();
+        let watched = self.rules.watched() && !self.stored.is_stored;
         let Some(consumer) = self.consumers.get_mut(id) else { return };
         consumer.waiting = consumer.waiting.saturating_sub(1);
         consumer.last_seen = now;
@@ -293,6 +364,7 @@ impl ConsumerRegistry {
         }
         if self.active.as_deref() == Some(id) {
             self.active = None;
+            self.handover_until = Some(now + HANDOVER_MAX);
         }
     }
 
@@ -325,9 +397,12 @@ impl ConsumerRegistry {
         if let Some(breaker) = &mut self.breaker {
             (plan.at_most, plan.recheck_at) = breaker.update(now, totals);
         }
-        if self.rules.single_active {
+        if self.rules.single_active && !self.stored.is_stored {
             let recheck_at = self.select_active(now, first, is_live);
             plan.only.clone_from(&self.active);
+            if self.active.is_none() {
+                plan.at_most = Some(0);
+            }
             plan.recheck_at = plan.recheck_at.into_iter().chain(recheck_at).min();
         }
         plan
@@ -362,11 +437,13 @@ impl ConsumerRegistry {
                 self.active = None;
             }
         }
-        if self.active.is_none()
-            && let Some((id, _)) = first
-        {
-            self.active = Some(Arc::clone(id));
-            recheck_at = None;
+        if self.active.is_none() {
+            // A standby consumer must not overtake the messages of the former active one.
+            let waits_until = self.incomplete_until.max(self.handover_until);
+            recheck_at = waits_until.filter(|until| now < *until && self.has_leases == Some(true));
+            if recheck_at.is_none() {
+                self.active = self.busy_consumer().or(first.map(|(id, _)| id)).cloned();
+            }
         }
         recheck_at
     }
@@ -381,7 +458,7 @@ impl ConsumerRegistry {
     ) -> Option<DeleteReason> {
         let ConsumerRules { exclusive, auto_delete, timeout, expires, .. } = self.rules;
         let had_some = !self.consumers.is_empty();
-        self.consumers.retain(|_, consumer| consumer.is_alive(now, timeout, is_live));
+        self.evict(now, is_live);
         if self.active.as_ref().is_some_and(|id| !self.consumers.contains_key(id)) {
             self.active = None;
         }
@@ -394,7 +471,7 @@ impl ConsumerRegistry {
         // deleting it.
         let had_consumer =
             known || (consumed && now >= self.started_at + timeout.max(RECONNECT_MIN));
-        let reason = if !empty || self.deleting {
+        let reason = if !empty || self.deleting || self.is_incomplete(now) {
             None
         } else if exclusive && had_consumer {
             Some(DeleteReason::OwnerLeft)
@@ -409,10 +486,41 @@ impl ConsumerRegistry {
         reason
     }
 
+    /// Like [`sweep`](Self::sweep), for a queue that stores its consumers. `apply` deletes it when
+    /// the last one leaves, so only timeouts remain. `time_ms` is the shard's time.
+    pub fn sweep_stored(&mut self, now: Instant, time_ms: i64) -> Option<DeleteReason> {
+        self.evict(now, &|_, _| false);
+        let ConsumerSummary { count, reconnect_until_ms, .. } = self.stored;
+        // The stored deadline may have passed while the whole cluster was down.
+        let is_awaited = reconnect_until_ms.is_some_and(|until_ms| {
+            time_ms < until_ms || now < self.started_at + self.rules.timeout.max(RECONNECT_MIN)
+        });
+        // A receive without an id has no row if it began before the settings were changed.
+        if count > 0 || is_awaited || self.consumers.get("").is_some_and(|it| it.waiting > 0) {
+            None
+        } else if self.rules.auto_delete && reconnect_until_ms.is_some() {
+            Some(DeleteReason::LastConsumerLeft)
+        } else {
+            let is_expired = self.rules.expires.is_some_and(|it| now >= self.last_used + it);
+            is_expired.then_some(DeleteReason::Unused)
+        }
+    }
+
+    pub(crate) fn evict(&mut self, now: Instant, is_live: IsLive<'_>) {
+        self.consumers.retain(|_, consumer| consumer.is_alive(now, self.rules.timeout, is_live));
+    }
+
     /// Returns when to check the queue next: the earliest time at which a consumer can time out or
     /// the queue can expire.
     pub fn next_sweep(&self, now: Instant) -> Instant {
         let ConsumerRules { timeout, expires, .. } = self.rules;
+        if self.stored.is_stored {
+            return match (self.stored.count, self.stored.reconnect_until_ms, expires) {
+                (0, Some(_), _) if self.rules.auto_delete => now,
+                (0, _, Some(expires)) => self.last_used + expires,
+                _ => now + timeout,
+            };
+        }
         if self.deleting || (self.has_consumer() && !self.is_labelled) {
             return now;
         }
@@ -455,134 +563,8 @@ impl ConsumerRegistry {
         }
     }
 
-    fn is_disposable(&self) -> bool {
+    pub(crate) fn is_disposable(&self) -> bool {
         self.consumers.is_empty() && !self.rules.watched() && self.breaker.is_none()
-    }
-}
-
-/// One queue's consumer state, shared between the task that serves its receives and the cleanup
-/// task.
-#[derive(Debug)]
-pub struct ConsumerTracker {
-    /// The queue's shard.
-    pub shard: ShardId,
-    queue: PartitionId,
-    woken: Arc<Mutex<BTreeSet<PartitionId>>>,
-    watched: AtomicBool,
-    registry: Mutex<ConsumerRegistry>,
-}
-
-impl ConsumerTracker {
-    /// Locks the queue's consumer state. Resets it first if it is from a Raft term before `term`.
-    pub fn lock_term(&self, term: u64) -> MutexGuard<'_, ConsumerRegistry> {
-        let mut registry = self.lock();
-        if registry.term < term {
-            *registry = ConsumerRegistry::new(term, Instant::now());
-        }
-        registry
-    }
-
-    /// Locks the consumer state, even if it is from an earlier Raft term.
-    pub fn lock(&self) -> MutexGuard<'_, ConsumerRegistry> {
-        self.registry.lock().expect("nothing panics under this lock")
-    }
-
-    /// Applies the queue's current settings. If the rules for consumers changed, requests a check
-    /// of the consumers.
-    pub fn apply_settings(&self, registry: &mut ConsumerRegistry, settings: &QueueSettings) {
-        let before = registry.rules;
-        registry.apply_settings(settings);
-        self.watched.store(registry.rules.watched(), Ordering::Relaxed);
-        if registry.rules != before {
-            self.wake();
-        }
-    }
-
-    /// Whether the queue's settings need the background task to check its consumers.
-    pub fn is_watched(&self) -> bool {
-        self.watched.load(Ordering::Relaxed)
-    }
-
-    /// Asks the cleanup task to check this queue's consumers. Needed when the first consumer
-    /// arrives, and when one leaves.
-    pub fn wake(&self) {
-        if self.is_watched() {
-            self.woken.lock().expect("nothing panics under this lock").insert(self.queue);
-        }
-    }
-}
-
-/// The consumer state of each queue that this node leads, and the set of queues that the cleanup
-/// task should check next.
-#[derive(Debug, Default)]
-pub struct Consumers(
-    Mutex<HashMap<PartitionId, Arc<ConsumerTracker>>>,
-    Arc<Mutex<BTreeSet<PartitionId>>>,
-);
-
-impl Consumers {
-    /// Returns the object that tracks a queue's consumers, creating it if necessary.
-    pub fn get_or_create(
-        &self,
-        queue: PartitionId,
-        shard: ShardId,
-        term: u64,
-    ) -> Arc<ConsumerTracker> {
-        let mut all = self.0.lock().expect("nothing panics under this lock");
-        Arc::clone(all.entry(queue).or_insert_with(|| {
-            let registry = Mutex::new(ConsumerRegistry::new(term, Instant::now()));
-            let woken = Arc::clone(&self.1);
-            Arc::new(ConsumerTracker {
-                shard,
-                queue,
-                woken,
-                watched: AtomicBool::new(false),
-                registry,
-            })
-        }))
-    }
-
-    /// Returns the object that tracks a queue's consumers, if there is one.
-    pub fn tracker(&self, queue: PartitionId) -> Option<Arc<ConsumerTracker>> {
-        self.0.lock().expect("nothing panics under this lock").get(&queue).cloned()
-    }
-
-    /// Returns the queues that [requested a consumer check](ConsumerTracker::wake) since the last
-    /// call.
-    pub fn take_woken(&self) -> BTreeSet<PartitionId> {
-        std::mem::take(&mut *self.1.lock().expect("nothing panics under this lock"))
-    }
-
-    /// Frees the consumer state of queues that another node leads or that no longer need it. Also
-    /// evicts timed-out consumers from the queues that have no periodic check.
-    pub fn prune(&self, leads: impl Fn(ShardId) -> bool) {
-        let now = Instant::now();
-        let mut all = self.0.lock().expect("nothing panics under this lock");
-        all.retain(|_, one| {
-            // If the tracker has another reference, the task that serves the queue's receive
-            // requests still uses it.
-            let last_used = Arc::strong_count(one) > 1;
-            if !last_used && !leads(one.shard) {
-                return false;
-            }
-            if one.is_watched() {
-                return true;
-            }
-            let mut registry = one.lock();
-            let timeout = registry.rules.timeout;
-            registry.consumers.retain(|_, one| one.is_alive(now, timeout, &|_, _| false));
-            last_used || !registry.is_disposable()
-        });
-    }
-
-    /// Returns all queues whose consumers are tracked.
-    pub fn queues(&self) -> Vec<PartitionId> {
-        self.0.lock().expect("nothing panics under this lock").keys().copied().collect()
-    }
-
-    /// Forgets the consumers of a deleted queue.
-    pub fn remove(&self, queue: PartitionId) {
-        self.0.lock().expect("nothing panics under this lock").remove(&queue);
     }
 }
 

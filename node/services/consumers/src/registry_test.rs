@@ -1,8 +1,10 @@
 //! Tests of active consumer selection, queue ownership and automatic deletion.
 
 use kontiki_state::queue::Totals;
+use kontiki_storage::id::{PartitionId, ShardId};
 
 use super::*;
+use crate::Consumers;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -199,4 +201,19 @@ fn consumers_are_bounded() {
     let grants: Vec<Grant> = (0..2_000).map(grant).collect();
     registry.complete_receive(now, "0", &grants);
     assert_eq!(registry.consumers["0"].leases.len(), LEASES_MAX);
+}
+
+#[test]
+fn a_new_leader_waits_for_the_consumer_that_holds_leases() {
+    let (mut registry, now) = registry(QueueSettings { auto_delete: true, ..single() });
+    registry.observe(now, &QueueState { leased: 1, ..QueueState::default() });
+    registry.register(now, &id("left"), 0, true).unwrap();
+    registry.detach(now, "left");
+    assert_eq!(registry.sweep(now, true, DEAD), None);
+    registry.register(now, &id("standby"), 0, true).unwrap();
+    let plan = registry.plan(now, &Totals::default(), Some((&id("standby"), 0)), DEAD);
+    assert_eq!((plan.at_most, registry.adoption(now, |_| 2)), (Some(0), None));
+    let later = now + RECONNECT_MIN;
+    registry.register(later, &id("busy"), 0, false).unwrap();
+    assert_eq!(only(&mut registry, later, ("standby", 0), DEAD).as_deref(), Some("busy"));
 }

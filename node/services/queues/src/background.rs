@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use prometheus_client::registry::Registry;
 
+use crate::consumers::{gateway, liveness};
 use crate::gauges::Gauges;
 use crate::state::Queues;
 use crate::{cleanup, redrive_runner, ticks, transfers};
@@ -18,7 +19,9 @@ impl Queues {
             ticks::run(self),
             transfers::run(self),
             redrive_runner::run(self),
-            cleanup::run(self)
+            cleanup::run(self),
+            gateway::send_heartbeats(self),
+            liveness::run(self)
         );
     }
 

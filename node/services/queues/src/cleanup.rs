@@ -15,13 +15,14 @@ use kontiki_consumers::ConsumerTracker;
 use kontiki_consumers::DeleteReason;
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_state::catalog::{AlterTopic, Catalog, CatalogVersion, Topic};
-use kontiki_state::queue::read as rows;
+use kontiki_state::catalog::{AlterTopic, Catalog, CatalogVersion, FeatureLevel};
+use kontiki_state::queue::{ConsumerChange, read as rows};
 use kontiki_state::settings::Overrides;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
-use crate::limits::PROPOSALS_MAX;
+use crate::consumers::change::submit;
+use crate::limits::{CATALOG_TIMEOUT, PROPOSALS_MAX};
 use crate::state::Queues;
 
 /// Interval between two rounds of queue cleanup.
@@ -31,8 +32,6 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 const SWEEP_MAX: Duration = Duration::from_secs(60);
 /// Minimum interval between two catalog scans.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
-/// Timeout of a catalog request. It is short, because the cleanup of other queues waits meanwhile.
-const CATALOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval for freeing the in-memory state of queues that no longer need it.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of queues per cleanup round for which the catalog is told that they have had a
@@ -101,10 +100,8 @@ pub(super) async fn run(queues: &Arc<Queues>) {
                 continue;
             };
             let Some(shard) = shards.get(&known.shard) else { continue };
-            let term = shard.role().term;
-            if let Some(reason) = sweep(queues, shard, queue, &known) {
-                let (tracker, shard) = (Arc::clone(&known), shard.clone());
-                expired.push(Unused { queue, reason, tracker, shard, term });
+            if let Some(unused) = sweep(queues, shard, queue, &known) {
+                expired.push(unused);
             } else if labelling.len() < LABELS_PER_ROUND && lacks_label(queues, queue, &known) {
                 labelling.push(label(queues, queue));
             }
@@ -162,29 +159,32 @@ fn scan_catalog(
     }
 }
 
-/// Evicts a queue's timed-out consumers. Returns a reason if the queue is unused and must be
-/// deleted.
+/// Evicts a queue's timed-out consumers. Returns the queue if it is unused and must be deleted.
 pub(crate) fn sweep(
     queues: &Queues,
     shard: &Shard,
     queue: PartitionId,
-    known: &ConsumerTracker,
-) -> Option<DeleteReason> {
-    let (view, space) = shard.view();
-    let mut registry = known.lock_term(shard.role().term);
+    known: &Arc<ConsumerTracker>,
+) -> Option<Unused> {
+    let ((view, space), term, now) = (shard.view(), shard.role().term, Instant::now());
+    let state = rows::queue(view.as_ref(), space, queue).ok()??;
+    let mut registry = known.lock_term(term);
+    registry.observe(now, &state);
     // Treat an unreadable lease as live, so that a read error never deletes a queue.
     let is_live = |offset, lease| {
         rows::lease(view.as_ref(), space, queue, offset, shard.time_ms())
             .map_or(true, |held| held == Some(lease))
     };
-    let has_delivered = || {
-        let state = rows::queue(view.as_ref(), space, queue);
-        state.is_ok_and(|state| state.is_some_and(|state| state.totals.acquired > 0))
-    };
-    let consumed = registry.needs_history()
-        && consumed_label(queues, queue)
-            .unwrap_or_else(|| !registry.had_unregistered && has_delivered());
-    registry.sweep(Instant::now(), consumed, &is_live)
+    let reason = if registry.stored.is_stored {
+        registry.sweep_stored(now, shard.time_ms())
+    } else {
+        let consumed = registry.needs_history()
+            && consumed_label(queues, queue)
+                .unwrap_or(!registry.had_unregistered && state.totals.acquired > 0);
+        registry.sweep(now, consumed, &is_live)
+    }?;
+    let (tracker, revision) = (Arc::clone(known), state.consumers.revision);
+    Some(Unused { queue, reason, tracker, shard: shard.clone(), term, revision })
 }
 
 /// Returns whether the queue has had a consumer, according to its [`CONSUMED_LABEL`] metadata
@@ -197,7 +197,7 @@ fn consumed_label(queues: &Queues, queue: PartitionId) -> Option<bool> {
 /// [`CONSUMED_LABEL`]).
 fn lacks_label(queues: &Queues, queue: PartitionId, known: &ConsumerTracker) -> bool {
     let mut registry = known.lock();
-    if registry.is_labelled || !registry.has_consumer() {
+    if registry.stored.is_stored || registry.is_labelled || !registry.has_consumer() {
         return false;
     }
     registry.is_labelled = consumed_label(queues, queue) != Some(false);
@@ -231,11 +231,13 @@ async fn label(queues: &Queues, queue: PartitionId) {
 
 /// A queue that this node found unused while it led `shard` in `term`.
 pub(crate) struct Unused {
-    pub(crate) queue: PartitionId,
-    pub(crate) reason: DeleteReason,
-    pub(crate) tracker: Arc<ConsumerTracker>,
-    pub(crate) shard: Shard,
-    pub(crate) term: u64,
+    queue: PartitionId,
+    reason: DeleteReason,
+    tracker: Arc<ConsumerTracker>,
+    shard: Shard,
+    term: u64,
+    /// The revision of the queue's stored consumers.
+    revision: u64,
 }
 
 /// Lets a queue accept consumers again if its deletion fails, or if the request that started the
@@ -251,42 +253,30 @@ impl Drop for DeletionGuard {
 }
 
 pub(crate) async fn delete(queues: &Arc<Queues>, unused: Unused) {
-    let Unused { queue, reason, tracker, shard, term } = unused;
+    let Unused { queue, reason, tracker, shard, term, revision } = unused;
     let mut guard = DeletionGuard(Some(tracker));
-    let found = queues.node.catalog.read(|catalog| {
-        let topic = catalog.partition(queue).and_then(|found| catalog.topic(found.topic));
-        let is_permanent = |topic: &Topic| topic.queue.as_ref().is_some_and(|q| !q.is_transient());
-        let topic = topic.filter(|topic| topic.is_active());
-        topic.map(|topic| (topic.topic, topic.name.clone(), is_permanent(topic)))
-    });
-    let (topic, name) = match found {
-        Some((topic, name, false)) => (topic, name),
-        // The queue's settings have just changed and no longer allow automatic deletion.
-        Some((_, _, true)) => return,
-        None => {
-            guard.0 = None;
-            return queues.consumers.remove(queue);
-        }
-    };
+    // The queue's settings may have just changed.
+    if queues.queue_settings(queue).is_some_and(|settings| !settings.is_transient()) {
+        return;
+    }
     let started = Instant::now();
     let deadline = started + CATALOG_TIMEOUT;
-    let deleted = async {
+    let decided = async {
         // The catalog accepts the deletion from any node, and a deposed leader does not know the
-        // consumers of its successor.
+        // requests that its successor has served.
         let reading = ReadContext { node: &queues.node, replica: &shard, deadline, started };
         reading.confirm_term(term).await?;
-        queues.topics.delete_by_id(topic, &name, deadline).await
+        if !queues.node.supports(FeatureLevel::STORED_CONSUMERS) {
+            return Ok(());
+        }
+        let close =
+            ConsumerChange::Close { if_unused: true, if_empty: false, revision: Some(revision) };
+        submit(&shard, queue, close, deadline).await.map(drop)
     };
-    match deleted.await {
-        Ok(()) => {
-            tracing::info!(queue = name, why = reason.text(), "deleted unused queue");
-            queues.metrics.queues_gone.inc();
-            guard.0 = None;
-            queues.consumers.remove(queue);
-        }
-        Err(error) => {
-            tracing::warn!(queue = name, %error, "failed to delete unused queue; retrying");
-        }
+    match decided.await {
+        Ok(()) if queues.delete_unused(queue, reason.text()).await => guard.0 = None,
+        Ok(()) => {}
+        Err(error) => tracing::debug!(%queue, %error, "did not delete an unused queue"),
     }
 }
 

@@ -21,6 +21,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::time::Instant;
 
+use crate::consumers::leader;
 use crate::state::Queues;
 
 /// Maximum number of queues that one scrape scans.
@@ -138,17 +139,16 @@ impl Gauges {
         let shards: BTreeMap<ShardId, Shard> =
             queues.node.led_shards().into_iter().map(|shard| (shard.id(), shard)).collect();
         let mut scan = self.scan.lock().expect("nothing panics under this lock");
-        let now = Instant::now();
         queues.node.catalog.read(|catalog| {
             let is_led =
                 |id| catalog.partition(id).is_some_and(|it| shards.contains_key(&it.shard));
             scan.consumed_at.retain(|queue, _| is_led(*queue));
         });
         let has_consumer = |queue: PartitionId| {
-            queues
-                .consumers
-                .tracker(queue)
-                .is_some_and(|known| known.lock().stats(now).consumers > 0)
+            let is_stored =
+                |shard: &ShardId| queues.index.with(*shard, |all| all.any(queue).is_some());
+            queues.consumers.tracker(queue).is_some_and(|known| known.lock().has_consumer())
+                || shards.keys().any(is_stored)
         };
         scan.advance(&shards, limit, has_consumer);
         let samples = scan.top.iter().filter_map(|(queue, (shard, _))| {
@@ -161,8 +161,7 @@ impl Gauges {
             let oldest = rows::batches(view.as_ref(), space, *queue, first, 1).ok()?;
             let oldest_ms =
                 oldest.first().map_or(0, |batch| shard.time_ms() - batch.row.append_time);
-            let known = queues.consumers.tracker(*queue).map(|known| known.lock().stats(now));
-            let known = known.unwrap_or_default();
+            let known = leader::stats(queues, shard, *queue);
             let counts = state.counts();
             Some(QueueSample {
                 queue: name,

@@ -12,7 +12,7 @@
 //! | `leased` | releases leases that a receive did not deliver |
 //! | `admin`, `info`, `list`, `lookup` | create, alter, describe, purge, list and find queues |
 //! | `waiter`, `dispatcher`, `prepared` | coalesce a queue's receives into shared commands |
-//! | `presence`, `cleanup` | update `kontiki_consumers`, and delete unused queues |
+//! | `consumers`, `cleanup` | attach and detach consumers, and delete unused queues |
 //! | `timers`, `ticks` | schedule and run time-based work |
 //! | `outbox`, `transfers` | transfer messages to other queues |
 //! | `redrive`, `redrive_runner`, `redrive_step` | move messages at an operator's request |
@@ -30,6 +30,7 @@ mod background;
 mod batcher;
 mod calls;
 mod cleanup;
+mod consumers;
 mod dispatcher;
 pub mod exchanges;
 mod gauges;
@@ -44,7 +45,6 @@ mod outbox;
 mod peek;
 mod pending_calls;
 mod prepared;
-mod presence;
 mod rates;
 mod receive;
 mod recipient;
@@ -74,6 +74,9 @@ pub use kontiki_state::queue::{
 
 pub use self::admin::{Create, Description, Totals};
 pub use self::cleanup::CONSUMED_LABEL;
+pub use self::consumers::attachment::Attachment;
+pub use self::consumers::change::DeleteIf;
+pub use self::consumers::gateway::Departure;
 pub use self::deaths::{Death, DeathRoute, deaths};
 pub use self::info::QueueInfo;
 pub use self::limits::{CONSUMER_BYTES_MAX, ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};

@@ -28,3 +28,5 @@ pub fn check_count(field: &str, count: usize) -> Result<(), Error> {
     }
     Err(Error::invalid(&format!("the number of {field}"), count, &format!("1 to {MESSAGES_MAX}")))
 }
+/// Timeout of a catalog request. It is short, because the cleanup of other queues waits meanwhile.
+pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(3);

@@ -19,6 +19,7 @@ pub(crate) struct Metrics {
     pub(crate) binding_filter_errors: Counter,
     pub(crate) queue: QueueMetrics,
     pub(crate) queues_gone: Counter,
+    pub(crate) consumers_lost: Counter,
 }
 
 /// Message counters, summed over all queues. A message is counted on the node that handled the
@@ -180,5 +181,7 @@ impl Metrics {
         self.queue.register(broker);
         let help = "Unused queues deleted automatically while this node was their leader";
         broker.register("queues_gone", help, self.queues_gone.clone());
+        let help = "Consumers detached from queues led by this node because their node was silent";
+        broker.register("queue_consumers_lost", help, self.consumers_lost.clone());
     }
 }

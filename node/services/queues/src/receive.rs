@@ -8,19 +8,20 @@ use kontiki_messages::keys::BCC;
 use kontiki_records::Header;
 use kontiki_shards::Error;
 use kontiki_shards::Node;
-use kontiki_shards::Routing;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{self, DeliveredMessage};
+use kontiki_shards::{PartitionLocation, Routing};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::Grant;
 use kontiki_storage::id::Offset;
 use tokio::time::Instant;
 
+use crate::consumers::attachment::Attachment;
+use crate::consumers::gateway::check_id;
 use crate::leased::LeaseGuard;
 use crate::limits::{ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
 use crate::lookup::queue_error;
 use crate::message::{GROUP, PRIORITY, SENT_AT, group_hash};
-use crate::presence;
 use crate::receipt::Ids;
 use crate::recipient::Recipient;
 use crate::state::Queues;
@@ -63,8 +64,9 @@ pub struct Receive {
     /// Whether to return an error, instead of no messages, when the queue has reached its limit of
     /// leased messages (`in_flight_max`).
     pub fail_at_limit: bool,
-    /// Whether the consumer is exclusive. Sent with each receive, so that a new leader learns it.
-    pub sole: bool,
+    /// The connected consumer that receives. Without one, `consumer` is attached until it has been
+    /// idle for the queue's `consumer_timeout_ms`.
+    pub attachment: Option<Arc<Attachment>>,
     /// The client, as the history of a tracked queue's messages shows it.
     pub recipient: Recipient,
     /// Whether the rules of SQS apply: a FIFO queue is served group by group, and a message without
@@ -103,6 +105,13 @@ pub struct Message {
     pub priority: u8,
 }
 
+/// The response to a receive. Dropping it releases its messages.
+struct Leased {
+    delivered: Vec<DeliveredMessage>,
+    records: Vec<kontiki_records::Record>,
+    guard: LeaseGuard,
+}
+
 impl Queues {
     /// Receives messages as soon as one is available, or returns none after `wait_ms`. The size of
     /// the response is limited by `broker.queues.receive_bytes_max`.
@@ -111,7 +120,7 @@ impl Queues {
     /// Fails without leasing anything if the queue is unknown, a field is out of range, a node
     /// limit is reached, or no leader is found in time. After
     /// [`Kind::Unknown`](crate::Kind::Unknown), messages may have been leased; they are redelivered
-    /// when their leases expire.
+    /// when their leases expire, or by a connected consumer's next receive.
     pub async fn receive(self: &Arc<Self>, receive: Receive) -> Result<Vec<Message>, Error> {
         let Receive { queue, max, lease_ms, wait_ms, consumer, priority, .. } = receive;
         if max == 0 || max as usize > MESSAGES_MAX {
@@ -124,7 +133,7 @@ impl Queues {
             return Err(Error::invalid("lease_ms", lease_ms, "1 to 604800000 (7 days)"));
         }
         let (location, settings) = self.queue(&queue)?;
-        presence::check(&consumer, &settings)?;
+        check_id(&consumer, &settings)?;
         let margin = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT.into());
         let deadline = Instant::now() + Duration::from_millis(wait_ms.into()) + margin;
         let recipient = (settings.track_ms > 0).then(|| receive.recipient.describe(&consumer));
@@ -140,7 +149,8 @@ impl Queues {
             anonymous: receive.unregistered.then_some(true),
             fair_share: receive.evenly.then_some(true),
             refuse_at_limit: receive.fail_at_limit.then_some(true),
-            sole: receive.sole.then_some(true),
+            sole: receive.attachment.as_ref().and_then(|it| it.is_exclusive.then_some(true)),
+            attachment: None,
             recipient,
             credit: receive.credit,
             read_ahead: (receive.read_ahead > 0).then_some(receive.read_ahead),
@@ -149,18 +159,22 @@ impl Queues {
         // Look up what is needed to build message ids now: the queue may be deleted while the
         // receive waits.
         let ids = self.ids(location.partition);
-        let request = wire::Request::Receive(request);
-        let read = self.node.read(location.shard, request, deadline, Routing::Forward).await;
-        let (response, payloads) = read.map_err(|error| queue_error(&queue, error))?;
-        let wire::Response::Received(delivered) = response else {
-            return Err(Node::unexpected_response(location.shard));
+        let received = match &receive.attachment {
+            None => self.lease(location, request, deadline).await.map(|(leased, _)| Some(leased)),
+            Some(consumer) => {
+                let lease = |identity| {
+                    self.lease(
+                        location,
+                        wire::Receive { attachment: Some(identity), ..request },
+                        deadline,
+                    )
+                };
+                self.receive_as(consumer, location, lease).await
+            }
         };
-        let grants = delivered.iter().map(grant).collect();
-        // If this function returns early, the guard releases the leased messages.
-        let leased = LeaseGuard::new(&self.node, location.shard, location.partition, grants);
-        let records = payloads.and_then(|payloads| records_of(&delivered, &payloads));
-        let records = records.map_err(|error| queue_error(&queue, error))?;
-        leased.hand_over(|_| true);
+        let received = received.map_err(|error| queue_error(&queue, error))?;
+        let Some(Leased { delivered, records, guard }) = received else { return Ok(Vec::new()) };
+        guard.hand_over(|_| true);
         self.metrics.queue.delivered.inc_by(delivered.len() as u64);
         self.traffic.add_out(location.topic, records.iter().map(bytes_of).sum());
         Ok(delivered
@@ -168,6 +182,26 @@ impl Queues {
             .zip(records)
             .map(|(delivered, record)| message(&ids, delivered, record))
             .collect())
+    }
+
+    /// Sends a receive to the queue's leader. Also returns the highest lease number in the response.
+    async fn lease(
+        &self,
+        location: PartitionLocation,
+        request: wire::Receive,
+        deadline: Instant,
+    ) -> Result<(Leased, Option<u64>), Error> {
+        let request = wire::Request::Receive(request);
+        let (response, payloads) =
+            self.node.read(location.shard, request, deadline, Routing::Forward).await?;
+        let wire::Response::Received(delivered) = response else {
+            return Err(Node::unexpected_response(location.shard));
+        };
+        let grants = delivered.iter().map(grant).collect();
+        let guard = LeaseGuard::new(&self.node, location.shard, location.partition, grants);
+        let records = records_of(&delivered, &payloads?)?;
+        let last_lease = delivered.iter().map(|message| message.lease).max();
+        Ok((Leased { delivered, records, guard }, last_lease))
     }
 
     /// Validates and hashes the id that a client sends to make a receive retryable, like SQS's

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_consumers::ConsumerStats as ConsumerSummary;
+use kontiki_consumers::ConsumerStats;
 use kontiki_raft::Shard;
 use kontiki_records::BatchBuilder;
 use kontiki_shards::batch::STORED_LIMITS;
@@ -26,6 +26,7 @@ use kontiki_storage::key::Space;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::consumers::leader;
 use crate::leased::LeaseGuard;
 use crate::lookup::{settings_of, unexpected_reply};
 use crate::peek::DeliveryState as PeekedState;
@@ -38,6 +39,8 @@ const PEEKED_OFFSETS_MAX: u64 = 20_000;
 const PEEKED_BATCHES: usize = 256;
 /// Estimated response bytes per message, excluding its record.
 const MESSAGE_BYTES: u64 = 128;
+/// The pause before a polling consumer is attached again.
+const REATTACH_BACKOFF: Duration = Duration::from_millis(10);
 
 impl Queues {
     /// Handles a queue request on the shard's leader.
@@ -56,9 +59,12 @@ impl Queues {
             QueueRequest::Peek(asked) => Box::pin(peek(reading, asked)).await,
             QueueRequest::Counts(ids) => counts(self, reading, &ids).await,
             QueueRequest::Redrives(queue) => redrives(reading, queue).await,
-            QueueRequest::Consumer(presence) => {
-                let applied = crate::presence::apply_presence(self, reading, presence);
-                reading.confirm_rejection(Box::pin(applied)).await
+            QueueRequest::Consumer(event) => {
+                let served = Box::pin(leader::serve_event(self, reading, event));
+                reading.confirm_rejection(served).await.map(Into::into)
+            }
+            QueueRequest::Heartbeat { gateway, digest } => {
+                leader::serve_heartbeat(self, reading, gateway, digest).await.map(Into::into)
             }
         }
     }
@@ -75,7 +81,7 @@ impl Queues {
     ) -> Result<Option<QueueCounts>, kontiki_storage::Error> {
         let (view, space) = replica.view();
         let counts = count(view.as_ref(), space, queue, partition)?;
-        let consumers = consumers_of(self, queue, replica.role().term, Instant::now());
+        let consumers = Some(consumers_of(self, replica, queue));
         Ok(counts.map(|counts| QueueCounts { consumers, ..counts }))
     }
 }
@@ -93,6 +99,13 @@ pub enum QueueRequest {
     Redrives(PartitionId),
     /// Report that a consumer is connected to a queue, or has left it.
     Consumer(Consumer),
+    /// Keep the consumers of a process attached.
+    Heartbeat {
+        /// The random id of the process.
+        gateway: u64,
+        /// The exclusive or of its consumers' keys.
+        digest: u64,
+    },
 }
 
 async fn receive(
@@ -108,7 +121,19 @@ async fn receive(
     let until = (reading.started + waits).min(reading.deadline);
     let fail_at_limit = receive.refuse_at_limit == Some(true);
     // Dropping `leased` returns its messages to the queue, so an early return loses none.
-    let leased = lease(queues, reading, receive, until).await?;
+    let leased = loop {
+        match lease(queues, reading, &receive, until).await {
+            // A polling consumer timed out just before this receive, which attaches it again.
+            Err(error)
+                if error.code == Code::CONSUMER_DETACHED
+                    && receive.attachment.is_none()
+                    && Instant::now() < reading.deadline =>
+            {
+                tokio::time::sleep(REATTACH_BACKOFF).await
+            }
+            leased => break leased?,
+        }
+    };
     if leased.grants().is_empty() {
         if fail_at_limit {
             check_in_flight(queues, reading, queue)?;
@@ -135,13 +160,13 @@ async fn receive(
 async fn lease(
     queues: &Arc<Queues>,
     reading: &ReadContext<'_>,
-    receive: Receive,
+    receive: &Receive,
     until: Instant,
 ) -> Result<LeaseGuard, Error> {
     let (shard, queue) = (reading.replica.id(), PartitionId(receive.queue));
-    let Receive { max, lease_ms, attempt, .. } = receive;
+    let Receive { max, lease_ms, attempt, .. } = *receive;
     let (polls, is_sqs) = (receive.wait_ms == 0, receive.sqs == Some(true));
-    let wanted = Acquire { max, lease_ms, attempt, polls, peers: 0, is_sqs };
+    let wanted = Acquire { max, lease_ms, attempt, polls, is_sqs, ..Acquire::default() };
     if attempt.is_some() {
         let again = Command::Reacquire { queue, request: wanted };
         let reply = reading.node.call_queue(shard, again, Vec::new(), reading.deadline).await?;
@@ -153,6 +178,7 @@ async fn lease(
     let (responder, granted) = oneshot::channel();
     let waiter = ReceiveWaiter {
         wanted,
+        identity: leader::identify(queues, reading, receive).await?,
         unregistered: receive.anonymous == Some(true),
         evenly: receive.fair_share == Some(true),
         credit: receive.credit,
@@ -160,8 +186,8 @@ async fn lease(
         turn: Turn::default(),
         sole: receive.sole == Some(true),
         until,
-        consumer: Arc::from(receive.consumer.unwrap_or_default()),
-        recipient: receive.recipient,
+        consumer: Arc::from(receive.consumer.as_deref().unwrap_or_default()),
+        recipient: receive.recipient.clone(),
         priority: receive.priority.unwrap_or(0),
         responder,
     };
@@ -462,11 +488,10 @@ async fn counts(
             .collect::<StorageResult<Vec<_>>>()
     };
     let found = reading.read_confirmed(look).await?;
-    let (now, term) = (Instant::now(), reading.replica.role().term);
     let (shard, time_ms) = (reading.replica.id(), reading.replica.time_ms());
     let parts = states.into_iter().zip(found).zip(ids).map(|((state, counts), id)| {
         let counts = state.and_then(|_| counts.ok_or_else(deleted_error));
-        let consumers = consumers_of(queues, PartitionId(*id), term, now);
+        let consumers = Some(consumers_of(queues, reading.replica, PartitionId(*id)));
         let complete = |counts: QueueCounts| {
             let samples = queues.trends.samples((shard, PartitionId(*id)), time_ms, &counts);
             QueueCounts { consumers, samples: Some(samples), ..counts }
@@ -476,16 +501,10 @@ async fn counts(
     Ok(Response::Queues(parts.collect()).into())
 }
 
-fn consumers_of(
-    queues: &Queues,
-    queue: PartitionId,
-    term: u64,
-    now: Instant,
-) -> Option<QueueConsumers> {
-    let known = queues.consumers.tracker(queue)?;
-    let ConsumerSummary { consumers, active, breaker } = known.lock_term(term).stats(now);
+fn consumers_of(queues: &Queues, replica: &Shard, queue: PartitionId) -> QueueConsumers {
+    let ConsumerStats { consumers, active, breaker } = leader::stats(queues, replica, queue);
     let (active, breaker) = (active.map(|id| id.to_string()), breaker.number());
-    Some(QueueConsumers { count: consumers, active, breaker })
+    QueueConsumers { count: consumers, active, breaker }
 }
 
 fn count_queue(

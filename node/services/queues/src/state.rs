@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kontiki_consumers::Consumers;
+use kontiki_consumers::{ConsumerIndex, Consumers, ShardConsumers};
 use kontiki_proto::node::PassReplyRequest;
 use kontiki_raft::Shard;
 use kontiki_shards::{Error, Node, PartitionLocation, QueueEvents};
@@ -13,6 +13,7 @@ use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_topics::Topics;
 
 use crate::calls::{SendCall, SettleCall};
+use crate::consumers::attachment::Attachments;
 use crate::exchanges::compiled::CompiledRoutes;
 use crate::lookup::{find, settings_of};
 use crate::metrics::Metrics;
@@ -38,6 +39,8 @@ pub struct Queues {
     pub(crate) settlements: PendingCalls<SettleCall>,
     pub(crate) callers: Callers,
     pub(crate) consumers: Consumers,
+    pub(crate) index: Arc<ConsumerIndex>,
+    pub(crate) attachments: Attachments,
     pub(crate) metrics: Metrics,
     pub(crate) rates: SendRates,
     pub(crate) traffic: Traffic,
@@ -51,14 +54,21 @@ pub struct Events {
     timers: Arc<QueueTimers>,
     prepared: Arc<PreparedLeases>,
     trends: Arc<Trends>,
+    index: Arc<ConsumerIndex>,
 }
 
 impl Events {
     /// Creates the event handler. `seed` seeds the hash tables and must be unpredictable.
     #[must_use]
     pub fn new(seed: u64) -> Arc<Self> {
-        let (timers, prepared, trends) = Default::default();
-        Arc::new(Self { exchanges: Arc::new(CompiledRoutes::new(seed)), timers, prepared, trends })
+        let (timers, prepared, trends, index) = Default::default();
+        Arc::new(Self {
+            exchanges: Arc::new(CompiledRoutes::new(seed)),
+            timers,
+            prepared,
+            trends,
+            index,
+        })
     }
 }
 
@@ -74,6 +84,17 @@ impl QueueEvents for Events {
     fn queues_loaded(&self, shard: ShardId, queues: &queue::Queues) {
         self.timers.replace(shard, queues.iter().map(|(id, _)| (id, PendingWork::of(queues, id))));
         self.trends.replace(shard, queues.iter());
+        let consumers = ShardConsumers::load(queues);
+        self.index.with(shard, |all| *all = consumers);
+    }
+
+    fn consumers_changed(
+        &self,
+        shard: ShardId,
+        queues: &queue::Queues,
+        changed: &[(PartitionId, u64)],
+    ) {
+        self.index.with(shard, |all| changed.iter().for_each(|one| all.update(queues, *one)));
     }
 
     fn queues_changed(
@@ -107,6 +128,8 @@ impl Queues {
             settlements: PendingCalls::default(),
             callers: Callers::new(node.options.requests.waiting_max),
             consumers: Consumers::default(),
+            index: Arc::clone(&events.index),
+            attachments: Attachments::new(node.random()),
             metrics: Metrics::default(),
             rates: SendRates::default(),
             traffic: Traffic::default(),

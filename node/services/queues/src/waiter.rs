@@ -14,6 +14,7 @@ use crate::leased::LeaseGuard;
 /// A pending receive.
 pub(crate) struct ReceiveWaiter {
     pub(crate) wanted: Acquire,
+    pub(crate) identity: Identity,
     /// Whether this receive does not count as a consumer of the queue, and so cannot trigger
     /// `auto_delete`.
     pub(crate) unregistered: bool,
@@ -34,6 +35,16 @@ pub(crate) struct ReceiveWaiter {
     pub(crate) recipient: Option<String>,
     pub(crate) priority: i32,
     pub(crate) responder: oneshot::Sender<Result<LeaseGuard, Error>>,
+}
+
+/// The stored consumer that a receive belongs to.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Identity {
+    /// 0 if the receive needs no stored consumer.
+    pub(crate) key: u64,
+    pub(crate) epoch: u32,
+    /// The revision of the queue's consumers in which the consumer was found attached.
+    pub(crate) revision: Option<u64>,
 }
 
 /// The position of a receive among those of equal priority.

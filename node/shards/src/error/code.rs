@@ -89,6 +89,10 @@ impl Code {
     pub const DISK_FULL: Self = Self(1021);
     /// The queue is exclusive to another consumer.
     pub const QUEUE_EXCLUSIVE: Self = Self(1022);
+    /// The consumer was detached, because its node did not reach the queue's leader in time.
+    pub const CONSUMER_DETACHED: Self = Self(1360);
+    /// A queue was to be deleted only if empty, and has messages.
+    pub const QUEUE_NOT_EMPTY: Self = Self(1361);
     /// The redrive does not exist.
     pub const UNKNOWN_REDRIVE: Self = Self(1023);
     /// The redrive (a move of dead letters to other queues) ended before it was complete.

@@ -1,5 +1,6 @@
 //! The parts of requests and responses that concern queues.
 
+use kontiki_state::queue::Action;
 use minicbor::{Decode, Encode};
 
 /// A request to lease messages of a queue.
@@ -49,6 +50,9 @@ pub struct Receive {
     /// The number of messages beyond `max` that may be leased if the queue has a deep backlog.
     #[n(14)]
     pub read_ahead: Option<u32>,
+    /// The key and epoch of a connected consumer.
+    #[n(15)]
+    pub attachment: Option<(u64, u32)>,
 }
 
 /// A report on a queue's consumer; see [`Request::Consumer`](super::Request::Consumer).
@@ -61,6 +65,38 @@ pub struct Consumer {
     pub consumer: String,
     #[n(2)]
     pub event: ConsumerEvent,
+    /// `None` if the event is `Declared`, or from an earlier release.
+    #[n(3)]
+    pub attachment: Option<Attachment>,
+}
+
+/// A connected consumer, as its node knows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Attachment {
+    #[n(0)]
+    pub key: u64,
+    /// The random id of the node's process.
+    #[n(1)]
+    pub gateway: u64,
+    #[n(2)]
+    pub priority: i32,
+    #[n(3)]
+    pub epoch: u32,
+    /// The node has received no lease with this number or a higher one.
+    #[n(4)]
+    pub unseen_from: u64,
+    /// Whether the consumer has had a row. If so, it is not attached again.
+    #[n(5)]
+    pub is_stored: bool,
+    /// Whether a leader has known the consumer only in memory.
+    #[n(6)]
+    pub was_in_memory: bool,
+    /// For a detach: the action on the consumer's delivered messages.
+    #[n(7)]
+    pub release: Option<Action>,
+    /// For a detach: whether the node ended the connection.
+    #[n(8)]
+    pub may_reconnect: bool,
 }
 
 /// An event of a queue's consumer.

@@ -41,6 +41,13 @@ pub enum Effect {
         /// The queue.
         queue: PartitionId,
     },
+    /// A queue's consumer was attached, changed or detached, or the queue was closed.
+    ConsumerChanged {
+        /// The queue.
+        queue: PartitionId,
+        /// The consumer's key; 0 if only the queue has changed.
+        key: u64,
+    },
     /// A stream of an event store got events or new limits.
     StreamChanged {
         /// The id that the stream's subscribers watch instead of the store's partition id.

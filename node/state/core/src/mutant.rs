@@ -33,6 +33,10 @@ pub enum Mutant {
     RedriveDrops,
     /// A queue with `single_active_consumer` delivers to all consumers.
     ManyActive,
+    /// A new leader detaches the connected consumers of its queues, as if they had left.
+    ConsumersForgotten,
+    /// A detached consumer's messages stay leased.
+    DetachKeepsLeases,
     /// A subscription occasionally skips records.
     SubscriptionSkips,
     /// A consumer group member is assigned a partition that another member still owns.
@@ -111,7 +115,7 @@ pub use self::armed::{arm, is};
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 44] = [
+    pub const ALL: [Self; 46] = [
         Self::DeliverEarly,
         Self::AcknowledgedComesBack,
         Self::LeaseEndsEarly,
@@ -125,6 +129,8 @@ impl Mutant {
         Self::KeepsUnbound,
         Self::RedriveDrops,
         Self::ManyActive,
+        Self::ConsumersForgotten,
+        Self::DetachKeepsLeases,
         Self::SubscriptionSkips,
         Self::GroupGrantsEarly,
         Self::GroupForgetsMembers,
@@ -175,6 +181,8 @@ impl Mutant {
             Self::KeepsUnbound => "exchange-keeps-unbound",
             Self::RedriveDrops => "queue-redrive-drops",
             Self::ManyActive => "queue-many-active",
+            Self::ConsumersForgotten => "queue-consumers-forgotten",
+            Self::DetachKeepsLeases => "queue-detach-keeps-leases",
             Self::SubscriptionSkips => "subscription-skips",
             Self::GroupGrantsEarly => "group-grants-early",
             Self::GroupForgetsMembers => "group-forgets-members",

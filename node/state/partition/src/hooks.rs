@@ -13,7 +13,7 @@ use crate::level::FeatureLevel;
 /// errors.
 pub trait QueueHooks {
     /// Adds the state of a new queue.
-    fn create(&mut self, queue: PartitionId, batch: &mut WriteBatch);
+    fn create(&mut self, queue: PartitionId, level: FeatureLevel, batch: &mut WriteBatch);
 
     /// Sets a timer that applies a queue's changed settings at `time_ms`. `unordered` is set if a
     /// FIFO queue's delay was shortened, so that new messages can become available before older

@@ -84,6 +84,9 @@ pub(super) struct DeliveryRow {
     /// Set while a FIFO message awaits redelivery after a delivery to an SQS client.
     #[cbor(n(6), with = "crate::codec::unset", has_nil)]
     pub turn: Turn,
+    /// The key of the consumer that holds the lease, or 0.
+    #[cbor(n(7), with = "crate::codec::unset", has_nil)]
+    pub consumer: u64,
 }
 
 impl DeliveryRow {

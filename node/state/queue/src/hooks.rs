@@ -4,9 +4,10 @@
 use kontiki_state_core::apply::Context;
 use kontiki_storage::engine::KeyRange;
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::queue as keys;
+use kontiki_storage::key::{Space, queue as keys};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
+use crate::consumers::ConsumerSummary;
 use crate::level::FeatureLevel;
 use crate::machine::{Machine, Queue, Queues};
 use crate::partition::{Partitions, QueueHooks};
@@ -18,9 +19,18 @@ const POINT_DELETES_MAX: usize = 256;
 /// because a scan could hit too many tombstones.
 const SCANNED_MESSAGES_MAX: u64 = 10_000;
 
+fn remove_consumers(queue: &mut Queue, space: Space, id: PartitionId, batch: &mut WriteBatch) {
+    for key in std::mem::take(&mut queue.consumers.rows).into_keys() {
+        batch.delete(Family::State, keys::consumer(space, id, key));
+    }
+    queue.consumers.connected.clear();
+    queue.state.consumers = ConsumerSummary::default();
+}
+
 impl QueueHooks for Queues {
-    fn create(&mut self, queue: PartitionId, batch: &mut WriteBatch) {
-        let created = Queue::default();
+    fn create(&mut self, queue: PartitionId, level: FeatureLevel, batch: &mut WriteBatch) {
+        let mut created = Queue::default();
+        created.state.consumers.is_stored = level >= FeatureLevel::STORED_CONSUMERS;
         batch.put(Family::State, keys::queue(self.space, queue), created.state.encode());
         self.queues.insert(queue, Box::new(created));
     }
@@ -66,6 +76,7 @@ impl QueueHooks for Queues {
     fn close(&mut self, queue: PartitionId, time_ms: i64, batch: &mut WriteBatch) {
         if let Some(entry) = self.queues.get_mut(&queue) {
             entry.state.due_ms.take_if(|due_ms| *due_ms > time_ms);
+            remove_consumers(entry, self.space, queue, batch);
             batch.put(Family::State, keys::queue(self.space, queue), entry.state.encode());
         }
     }
@@ -77,7 +88,8 @@ impl QueueHooks for Queues {
         id: PartitionId,
         end: Offset,
     ) -> Result<bool, Error> {
-        let Some(queue) = self.queues.remove(&id) else { return Ok(false) };
+        let Some(mut queue) = self.queues.remove(&id) else { return Ok(false) };
+        remove_consumers(&mut queue, self.space, id, batch);
         let (space, state) = (self.space, &queue.state);
         if state.tracking.is_used() && end.0 > SCANNED_MESSAGES_MAX {
             for range in keys::tracking_rows_of(space, id) {

@@ -29,6 +29,9 @@
 //! module). A queue with the setting `track_ms` also records every step of each message (see
 //! [`tracking`]).
 //!
+//! Each attached consumer has a row, and its leases name it. Detaching it ends them in the same
+//! command, and chooses the next active consumer or decides an automatic deletion.
+//!
 //! A redrive is a background task that moves a queue's messages to other queues. Its row holds its
 //! specification, progress and outcome. Each step moves messages and records its progress in the
 //! same command.
@@ -48,12 +51,14 @@ mod batches;
 mod bounds;
 mod by_group;
 mod command;
+mod consumers;
 mod delivery;
 mod fair;
 mod fifo;
 mod gaps;
 mod history;
 mod hooks;
+mod lease;
 mod machine;
 mod message;
 mod pending;
@@ -73,13 +78,17 @@ use kontiki_state_core::{
 };
 
 pub use self::command::{
-    Acquire, Action, Attributes, Command, ConsumerWakeup, DropReason, Enqueue, FailureReport,
-    Origin, Park, ParkedRange, Settlement, Shared, SparseRange, StageSettle, Transfer,
+    Attributes, Command, ConsumerWakeup, DropReason, Enqueue, Origin, Park, ParkedRange, Shared,
+    SparseRange, Transfer,
+};
+pub use self::consumers::{
+    ConsumerChange, ConsumerOutcome, ConsumerRow, ConsumerSummary, Detach, DetachCause,
 };
 pub use self::delivery::DeliveryState;
 pub use self::history::{
     ATTEMPTS_KEPT, ERROR_BYTES_MAX, FailedAttempt, FailureHistory, FailureKind,
 };
+pub use self::lease::{Acquire, Action, FailureReport, Settlement, StageSettle};
 pub use self::machine::Queues;
 pub use self::message::Message;
 pub use self::redrive::{

@@ -13,6 +13,7 @@ use kontiki_storage::key::{self, Space, queue as keys};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::bounds::ScanBounds;
+use super::consumers::{ConsumerRow, ConsumerTable};
 use super::delivery::{DeliveryRow, DeliveryState, Turn};
 use super::pending::BatchIndex;
 use super::redrive::RedriveTask;
@@ -80,6 +81,7 @@ pub(super) struct Queue {
     pub redrives: BTreeSet<u64>,
     /// The id of the redrive (a move of dead letters out of this queue) that is running, if any.
     pub active_redrive: Option<u64>,
+    pub consumers: ConsumerTable,
 }
 
 /// The context in which one queue command is applied, such as its time and its access to rows.
@@ -159,6 +161,9 @@ impl Queue {
     fn insert_indexes(&mut self, offset: Offset, delivery: DeliveryRow) {
         let known = self.deliveries.insert(offset, delivery);
         assert!(known.is_none(), "message {offset} is already in flight");
+        if delivery.consumer != 0 {
+            self.consumers.leases.insert((delivery.consumer, offset));
+        }
         self.attempts.extend(delivery.attempt.map(|(attempt, _)| (attempt, offset)));
         if let Some(deadline) = delivery.deadline_ms() {
             self.deadlines.insert((deadline, offset));
@@ -188,6 +193,9 @@ impl Queue {
     fn remove_indexes(&mut self, offset: Offset) -> DeliveryRow {
         let delivery =
             self.deliveries.remove(&offset).expect("the caller checked that it is in flight");
+        if delivery.consumer != 0 {
+            self.consumers.leases.remove(&(delivery.consumer, offset));
+        }
         if let Some((attempt, _)) = delivery.attempt {
             self.attempts.remove(&(attempt, offset));
         }
@@ -316,6 +324,13 @@ impl Queues {
             }
             Ok(())
         })?;
+        for_each_row(view, keys::all_consumers(space), |row_key, value| {
+            let id = key::partition_of(row_key).ok_or_else(short)?;
+            let key = keys::offset_of(row_key).ok_or_else(short)?.0;
+            let queue = queues.get_mut(&id).ok_or_else(short)?;
+            queue.consumers.insert(key, ConsumerRow::decode(space.shard, value)?);
+            Ok(())
+        })?;
         Ok(Self { space, queues, pending: PendingRows::default() })
     }
 
@@ -328,6 +343,8 @@ impl Queues {
             DeliveryRow::decode(shard, value).map(drop)
         } else if keys::all_redrives(space).contains(row_key) {
             RedriveTask::decode(shard, value).map(drop)
+        } else if keys::all_consumers(space).contains(row_key) {
+            ConsumerRow::decode(shard, value).map(drop)
         } else if keys::is_track_page(row_key) {
             Page::decode(shard, value).map(drop)
         } else if keys::all_resume_points(space).contains(row_key) && value.len() != 8 {
@@ -351,6 +368,11 @@ impl Queues {
     /// Returns the number of a queue's running redrive (a move of its dead letters), if any.
     pub fn active_redrive(&self, queue: PartitionId) -> Option<u64> {
         self.queues.get(&queue).and_then(|queue| queue.active_redrive)
+    }
+
+    /// Returns a queue's consumers, by key.
+    pub fn consumers(&self, queue: PartitionId) -> Option<&BTreeMap<u64, ConsumerRow>> {
+        self.queues.get(&queue).map(|queue| &queue.consumers.rows)
     }
 
     /// Returns all queues in id order.

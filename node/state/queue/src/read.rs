@@ -6,6 +6,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, Space, queue as keys};
 use kontiki_storage::{Error, Family, View};
 
+use super::consumers::ConsumerRow;
 use super::message::{Location, MessageRow};
 pub use super::message::{OutboxRow, ParkedRow};
 use super::redrive::RedriveTask;
@@ -285,4 +286,18 @@ pub fn redrives(
             Ok((number, RedriveTask::decode(space.shard, value)?))
         })
         .collect()
+}
+
+/// Returns a queue's consumer.
+///
+/// # Errors
+/// A storage error.
+pub fn consumer(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    key: u64,
+) -> Result<Option<ConsumerRow>, Error> {
+    let row = view.get(Family::State, &keys::consumer(space, queue, key))?;
+    row.map(|row| ConsumerRow::decode(space.shard, &row)).transpose()
 }

@@ -3,6 +3,7 @@
 use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
 
+use super::consumers::ConsumerOutcome;
 use super::redrive::{RedriveProgress, RedriveStatus};
 use crate::restore::QueueEnds;
 
@@ -79,6 +80,9 @@ pub enum Reply {
     /// [`Restore::QueueEnds`](crate::restore::Restore::QueueEnds).
     #[n(12)]
     Ends(#[cbor(n(0), with = "crate::codec::id")] QueueEnds),
+    /// The result of a change of consumers.
+    #[n(13)]
+    Consumers(#[n(0)] ConsumerOutcome),
 }
 
 /// The offset and time at which messages were enqueued.

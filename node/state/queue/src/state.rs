@@ -7,6 +7,7 @@ use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, ShardId};
 use minicbor::{Decode, Encode};
 
+use super::consumers::ConsumerSummary;
 use super::message::LAST_CLASS;
 use crate::codec;
 
@@ -133,6 +134,9 @@ pub struct QueueState {
     /// with the setting `retroactive_delay`.
     #[n(34)]
     pub reschedule_from: Option<(i64, u64)>,
+    /// The queue's consumers.
+    #[cbor(n(35), with = "crate::codec::unset", has_nil)]
+    pub consumers: ConsumerSummary,
 }
 
 /// The state of a queue's [`tracking`](crate::tracking) rows.

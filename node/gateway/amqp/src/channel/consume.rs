@@ -96,7 +96,7 @@ impl Channel {
             prefetch: origin.prefetch,
             arguments,
             id: match &source {
-                FeedSource::Queue(feed) => Some(feed.consumer.clone()),
+                FeedSource::Queue(feed) => Some(feed.attachment.id.clone()),
                 FeedSource::Stream(_) | FeedSource::Replies(_) => None,
             },
             timeout_ms: origin

@@ -5,12 +5,13 @@
 //! reading. Surplus messages are buffered briefly, then returned to the queue without counting as a
 //! delivery.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kontiki_broker::memory::Share;
-use kontiki_broker::queues::Action;
+use kontiki_broker::queues::{Action, Attachment, Departure};
 use kontiki_broker::{Error, Kind};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -68,6 +69,8 @@ struct Consumer {
     tag: String,
     origin: Arc<DeliveryOrigin>,
     feed: Feed,
+    /// `None` for a stream or direct replies.
+    attachment: Option<Arc<Attachment>>,
     /// The credit that the fetch task knows, while the consumer waits for messages from it.
     requested: Option<usize>,
     undelivered: VecDeque<OutboundMessage>,
@@ -154,7 +157,12 @@ impl Consumers {
             undelivered.extend(first.into_iter().map(|message| to_outbound(&origin, message)));
             self.delivery_order.push_back(number);
         }
+        let attachment = match &source {
+            FeedSource::Queue(feed) => Some(Arc::clone(&feed.attachment)),
+            FeedSource::Stream(_) | FeedSource::Replies(_) => None,
+        };
         let consumer = Consumer {
+            attachment,
             tag,
             feed: Feed::start(&self.conn, &origin, source, self.events.0.clone()),
             origin,
@@ -239,10 +247,11 @@ impl Consumers {
         error: Error,
         unacked: &mut Unacked,
     ) -> Result<(), AmqpError> {
-        let Consumer { tag, origin, .. } = self.remove(number, unacked);
         if error.kind != Kind::NotFound {
-            return Err(self.conn.host().queue_error(&origin.name, error));
+            // The channel closes, which detaches the consumer.
+            return Err(self.conn.host().queue_error(&self.by_number[&number].origin.name, error));
         }
+        let Consumer { tag, .. } = self.remove(number, unacked);
         if self.conn.client_supports("consumer_cancel_notify") {
             let cancel = method!(Basic, basic::Cancel { consumer_tag: short(&tag), nowait: true });
             self.conn.output.method(self.channel, &cancel);
@@ -336,24 +345,44 @@ impl Consumers {
         tag: &str,
         unacked: &mut Unacked,
     ) -> Result<(), AmqpError> {
-        self.stop(Vec::from_iter(self.find(tag)), unacked).await
+        self.stop(Vec::from_iter(self.find(tag)), unacked, Departure::CANCELED).await
     }
 
-    pub(super) async fn cancel_all(&mut self, unacked: &mut Unacked) {
-        let stopped = self.stop(self.by_number.keys().copied().collect(), unacked).await;
+    /// Ends all consumers of a closing channel. Their deliveries are requeued, or stay in `unacked`.
+    pub(super) async fn close_all(&mut self, unacked: &mut Unacked, failed: bool) {
+        let departure = Departure::closed(Some(0), failed);
+        let stopped = self.stop(self.by_number.keys().copied().collect(), unacked, departure).await;
         stopped.expect("all consumers are removed, so none can fail");
     }
 
-    async fn stop(&mut self, numbers: Vec<u64>, unacked: &mut Unacked) -> Result<(), AmqpError> {
-        let stop = |number| self.remove(number, unacked).feed.stop();
-        for stopped in numbers.into_iter().map(stop).collect::<Vec<_>>() {
-            // If the consumer's fetch task panicked, its messages are redelivered when their leases
-            // expire.
-            let _ = stopped.await;
+    async fn stop(
+        &mut self,
+        numbers: Vec<u64>,
+        unacked: &mut Unacked,
+        departure: Departure,
+    ) -> Result<(), AmqpError> {
+        let (mut feeds, mut attached) = (Vec::new(), Vec::new());
+        for number in numbers {
+            let Consumer { feed, attachment, .. } = self.remove(number, unacked);
+            feeds.push(feed.stop());
+            attached.extend(attachment.map(|attachment| (number, attachment)));
         }
+        join_all(feeds).await;
+        let mut result = Ok(());
         while let Ok(event) = self.events.1.try_recv() {
-            self.handle_event(event, unacked)?;
+            result = result.and(self.handle_event(event, unacked));
         }
-        Ok(())
+        // Return the buffered messages first: the detach would count them as delivered.
+        unacked.settler.finish().await;
+        attached.retain(|(_, attachment)| !attachment.is_detached());
+        let host = &self.conn.host();
+        let detached = attached.into_iter().map(|(number, attachment)| async move {
+            (host.session().detach(&attachment, departure).await == Ok(true)).then_some(number)
+        });
+        let requeued: BTreeSet<u64> = join_all(detached).await.into_iter().flatten().collect();
+        if !requeued.is_empty() {
+            unacked.forget(&requeued);
+        }
+        result
     }
 }

@@ -272,7 +272,7 @@ impl Channel {
             // Settle first, so that rejected messages are dead-lettered before an auto-delete queue
             // is deleted.
             unacked.settler.finish().await;
-            consumers.cancel_all(unacked).await;
+            consumers.close_all(unacked, failed).await;
             unacked.requeue_all(failed);
             unacked.settler.finish().await;
         };

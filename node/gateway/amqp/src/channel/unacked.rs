@@ -3,7 +3,7 @@
 //! In AMQP, a client holds a message until it settles it or the channel closes. Leases are short
 //! and renewed here, so that messages are redelivered soon if this node fails.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -167,6 +167,13 @@ impl Unacked {
         let uncommitted = std::mem::replace(&mut self.staged, all);
         self.commit(on_settled);
         self.staged = uncommitted;
+    }
+
+    /// Forgets the deliveries of consumers whose detach has requeued them.
+    pub(super) fn forget(&mut self, consumers: &BTreeSet<u64>) {
+        self.roll_back();
+        self.deliveries
+            .retain(|_, held| held.origin.consumer.is_none_or(|it| !consumers.contains(&it)));
     }
 
     /// Requeues all deliveries, including those with uncommitted settlements. Called when the

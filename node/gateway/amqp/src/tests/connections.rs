@@ -167,7 +167,8 @@ async fn shutdown_releases_exclusive_resources_and_keeps_auto_delete_queues() {
     let still_open = session.shutdown_guard();
     let successor = async {
         client.expect_connection_close(320, "shutdown").await;
-        assert_eq!(session.attach("q", "successor", true).await, Ok(()));
+        let successor = kontiki_broker::queues::Attachment::new("q", "successor", 0, true);
+        assert_eq!(session.attach(&successor).await, Ok(()));
         assert!(session.queue_info("mine").is_err() && session.queue_info("auto").is_ok());
         drop(still_open);
     };

@@ -265,7 +265,8 @@ async fn a_new_leader_deletes_only_auto_delete_queues_that_had_a_consumer() {
         recv!(client, Queue, queue::DeclareOk);
     }
     // Register a consumer that receives no message and disappears when the node stops.
-    node.session().attach("consumed", "lost", false).await.unwrap();
+    let lost = kontiki_broker::queues::Attachment::new("consumed", "lost", 0, false);
+    node.session().attach(&lost).await.unwrap();
     client.publish("polled", &["a", "b"]).await;
     send!(client, Basic, basic::Get, no_ack = true);
     recv!(client, Basic, basic::GetOk);

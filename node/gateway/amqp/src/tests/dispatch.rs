@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use amq_protocol::frame::AMQPFrame;
+use kontiki_broker::FeatureLevel;
 use tokio::time::{sleep, timeout};
 
 use super::client::{Client, send};
@@ -87,4 +88,21 @@ async fn a_consumer_keeps_the_prefetch_limit_that_it_started_with() {
     let info = node.0.registry.connections().remove(0);
     let consumers = &info.channels[&1].consumers;
     assert_eq!((consumers["q"].prefetch, consumers["r"].prefetch), (1, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_gets_the_messages_of_a_crashed_consumer_first() {
+    for level in [FeatureLevel(8), FeatureLevel::STORED_CONSUMERS] {
+        let node = TestNode::at_level(level).await;
+        let (mut active, mut standby) = (node.connect().await, node.connect().await);
+        active.declare("single", &[("x-single-active-consumer", true.into())]).await;
+        active.publish("single", &["0", "1", "2", "3", "4"]).await;
+        active.qos(2, false).await;
+        active.consume("single", &[]).await;
+        active.expect(&["0", "1"]).await;
+        standby.consume("single", &[]).await;
+        standby.expect_no_frame().await;
+        drop(active);
+        assert_eq!(received(&mut standby).await, Vec::from_iter(0..5), "level {level}");
+    }
 }

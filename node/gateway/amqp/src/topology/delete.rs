@@ -2,7 +2,8 @@
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::access::{Kind as ResourceKind, Right};
-use kontiki_broker::{Error, Kind};
+use kontiki_broker::queues::DeleteIf;
+use kontiki_broker::{Code, Error, Kind};
 
 use super::hosts::lock;
 use super::{AmqpError, Queue, QueueType, VirtualHost};
@@ -32,14 +33,20 @@ impl VirtualHost {
             counts => counts.map_err(|error| self.queue_error(name, error))?,
         };
         let resource = self.describe_resource(ResourceKind::Queue, name);
+        let refuse = |reason| Err(AmqpError::precondition(format!("{resource} {reason}")));
         if if_empty && messages > 0 {
-            return Err(AmqpError::precondition(format!("{resource} not empty")));
+            return refuse("not empty");
         }
         if if_unused && consumers > 0 {
-            return Err(AmqpError::precondition(format!("{resource} in use")));
+            return refuse("in use");
         }
-        self.remove(&queue).await.map_err(|error| self.queue_error(name, error))?;
-        Ok(messages)
+        // The queue checks again, because a message or consumer may have arrived since.
+        match self.remove(&queue, DeleteIf { unused: if_unused, empty: if_empty }).await {
+            Ok(()) => Ok(messages),
+            Err(error) if error.code == Code::QUEUE_NOT_EMPTY => refuse("not empty"),
+            Err(error) if error.code == Code::QUEUE_EXCLUSIVE => refuse("in use"),
+            Err(error) => Err(self.queue_error(name, error)),
+        }
     }
 
     /// Purges a queue and returns the number of messages removed.
@@ -80,14 +87,14 @@ impl VirtualHost {
 
     /// Deletes an exclusive queue. If this fails, the maintenance task deletes it later.
     pub(super) async fn discard(&self, queue: &Queue) {
-        if let Err(error) = self.as_system().remove(queue).await {
+        if let Err(error) = self.as_system().remove(queue, DeleteIf::default()).await {
             tracing::debug!(queue = queue.native, %error, "failed to delete exclusive queue; \
                  retrying");
         }
     }
 
-    async fn remove(&self, queue: &Queue) -> Result<(), Error> {
-        let removed = self.session.delete_by_id(queue.id);
+    async fn remove(&self, queue: &Queue, conditions: DeleteIf) -> Result<(), Error> {
+        let removed = self.session.delete_by_id_if(queue.id, conditions);
         match Box::pin(removed).await {
             Err(error) if error.kind == Kind::NotFound => Ok(()),
             removed => removed,

@@ -8,11 +8,9 @@ use std::sync::Arc;
 
 use futures_util::future;
 use futures_util::stream::{Stream, StreamExt as _};
-use kontiki_broker::queues::{Action, FailureReason, Message, Settle};
+use kontiki_broker::queues::{Action, Attachment, FailureReason, Message, Settle};
 use kontiki_broker::{Error, Kind};
-use kontiki_gateway::consumer::{
-    Consumer, ConsumerConfig, ConsumerEvent, QueueOperations, SettleOutcome,
-};
+use kontiki_gateway::consumer::{Consumer, ConsumerEvent, QueueOperations, SettleOutcome};
 use kontiki_proto::v1;
 use kontiki_storage::id::NodeId;
 use prost::Message as _;
@@ -99,10 +97,9 @@ impl ReceiveStream {
         };
         let leave = async {
             // Before the first request there is no consumer, and so nothing to release.
-            if let Some(mut consumer) = consumer {
-                consumer.release_unsettled(failed).await;
+            if let Some(consumer) = consumer {
+                consumer.leave(failed).await;
                 drop(shutdown_guard);
-                consumer.leave().await;
             }
         };
         future::join(report_error, leave).await;
@@ -117,13 +114,10 @@ impl ReceiveStream {
         tokio::pin!(requests);
         let Some(Ok(first)) = requests.next().await else { return Ok(()) };
         fields::non_empty("queue", &first.queue)?;
-        let config = ConsumerConfig {
-            queue: first.queue.clone(),
-            lease_ms: parse_lease(first.lease_ms)?,
-            consumer: first.consumer.clone(),
-            priority: first.priority,
-        };
-        let consumer = consumer.insert(Consumer::new(queues, config));
+        let id = if first.consumer.is_empty() { &queues.consumer_id() } else { &first.consumer };
+        let attachment = Attachment::new(&first.queue, id, first.priority, false);
+        let consumer =
+            consumer.insert(Consumer::new(queues, attachment, parse_lease(first.lease_ms)?));
         handle_request(consumer, first)?;
         loop {
             let is_drained = self.responses.capacity() == RESPONSES_MAX;

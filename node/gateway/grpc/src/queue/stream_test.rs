@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_broker::Code;
-use kontiki_broker::queues::{Receive, SettlementResult};
+use kontiki_broker::queues::{Departure, Receive, SettlementResult};
 use kontiki_gateway::consumer::{
-    CREDIT_MAX, LOST_RECEIVES_MAX, NotifyFuture, RECEIVE_MESSAGES_MAX, ReceiveFuture, SettleFuture,
+    CREDIT_MAX, DetachFuture, LOST_RECEIVES_MAX, NotifyFuture, RECEIVE_MESSAGES_MAX, ReceiveFuture,
+    SettleFuture,
 };
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
@@ -82,7 +83,7 @@ impl QueueOperations for FakeQueue {
         Box::pin(future::ready(failure.map_or(Ok(outcomes), Err)))
     }
 
-    fn heartbeat(&self, _: &str, _: &str) -> NotifyFuture {
+    fn heartbeat(&self, _: &Arc<Attachment>) -> NotifyFuture {
         let failure = self.with_state(|state| {
             state.heartbeats.push(Instant::now());
             state.heartbeat_error.clone()
@@ -94,9 +95,9 @@ impl QueueOperations for FakeQueue {
         Duration::from_millis(666)
     }
 
-    fn detach(&self, _: &str, _: &str) -> NotifyFuture {
+    fn detach(&self, _: &Arc<Attachment>, _: Departure) -> DetachFuture {
         self.with_state(|state| state.detached += 1);
-        Box::pin(future::ready(Ok(())))
+        Box::pin(future::ready(Ok(false)))
     }
 
     fn consumer_id(&self) -> String {

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use kontiki_broker::Session;
-use kontiki_broker::queues::{Receive, Settle};
+use kontiki_broker::queues::{Attachment, Departure, Receive, Settle};
 use kontiki_gateway::consumer::{
-    NotifyFuture, QueueOperations, RECEIVE_MESSAGES_MAX, ReceiveFuture, SettleFuture,
+    DetachFuture, NotifyFuture, QueueOperations, RECEIVE_MESSAGES_MAX, ReceiveFuture, SettleFuture,
 };
 
 use super::settings::Strategy;
@@ -104,16 +104,16 @@ impl QueueOperations for Dispatch {
         QueueOperations::release_held(&self.session, queue, settlements)
     }
 
-    fn heartbeat(&self, queue: &str, consumer: &str) -> NotifyFuture {
-        QueueOperations::heartbeat(&self.session, queue, consumer)
+    fn heartbeat(&self, consumer: &Arc<Attachment>) -> NotifyFuture {
+        QueueOperations::heartbeat(&self.session, consumer)
     }
 
     fn heartbeat_interval(&self, queue: &str) -> Duration {
         self.session.heartbeat_interval(queue)
     }
 
-    fn detach(&self, queue: &str, consumer: &str) -> NotifyFuture {
-        QueueOperations::detach(&self.session, queue, consumer)
+    fn detach(&self, consumer: &Arc<Attachment>, departure: Departure) -> DetachFuture {
+        QueueOperations::detach(&self.session, consumer, departure)
     }
 
     fn consumer_id(&self) -> String {

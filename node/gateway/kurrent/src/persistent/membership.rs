@@ -1,9 +1,11 @@
 //! A consumer's registration with its subscription's queue. The queue's leader counts the consumers
 //! of all nodes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_broker::{Error, Kind, Session};
+use kontiki_broker::queues::{Attachment, Departure};
+use kontiki_broker::{Code, Error, Kind, Session};
 use tokio::time::sleep;
 use tonic::Status;
 
@@ -19,16 +21,18 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) struct Member {
     pub(super) session: Session,
     pub(super) subscription: Subscription,
-    pub(super) id: String,
+    pub(super) attachment: Arc<Attachment>,
 }
 
 impl Member {
     /// Registers the consumer. Returns the number of consumers, including this one.
-    pub(super) async fn join(&self) -> Result<i32, Status> {
+    pub(super) async fn join(&mut self) -> Result<i32, Status> {
         let limit = self.subscription.definition.settings.consumers_max;
         for delay in [Duration::ZERO, HANDOVER_DELAY] {
             if !delay.is_zero() {
                 sleep(delay).await;
+                self.attachment =
+                    Attachment::new(&self.attachment.queue, &self.attachment.id, 0, false);
             }
             // Counting after the registration keeps concurrent calls from exceeding the limit.
             self.attach().await.map_err(|error| self.status(error))?;
@@ -49,19 +53,22 @@ impl Member {
         Err(self.subscription.key().too_many_consumers(limit))
     }
 
-    /// Unregisters the consumer, which also ends its pending receive.
-    pub(super) async fn detach(&self) {
+    async fn detach(&self) {
         // After an error, the consumer times out.
-        let _ = Box::pin(self.session.detach(&self.subscription.queue, &self.id)).await;
+        let _ = Box::pin(self.session.detach(&self.attachment, Departure::CANCELED)).await;
     }
 
-    /// Keeps the consumer registered while its buffer is full, and with a new leader. The
-    /// heartbeats of a `Consumer` do that only for queues whose settings depend on their consumers.
-    pub(super) async fn renew(&self) -> std::convert::Infallible {
+    /// Resolves when the queue's leader has detached the consumer. Meanwhile keeps it registered with
+    /// a leader that has its consumers only in memory.
+    pub(super) async fn renew(&self) -> Status {
         loop {
             sleep(self.session.heartbeat_interval(&self.subscription.queue)).await;
             // The next attempt repeats a failed one.
-            let _ = self.attach().await;
+            if let Err(error) = self.attach().await
+                && error.code == Code::CONSUMER_DETACHED
+            {
+                return status(error);
+            }
         }
     }
 
@@ -89,6 +96,6 @@ impl Member {
     }
 
     async fn attach(&self) -> Result<(), Error> {
-        Box::pin(self.session.attach(&self.subscription.queue, &self.id, false)).await
+        Box::pin(self.session.attach(&self.attachment)).await
     }
 }

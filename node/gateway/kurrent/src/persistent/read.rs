@@ -11,8 +11,8 @@ use std::time::Duration;
 use futures_util::future;
 use kontiki_broker::Session;
 use kontiki_broker::events::event::Event;
-use kontiki_broker::queues::{Action, FailureReason, Message, Settle};
-use kontiki_gateway::consumer::{CREDIT_MAX, Consumer, ConsumerConfig, ConsumerEvent};
+use kontiki_broker::queues::{Action, Attachment, FailureReason, Message, Settle};
+use kontiki_gateway::consumer::{CREDIT_MAX, Consumer, ConsumerEvent};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tonic::{Status, Streaming};
@@ -64,11 +64,12 @@ pub(super) async fn serve(
         biased;
         error = session.ended() => Err(status(error)),
         error = member.dropped() => Err(error),
-        never = member.renew() => match never {},
+        error = member.renew() => Err(error),
         result = Box::pin(reader.run(options.buffer_size, &mut requests, &responses)) => result,
     };
     let leave = Box::pin(async {
-        reader.leave().await;
+        // A disconnection uses up no retry.
+        reader.consumer.leave(false).await;
         drop(shutdown_guard);
     });
     future::join(report(&responses, result), leave).await;
@@ -105,7 +106,8 @@ pub(super) async fn register(
     // One check is enough, because any change of the client's permissions ends the session.
     session.open_event_subscription(store).map_err(status)?;
     let subscription = subscription::find(session, store, key).await?;
-    let member = Member { session: session.clone(), subscription, id: session.consumer_id() };
+    let attachment = Attachment::new(&subscription.queue, &session.consumer_id(), 0, false);
+    let mut member = Member { session: session.clone(), subscription, attachment };
     let rank = member.join().await?;
     Ok((member, rank))
 }
@@ -129,15 +131,14 @@ impl<'a> Reader<'a> {
         rank: i32,
         options: &ReadOptions,
     ) -> Self {
-        let queue = member.subscription.queue.clone();
+        let queue = &member.subscription.queue;
         let strategy = member.subscription.definition.settings.strategy;
-        let dispatch = Dispatch::new(member.session.clone(), strategy, rank, turns, &queue);
-        let config = ConsumerConfig { queue, consumer: member.id.clone(), ..Default::default() };
+        let dispatch = Dispatch::new(member.session.clone(), strategy, rank, turns, queue);
         Self {
             member,
             store,
             form: UuidForm::requested(options.uuid_option),
-            consumer: Consumer::new(dispatch, config),
+            consumer: Consumer::new(dispatch, Arc::clone(&member.attachment), None),
             deliveries: Deliveries::default(),
             unsent: VecDeque::new(),
         }
@@ -256,16 +257,6 @@ impl<'a> Reader<'a> {
     ) {
         let settle = |receipt| Settle { receipt, action, cause: cause.cloned() };
         self.consumer.settle(receipts.into_iter().map(settle).collect());
-    }
-
-    /// Completes the pending settlements, and returns the other events without using up a retry.
-    async fn leave(mut self) {
-        // Otherwise this consumer's pending receive could lease the released events again.
-        self.member.detach().await;
-        while self.consumer.drain_settlement().await.is_some() {}
-        self.consumer.release_unsettled(false).await;
-        // A receive that was still on its way to the leader has registered the consumer again.
-        self.consumer.leave().await;
     }
 }
 

@@ -16,7 +16,7 @@ use crate::wire::persistent as wire;
 const LEASE_MS_MIN: i32 = 1_000;
 /// The longest lease that a queue accepts.
 const LEASE_MS_MAX: i32 = 604_800_000;
-/// The lease if there is no timeout. Events that a failed node has leased return only after it.
+/// The lease if there is no timeout.
 const LEASE_MS_UNSET: i32 = 3_600_000;
 
 /// The first event of a subscription.

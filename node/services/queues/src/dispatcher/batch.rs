@@ -3,6 +3,7 @@
 use kontiki_consumers::DeliveryPlan;
 use kontiki_state::queue::Acquire;
 
+use super::rotation::may_interleave;
 use super::{Dispatcher, LeaseBatch, QueueSnapshot, RECEIVES_PER_COMMAND};
 use crate::limits::MESSAGES_MAX;
 
@@ -64,6 +65,14 @@ impl Dispatcher {
             let peers = behind.filter(|(of, _)| *of == priority).map_or(0, |(_, count)| count);
             wanted.peers = if evenly { peers } else { 0 };
             behind = Some((priority, peers + 1));
+        }
+        if snapshot.state.consumers.is_stored {
+            let waiters = order.indexes.iter().map(|index| &self.waiting[*index]);
+            let interleaves = !self.is_fifo && may_interleave(waiters.clone());
+            for (wanted, waiter) in order.wanted.iter_mut().zip(waiters) {
+                let (consumer, epoch) = (waiter.identity.key, waiter.identity.epoch);
+                *wanted = Acquire { consumer, epoch, interleaves, ..*wanted };
+            }
         }
         order
     }

@@ -3,7 +3,7 @@
 //! [`prepared`](super::prepared) and proposed together with the next send.
 //!
 //! Receives are served by consumer priority, and in arrival order within a priority, or
-//! round-robin (see `rotation`) if they report their consumer's credit. The `consumers` module
+//! round-robin (see `rotation`) if they report their consumer's credit. The `plan` module
 //! decides which consumers the queue's settings allow to be served.
 //!
 //! Memory: about 300 bytes per waiting receive request. A node allows at most
@@ -12,6 +12,7 @@
 mod batch;
 mod demand;
 mod idle;
+mod plan;
 mod rotation;
 mod sweep;
 
@@ -104,6 +105,8 @@ impl Queues {
             served: None,
             rotation: Rotation::default(),
             is_fifo: false,
+            is_single_active: false,
+            checked_revision: None,
             credits: Credits::default(),
             consumers: self.consumers.get_or_create(queue, replica.id(), term),
             slot: self.prepared.open(queue),
@@ -135,6 +138,9 @@ struct Dispatcher {
     served: Option<(i32, bool, Instant)>,
     rotation: Rotation,
     is_fifo: bool,
+    is_single_active: bool,
+    /// The revision of the queue's stored consumers in which all waiting ones were attached.
+    checked_revision: Option<u64>,
     credits: Credits,
     consumers: Arc<ConsumerTracker>,
     /// While the queue is empty, holds a ready-made lease command. It is proposed together with the
@@ -285,6 +291,7 @@ impl Dispatcher {
     fn admit(&mut self, mut waiter: ReceiveWaiter) {
         let mut registry = self.consumers.lock_term(self.term);
         let now = Instant::now();
+        registry.stored.is_stored |= waiter.identity.revision.is_some();
         if !waiter.unregistered && !registry.has_consumer() {
             self.consumers.wake();
         }
@@ -301,6 +308,13 @@ impl Dispatcher {
             // The caller may have gone.
             let _ = waiter.responder.send(Err(error));
             return;
+        }
+        if waiter.identity.key != 0 && waiter.identity.revision != self.checked_revision {
+            self.checked_revision = None;
+        }
+        if self.is_single_active {
+            // The last command may have leased nothing only because of whose receives it served.
+            self.empty_at = None;
         }
         self.credits.remove(&waiter.consumer);
         self.schedule.add(waiter.until);
@@ -352,52 +366,6 @@ impl Dispatcher {
                 self.admit(waiter);
             }
         }
-    }
-
-    /// Decides which consumers may receive messages next, based on the queue's settings and on
-    /// consumer priorities.
-    fn plan(&mut self, settings: Option<&QueueSettings>, state: &QueueState) -> DeliveryPlan {
-        let now = Instant::now();
-        let (view, space) = self.replica.view();
-        // If a lease cannot be read, assume that it is still held, so that a storage error does not
-        // evict its consumer.
-        let is_live = |offset, lease| {
-            rows::lease(view.as_ref(), space, self.queue, offset, self.replica.time_ms())
-                .map_or(true, |held| held == Some(lease))
-        };
-        let mut registry = self.consumers.lock_term(self.term);
-        if let Some(settings) = settings {
-            self.consumers.apply_settings(&mut registry, settings);
-            self.is_fifo = settings.fifo;
-            if settings.exclusive {
-                // An exclusive queue has only one consumer. Reject waiting receive requests of
-                // other consumers, which may have arrived before this setting was known.
-                for waiter in std::mem::take(&mut self.waiting) {
-                    match registry.claim_ownership(&waiter.consumer) {
-                        Ok(()) => self.waiting.push_back(waiter),
-                        // The caller may have gone.
-                        Err(error) => drop(waiter.responder.send(Err(error))),
-                    }
-                }
-            }
-        }
-        let first = self.waiting.front().map(|waiter| (&waiter.consumer, waiter.priority));
-        let mut plan = registry.plan(now, &state.totals, first, &is_live);
-        self.rotation.prune(now, |id| plan.only.is_none() && registry.contains(id));
-        drop(registry);
-        self.served = self.served.filter(|(.., until)| *until > now);
-        let ends =
-            [plan.recheck_at, self.served.map(|(.., until)| until), self.rotation.deadline()];
-        plan.recheck_at = ends.into_iter().flatten().min();
-        plan
-    }
-
-    fn may_serve(&self, waiter: &ReceiveWaiter, plan: &DeliveryPlan) -> bool {
-        plan.at_most != Some(0)
-            && plan.only.as_ref().is_none_or(|only| *only == waiter.consumer)
-            && self.served.is_none_or(|(priority, has_credit, _)| {
-                waiter.priority >= priority || has_credit && waiter.credit.is_some()
-            })
     }
 
     fn fail_all(&mut self, error: &Error) {
@@ -518,7 +486,7 @@ impl Dispatcher {
         mut granted: Vec<Vec<Grant>>,
         before: QueueState,
     ) {
-        if !self.is_fifo {
+        if !self.is_fifo && !before.consumers.is_stored {
             interleave(&batched, &mut granted);
         }
         let (mut done, again): (Vec<_>, Vec<_>) =

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_state::queue::Grant;
+use kontiki_state::queue::{Acquire, Grant};
 use tokio::time::Instant;
 
 use crate::limits::MESSAGES_MAX;
@@ -23,8 +23,6 @@ use crate::waiter::{ReceiveWaiter, Turn};
 const GRACE: Duration = Duration::from_millis(50);
 /// How long after [`GRACE`] an absent consumer is still remembered.
 const RETENTION: Duration = Duration::from_secs(10);
-/// Larger results are handed out in consecutive runs, so that each consumer reads few batches.
-const INTERLEAVED_MAX: usize = 128;
 
 /// A consumer that has credit but no pending receive.
 #[derive(Debug)]
@@ -164,21 +162,30 @@ fn even_cap(mut wanted: Vec<u64>, mut total: u64) -> u64 {
     u64::MAX
 }
 
-/// Reassigns the consecutive runs that a command leased to `waiters` one message at a time, so that
-/// the consumers work through a burst in its order. Each keeps its number of messages. Must not be
-/// used for FIFO queues, whose leases belong to one consumer per group.
-pub(super) fn interleave(waiters: &[ReceiveWaiter], granted: &mut [Vec<Grant>]) {
-    let [first, _, ..] = waiters else { return };
-    let is_interchangeable = |waiter: &ReceiveWaiter| {
+/// Whether several receives may take turns message by message, so that their consumers work through
+/// a burst in its order. Not for FIFO queues, whose leases belong to one consumer per group.
+pub(super) fn may_interleave<'a>(
+    mut waiters: impl ExactSizeIterator<Item = &'a ReceiveWaiter> + Clone,
+) -> bool {
+    let Some(first) = waiters.clone().next().filter(|_| waiters.len() > 1) else { return false };
+    waiters.all(|waiter| {
         waiter.credit.is_some()
             && waiter.recipient.is_none()
             && waiter.wanted.attempt.is_none()
             && (waiter.priority, waiter.wanted.lease_ms) == (first.priority, first.wanted.lease_ms)
-    };
+    })
+}
+
+/// Reassigns the consecutive runs that a command leased to `waiters` one message at a time. Each
+/// keeps its number of messages. If leases name their consumers, `apply` does this instead.
+pub(super) fn interleave(waiters: &[ReceiveWaiter], granted: &mut [Vec<Grant>]) {
+    if !may_interleave(waiters.iter()) {
+        return;
+    }
     let counts: Vec<usize> = granted.iter().map(Vec::len).collect();
     let rounds = counts.iter().copied().max().unwrap_or(0);
-    let is_small = counts.iter().sum::<usize>() <= INTERLEAVED_MAX;
-    if rounds < 2 || !is_small || !waiters.iter().all(is_interchangeable) {
+    let is_small = counts.iter().sum::<usize>() as u64 <= Acquire::INTERLEAVED_MAX;
+    if rounds < 2 || !is_small {
         return;
     }
     let all: Vec<Grant> = granted.iter_mut().flat_map(std::mem::take).collect();

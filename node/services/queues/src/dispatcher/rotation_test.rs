@@ -25,6 +25,7 @@ impl Fixture {
         ReceiveWaiter {
             read_ahead: 0,
             wanted: Acquire { max: credit.min(1_000), ..Acquire::default() },
+            identity: crate::waiter::Identity::default(),
             unregistered: false,
             evenly: true,
             credit: Some(credit),

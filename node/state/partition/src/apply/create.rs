@@ -53,7 +53,7 @@ pub(super) fn apply(
     }
     let now_ms = context.stamp.time_ms;
     if queue.is_some() {
-        queues.create(partition, context.batch);
+        queues.create(partition, machine.level(), context.batch);
     }
     let state = PartitionState::new(topic, settings.clone(), version, now_ms);
     let kind = queue.clone().map(Arc::new).map_or(PartitionKind::Log, PartitionKind::Queue);

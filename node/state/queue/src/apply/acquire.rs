@@ -52,13 +52,19 @@ pub(super) fn apply(
     }
     let mut search = MessageSearch::for_delivery(end, &update.settings, SKIP_BUDGET);
     let mut current = CurrentBatch::default();
-    let mut granted = Vec::with_capacity(requests.len());
-    for (number, request) in requests.iter().enumerate() {
+    let active = update.select_active(requests.iter().map(|request| request.consumer));
+    let mut granted = vec![Vec::new(); requests.len()];
+    let turns = interleaved_turns(&update, requests, active);
+    let runs = (0..requests.len()).filter(|_| turns.is_empty());
+    for number in runs.chain(turns.iter().copied()) {
+        let (request, grants) = (&requests[number], &mut granted[number]);
         let consumer = recipients.get(number).map_or("", String::as_str);
         let step = NewStep { consumer, ..NewStep::of(StepKind::Delivered) };
         search.begin_consumer(is_sqs(&update, request));
-        let mut grants = Vec::new();
-        let max = consumer_quota(&update, request);
+        let max = match turns.is_empty() {
+            true => consumer_quota(&update, request, active, update.queue.state.counts().available),
+            false => grants.len() as u64 + 1,
+        };
         while (grants.len() as u64) < max {
             let Some(mut next) = next_deliverable(&mut update, &mut search, &mut current)? else {
                 break;
@@ -76,7 +82,6 @@ pub(super) fn apply(
             update.track_delivery(&mut next, &step);
             grants.push(lease(&mut update, &current, next, request));
         }
-        granted.push(grants);
     }
     limits::trim_ready(&mut update, &mut { limits::DROPPED_MAX })?;
     if search.is_exhausted() {
@@ -93,12 +98,43 @@ fn is_sqs(update: &QueueUpdate<'_>, request: &Acquire) -> bool {
 }
 
 /// Returns the maximum number of messages to lease to one consumer.
-fn consumer_quota(update: &QueueUpdate<'_>, request: &Acquire) -> u64 {
+fn consumer_quota(
+    update: &QueueUpdate<'_>,
+    request: &Acquire,
+    active: Option<u64>,
+    available: u64,
+) -> u64 {
+    if !update.may_lease(request, active) {
+        return 0;
+    }
     if request.peers == 0 || update.ctx.level < FeatureLevel::SQS_AMQP {
         return request.max.into();
     }
-    let available = update.queue.state.counts().available;
     available.div_ceil(u64::from(request.peers) + 1).min(request.max.into())
+}
+
+/// Returns the request that gets each message, so that the consumers work through a burst in its
+/// order. Empty if they get consecutive runs instead.
+fn interleaved_turns(
+    update: &QueueUpdate<'_>,
+    requests: &[Acquire],
+    active: Option<u64>,
+) -> Vec<usize> {
+    if !requests.iter().all(|request| request.interleaves) {
+        return Vec::new();
+    }
+    let mut available = update.queue.state.counts().available;
+    let quota = |request| {
+        let quota = consumer_quota(update, request, active, available).min(available);
+        available -= quota;
+        quota
+    };
+    let quotas: &Vec<u64> = &requests.iter().map(quota).collect();
+    if quotas.iter().sum::<u64>() > Acquire::INTERLEAVED_MAX {
+        return Vec::new();
+    }
+    let rounds = 0..quotas.iter().copied().max().unwrap_or(0);
+    rounds.flat_map(|round| (0..quotas.len()).filter(move |at| round < quotas[*at])).collect()
 }
 
 /// Returns the next deliverable message. Expired messages and those without attempts left are
@@ -193,6 +229,7 @@ fn lease(
         is_pinned: false,
         redelivered_ms,
         turn: Turn::default(),
+        consumer: request.consumer,
     };
     grant(update, next.offset, lease, request.lease_ms, delivery)
 }

@@ -62,6 +62,9 @@ pub(super) fn check<'a>(
     let id = enqueue.queue;
     let state = machine.partitions.live(id)?;
     let settings = state.kind.queue().cloned().ok_or(Rejection::NotAQueue(id))?;
+    if machine.queues.get(id).is_some_and(|queue| queue.consumers.is_closed) {
+        return Err(Rejection::PartitionDeleted { partition: id }.into());
+    }
     // Accept a message moved from another queue even if it would expire before its delay ends. If
     // rejected, it would be stuck in its source queue forever.
     let is_transfer =

@@ -2,6 +2,7 @@
 //! rejected command changes nothing.
 
 mod acquire;
+mod consumers;
 mod deduplication;
 mod delivery_end;
 mod divert;
@@ -102,6 +103,7 @@ impl Machine<'_> {
                 check_list_len("the number of messages to remove", offsets.len() as u64)?;
                 remove::apply(self, context, *queue, offsets)
             }
+            Command::Consumers { queue, change } => consumers::apply(self, context, *queue, change),
             Command::Park(park) => {
                 check_list_len("the number of target queues", park.targets.len() as u64)?;
                 park::apply(self, context, park)
@@ -243,6 +245,7 @@ impl<'a> QueueUpdate<'a> {
     /// Writes the queue's state to storage, and also its partition's state if that has changed.
     fn finish(mut self) {
         self.flush_tracking();
+        self.select_active(std::iter::empty());
         let Self { queue, partition, mut ctx, appended, batches, .. } = self;
         if queue.state.is_idle() {
             // The queue is empty, so cancel its next scheduled timer.

@@ -254,6 +254,7 @@ impl QueueUpdate<'_> {
                     is_pinned: false,
                     redelivered_ms: None,
                     turn,
+                    consumer: 0,
                 };
                 self.queue.add_delivery(&mut self.ctx, next.offset, row);
             }

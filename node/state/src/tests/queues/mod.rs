@@ -4,6 +4,7 @@
 mod attempts;
 mod batching;
 mod cleanup;
+mod consumers;
 mod costs;
 mod delays;
 mod deletion;

@@ -1,13 +1,15 @@
-//! Receives a queue's messages for an AMQP consumer, and registers the consumer again after leader
-//! changes.
+//! Receives a queue's messages for an AMQP consumer, and attaches the consumer again if the leader
+//! has detached or forgotten it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use kontiki_broker::queues::{MESSAGES_MAX, Message, Receive, Recipient, WAIT_MS_MAX};
-use kontiki_broker::{Code, Error, Kind, Session};
+use kontiki_broker::queues::{
+    Attachment, Departure, MESSAGES_MAX, Message, Receive, Recipient, WAIT_MS_MAX,
+};
+use kontiki_broker::{Error, FeatureLevel, Session};
 use kontiki_gateway::consumer::staggered_wait_ms;
 use tokio::time::{sleep, timeout};
 
@@ -28,20 +30,14 @@ type ReceiveFuture = BoxFuture<'static, Result<Vec<Message>, Error>>;
 
 /// An AMQP consumer that is registered with the queue's leader.
 pub(in crate::channel) struct QueueConsumer {
-    /// The queue's id, used to notice if the queue is deleted and another is created with the same
-    /// name.
-    queue_id: u64,
-    pub(in crate::channel) consumer: String,
+    pub(in crate::channel) attachment: Arc<Attachment>,
     /// The consumer tag, which the history of a tracked queue shows.
     tag: Arc<str>,
-    priority: i32,
-    exclusive: bool,
     /// The size of the largest receive so far.
     largest_receive: usize,
     /// Wait time of the next receive, if it is made with reduced credit.
     refresh_ms: u32,
-    /// The pending request for messages from the queue. It is awaited even after the consumer is
-    /// canceled, because it may already have leased messages.
+    /// The pending request for messages from the queue. It may already have leased messages.
     pending_receive: Option<ReceiveFuture>,
     /// Messages that [`Self::report_credit`] received. The AMQP channel must take them at once,
     /// because nothing renews their leases until it does.
@@ -68,14 +64,11 @@ impl QueueConsumer {
         priority: i32,
         exclusive: bool,
     ) -> Result<Self, Error> {
-        let (queue_id, consumer) = (session.queue_info(queue)?.id, session.consumer_id());
-        session.attach(queue, &consumer, exclusive).await?;
+        let attachment = Attachment::new(queue, &session.consumer_id(), priority, exclusive);
+        session.attach(&attachment).await?;
         Ok(Self {
-            queue_id,
-            consumer,
+            attachment,
             tag: tag.into(),
-            priority,
-            exclusive,
             largest_receive: 0,
             refresh_ms: REFRESH_MS,
             pending_receive: None,
@@ -106,7 +99,10 @@ impl QueueConsumer {
         if let Some(error) = self.serve(&mut sink).await {
             sink.send(Err(error)).await;
         }
-        Box::pin(self.detach(&sink)).await;
+        // The channel detaches a stored consumer, which returns the pending receive's messages too.
+        if !sink.conn.host().session().has_feature_level(FeatureLevel::STORED_CONSUMERS) {
+            Box::pin(self.detach(&sink)).await;
+        }
     }
 
     /// Runs the receive loop. Returns the error that ended it, or `None` if the consumer stopped.
@@ -121,9 +117,6 @@ impl QueueConsumer {
             {
                 requested?;
                 has_demand = true;
-            }
-            if session.queue_info(&queue).is_ok_and(|info| info.id != self.queue_id) {
-                return Some(Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, "queue was deleted"));
             }
             if has_demand {
                 let pending_receive = self.receive(sink);
@@ -143,9 +136,7 @@ impl QueueConsumer {
                     Err(error) => return Some(error),
                 }
             }
-            // Register the consumer again: the leader forgets idle consumers, and a new leader
-            // starts with none.
-            let attach = Box::pin(session.attach(&queue, &self.consumer, self.exclusive));
+            let attach = Box::pin(session.attach(&self.attachment));
             if let Err(error) = sink.unless_stopped(attach).await?
                 && !error.is_retryable()
             {
@@ -161,9 +152,9 @@ impl QueueConsumer {
             credit: Some(u32::try_from(credit).unwrap_or(u32::MAX)),
             lease_ms: Some(lease_ms.into()),
             wait_ms,
-            consumer: self.consumer.clone(),
-            priority: self.priority,
-            sole: self.exclusive,
+            consumer: self.attachment.id.clone(),
+            priority: self.attachment.priority,
+            attachment: Some(Arc::clone(&self.attachment)),
             recipient: Recipient { name: Some(Arc::clone(&self.tag)), ..Recipient::default() },
             ..Receive::default()
         }
@@ -174,7 +165,7 @@ impl QueueConsumer {
     /// consumer that has used much of its prefetch limit soon reports again.
     fn wait_ms(&mut self, max: usize) -> u32 {
         self.largest_receive = self.largest_receive.max(max);
-        let longest_ms = staggered_wait_ms(&self.consumer, WAIT_MS_MAX);
+        let longest_ms = staggered_wait_ms(&self.attachment.id, WAIT_MS_MAX);
         if max * 8 > self.largest_receive * 7 {
             return longest_ms;
         }
@@ -205,7 +196,7 @@ impl QueueConsumer {
     async fn detach(&mut self, sink: &FeedSink) {
         let host = sink.conn.host();
         for _ in 0..DETACH_ATTEMPTS_MAX {
-            let detached = host.session().detach(&sink.origin.native, &self.consumer).await;
+            let detached = host.session().detach(&self.attachment, Departure::CANCELED).await;
             let Some(pending_receive) = &mut self.pending_receive else { return };
             match timeout(FINAL_RECEIVE_TIMEOUT, pending_receive).await {
                 Ok(Ok(messages)) if !messages.is_empty() => {

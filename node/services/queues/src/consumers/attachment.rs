@@ -1,0 +1,118 @@
+//! A connected consumer, as the node that serves its connection knows it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+
+use kontiki_shards::PartitionLocation;
+use kontiki_storage::id::ShardId;
+use tokio::time::Instant;
+
+/// How long after sending a successful heartbeat a node relies on its consumers being attached.
+/// Shorter than the time after which a leader detaches them.
+pub(super) const CONFIRMED_FOR: Duration = Duration::from_millis(2_400);
+
+/// A consumer that stays attached to a queue while its connection lasts. It is attached by its
+/// first use. If it is dropped without a detach, the node's next heartbeat detaches it.
+#[derive(Debug)]
+pub struct Attachment {
+    /// The queue's name.
+    pub queue: String,
+    /// The consumer id.
+    pub id: String,
+    /// Consumers of a higher priority are served first.
+    pub priority: i32,
+    pub(crate) is_exclusive: bool,
+    /// Held during a receive or an attach, so that an attach reports all received leases.
+    pub(super) turn: tokio::sync::Mutex<()>,
+    state: Mutex<AttachmentState>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// The consumer is not known to have a row.
+    #[default]
+    Unstored,
+    /// The consumer had a row when a request was sent at this time.
+    Stored(Instant),
+    Detached,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct AttachmentState {
+    pub(super) phase: Phase,
+    /// The queue, from the first request on.
+    pub(super) location: Option<PartitionLocation>,
+    /// 0 until the first request, and again after the leader has detached the consumer.
+    pub(super) key: u64,
+    pub(super) epoch: u32,
+    /// One more than the number of the last lease that was received.
+    pub(super) unseen_from: u64,
+    /// Whether the leader may have granted leases that were not received, or detached the consumer.
+    pub(super) is_in_doubt: bool,
+    /// Whether a leader has known the consumer only in memory, so that not all its leases name it.
+    pub(super) was_in_memory: bool,
+}
+
+impl AttachmentState {
+    pub(super) fn is_stored(&self) -> bool {
+        matches!(self.phase, Phase::Stored(_))
+    }
+
+    /// Whether no leader can have detached the consumer.
+    pub(super) fn is_confirmed(&self) -> bool {
+        !self.is_in_doubt && matches!(self.phase, Phase::Stored(at) if at.elapsed() < CONFIRMED_FOR)
+    }
+}
+
+impl Attachment {
+    /// Creates a consumer of `queue`. An exclusive one excludes all others.
+    #[must_use]
+    pub fn new(queue: &str, id: &str, priority: i32, is_exclusive: bool) -> Arc<Self> {
+        let (turn, state) = Default::default();
+        Arc::new(Self { queue: queue.into(), id: id.into(), priority, is_exclusive, turn, state })
+    }
+
+    /// Whether a detach was attempted.
+    #[must_use]
+    pub fn is_detached(&self) -> bool {
+        self.state().phase == Phase::Detached
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, AttachmentState> {
+        self.state.lock().expect("nothing panics under this lock")
+    }
+}
+
+type ByShard = BTreeMap<ShardId, BTreeMap<u64, Weak<Attachment>>>;
+
+/// The connected consumers of this process, by shard and key.
+#[derive(Debug)]
+pub(crate) struct Attachments {
+    /// Identifies this process, so that the consumers of an earlier one on this node expire.
+    pub(super) gateway: u64,
+    all: Mutex<ByShard>,
+}
+
+impl Attachments {
+    pub(crate) fn new(random: [u8; 16]) -> Self {
+        Self { gateway: random_key(random), all: Mutex::default() }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, ByShard> {
+        self.all.lock().expect("nothing panics under this lock")
+    }
+
+    pub(super) fn remove(&self, shard: ShardId, key: u64) {
+        self.lock().entry(shard).or_default().remove(&key);
+    }
+
+    pub(super) fn contains(&self, shard: ShardId, key: u64) -> bool {
+        self.lock().get(&shard).is_some_and(|all| all.contains_key(&key))
+    }
+}
+
+/// Returns a key for a connected consumer. It is odd, unlike 0 and the keys of polling consumers.
+pub(super) fn random_key(random: [u8; 16]) -> u64 {
+    (u64::from_be_bytes(*random.last_chunk().expect("there are 16 bytes")) << 1) | 1
+}

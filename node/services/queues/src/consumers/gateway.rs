@@ -1,0 +1,340 @@
+//! The requests of connected consumers to their queues' leaders, and this node's heartbeats.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_consumers::millis;
+use kontiki_shards::wire::{self, Consumer, ConsumerEvent, Request, Response};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::{self, DetachCause, QueueSettings};
+use kontiki_storage::id::{PartitionId, ShardId};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::attachment::{Attachment, AttachmentState, CONFIRMED_FOR, Phase, random_key};
+use super::change::{detach_all, detached_error};
+use crate::limits::CONSUMER_BYTES_MAX;
+use crate::lookup::{queue_error, unknown_queue};
+use crate::state::Queues;
+
+/// Maximum heartbeat interval of a consumer that is not receiving.
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// The interval of a node's heartbeats to each shard on which it has consumers.
+const GATEWAY_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How a connected consumer ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Departure {
+    /// The action on its unsettled messages. `None`: they stay leased.
+    pub release: Option<queue::Action>,
+    /// Whether the node ended the connection, so that an `auto_delete` queue waits for the client.
+    pub may_reconnect: bool,
+}
+
+impl Departure {
+    /// The client takes no more messages, and will still settle those that it has.
+    pub const CANCELED: Self = Self { release: None, may_reconnect: false };
+    /// The node cannot continue. The deliveries do not count as attempts.
+    pub const INTERRUPTED: Self =
+        Self { release: Some(queue::Action::Return), may_reconnect: true };
+
+    /// The connection has ended, and its messages are released.
+    #[must_use]
+    pub fn closed(delay_ms: Option<i64>, failed: bool) -> Self {
+        Self { release: Some(queue::Action::Release { delay_ms, failed }), may_reconnect: false }
+    }
+}
+
+impl Queues {
+    /// Generates an id for a consumer that provides none.
+    #[must_use]
+    pub fn consumer_id(self: &Arc<Self>) -> String {
+        format!("kontiki.consumer-{}", self.node.random_name())
+    }
+
+    /// Returns how often a consumer that is not receiving must call [`heartbeat`](Self::heartbeat):
+    /// a third of the queue's consumer timeout, at most 5 s.
+    #[must_use]
+    pub fn heartbeat_interval(self: &Arc<Self>, queue: &str) -> Duration {
+        let Ok((_, settings)) = self.queue(queue) else { return HEARTBEAT_INTERVAL_MAX };
+        HEARTBEAT_INTERVAL_MAX.min(millis(settings.consumer_timeout_ms()) / 3)
+    }
+
+    /// Like [`attach`](Self::attach), but does nothing if the leader would only count the consumer
+    /// in memory.
+    ///
+    /// # Errors
+    /// As [`attach`](Self::attach).
+    pub async fn heartbeat(&self, consumer: &Arc<Attachment>) -> Result<(), Error> {
+        let (_, settings) = self.queue(&consumer.queue)?;
+        let is_needed = settings.single_active_consumer
+            || settings.is_transient()
+            || self.node.supports(FeatureLevel::STORED_CONSUMERS);
+        if is_needed { self.attach(consumer).await } else { Ok(()) }
+    }
+
+    /// Attaches a consumer, unless it is known to be attached.
+    ///
+    /// # Errors
+    /// Unknown queue, another consumer excludes this one, or no leader in time. After
+    /// [`Code::CONSUMER_DETACHED`], the consumer has lost its leases and its role, and the next call
+    /// attaches it as a new one.
+    pub async fn attach(&self, consumer: &Arc<Attachment>) -> Result<(), Error> {
+        // A pending receive does the same.
+        let Ok(_turn) = consumer.turn.try_lock() else { return Ok(()) };
+        let (location, settings) = self.queue(&consumer.queue)?;
+        check_id(&consumer.id, &settings)?;
+        if consumer.is_exclusive && !self.node.supports(FeatureLevel::SQS_AMQP) {
+            let expected = "a non-exclusive consumer until all nodes are upgraded";
+            return Err(Error::invalid("the consumer", "exclusive", expected));
+        }
+        if self.assign_key(consumer, location)?.is_confirmed() {
+            return Ok(());
+        }
+        let confirmed = self.confirm(consumer, location).await;
+        confirmed.map(drop).map_err(|error| queue_error(&consumer.queue, error))
+    }
+
+    /// Gives a consumer its key, and includes it in this node's heartbeats.
+    fn assign_key(
+        &self,
+        consumer: &Arc<Attachment>,
+        location: PartitionLocation,
+    ) -> Result<AttachmentState, Error> {
+        let mut state = consumer.state();
+        if state.location.get_or_insert(location).partition != location.partition {
+            return Err(unknown_queue(&consumer.queue));
+        } else if state.phase == Phase::Detached {
+            return Err(detached_error());
+        } else if state.key == 0 {
+            state.key = random_key(self.node.random());
+            let mut all = self.attachments.lock();
+            all.entry(location.shard).or_default().insert(state.key, Arc::downgrade(consumer));
+        }
+        Ok(*state)
+    }
+
+    fn to_wire(&self, consumer: &Attachment, state: &AttachmentState) -> wire::Attachment {
+        wire::Attachment {
+            key: state.key,
+            gateway: self.attachments.gateway,
+            priority: consumer.priority,
+            epoch: state.epoch,
+            unseen_from: state.unseen_from,
+            is_stored: state.is_stored(),
+            was_in_memory: state.was_in_memory,
+            release: None,
+            may_reconnect: false,
+        }
+    }
+
+    /// Attaches or resumes a consumer at the leader. The caller holds the consumer's turn.
+    async fn confirm(
+        &self,
+        consumer: &Attachment,
+        location: PartitionLocation,
+    ) -> Result<AttachmentState, Error> {
+        let (sent_at, attachment) = (Instant::now(), {
+            let mut state = consumer.state();
+            state.epoch += u32::from(state.is_in_doubt && state.is_stored());
+            state.was_in_memory |= !self.node.supports(FeatureLevel::STORED_CONSUMERS);
+            self.to_wire(consumer, &state)
+        });
+        let event = if consumer.is_exclusive { ConsumerEvent::Sole } else { ConsumerEvent::Alive };
+        let response = self.send_event(location, &consumer.id, event, Some(attachment)).await;
+        let mut state = consumer.state();
+        match response {
+            _ if state.phase == Phase::Detached => return Err(detached_error()),
+            Ok(Response::ConsumerStored { .. }) => state.phase = Phase::Stored(sent_at),
+            Ok(_) => state.was_in_memory = true,
+            Err(error) => {
+                if error.code == Code::CONSUMER_DETACHED {
+                    self.attachments.remove(location.shard, state.key);
+                    let (location, was_in_memory) = (state.location, state.was_in_memory);
+                    *state = AttachmentState { location, was_in_memory, ..Default::default() };
+                }
+                return Err(error);
+            }
+        }
+        state.is_in_doubt = false;
+        Ok(*state)
+    }
+
+    /// Runs a connected consumer's receive. `receive` takes its key and epoch, and also returns the
+    /// highest lease number in its result.
+    pub(crate) async fn receive_as<T, F>(
+        &self,
+        consumer: &Arc<Attachment>,
+        location: PartitionLocation,
+        receive: impl FnOnce((u64, u32)) -> F,
+    ) -> Result<Option<T>, Error>
+    where
+        F: Future<Output = Result<(T, Option<u64>), Error>>,
+    {
+        let _turn = consumer.turn.lock().await;
+        let mut state = self.assign_key(consumer, location)?;
+        let is_new = !state.is_stored() && !state.was_in_memory;
+        if state.is_in_doubt || is_new && self.node.supports(FeatureLevel::STORED_CONSUMERS) {
+            state = Box::pin(self.confirm(consumer, location)).await?;
+        } else if is_new {
+            consumer.state().was_in_memory = true;
+        }
+        let checked = async {
+            let (received, last_lease) = receive((state.key, state.epoch)).await?;
+            let Some(last_lease) = last_lease else { return Ok(received) };
+            // If this node was paused or cut off, another consumer may have these messages by now.
+            let is_unconfirmed = state.is_stored() && !consumer.state().is_confirmed();
+            if is_unconfirmed
+                && Box::pin(self.confirm(consumer, location)).await?.epoch != state.epoch
+            {
+                return Err(detached_error());
+            }
+            consumer.state().unseen_from = last_lease + 1;
+            Ok(received)
+        };
+        let error = match checked.await {
+            Ok(received) => return Ok(Some(received)),
+            Err(error) => error,
+        };
+        let (mut state, is_refused) = (consumer.state(), error.code == Code::CONSUMER_DETACHED);
+        state.is_in_doubt |= is_refused || state.is_stored() && error.kind != Kind::Throttled;
+        // The next receive finds out whether the consumer was detached or only lacks a row so far.
+        if is_refused && state.key != 0 { Ok(None) } else { Err(error) }
+    }
+
+    /// Detaches a consumer, so that another can take over at once. Returns whether its unsettled
+    /// messages were released too. Otherwise, and after an error, the caller must release them.
+    /// With `is_permanent`, a leader that has the consumer only in memory deletes an `auto_delete`
+    /// queue before it responds.
+    ///
+    /// # Errors
+    /// Unknown queue, or no leader in time.
+    pub async fn detach(
+        &self,
+        consumer: &Attachment,
+        departure: Departure,
+        is_permanent: bool,
+    ) -> Result<bool, Error> {
+        let state = *consumer.state();
+        consumer.state().phase = Phase::Detached;
+        let Some(location) = state.location else { return Ok(false) };
+        let is_stopping = self.node.is_stopping();
+        let auto_deletes =
+            || self.queue_settings(location.partition).is_some_and(|it| it.auto_delete);
+        if is_stopping && !state.is_stored() && auto_deletes() {
+            // The leader would delete the queue, although the client may reconnect to another node.
+            return Err(Error::stopping());
+        }
+        let (release, may_reconnect) = (departure.release, departure.may_reconnect || is_stopping);
+        let wire = wire::Attachment { release, may_reconnect, ..self.to_wire(consumer, &state) };
+        let cancels = is_permanent && self.node.supports(FeatureLevel::SQS_AMQP);
+        let event = if cancels { ConsumerEvent::Cancelled } else { ConsumerEvent::Disconnected };
+        let response = self.send_event(location, &consumer.id, event, Some(wire)).await;
+        // If the request failed, the next heartbeat finds the row.
+        self.attachments.remove(location.shard, state.key);
+        let response = response.map_err(|error| queue_error(&consumer.queue, error))?;
+        let (Response::ConsumerStored { released }, Some(action)) = (response, release) else {
+            return Ok(false);
+        };
+        if let queue::Action::Release { failed, .. } = action {
+            let metrics = &self.metrics.queue;
+            if failed { &metrics.failed } else { &metrics.released }.inc_by(released);
+        }
+        Ok(!state.was_in_memory)
+    }
+
+    /// Resets the `expires_ms` timer of an existing queue that a client has declared again.
+    pub async fn redeclare(self: &Arc<Self>, name: &str) {
+        let Ok((location, settings)) = self.queue(name) else { return };
+        if settings.expires_ms.is_some()
+            && let Err(error) = self.send_event(location, "", ConsumerEvent::Declared, None).await
+        {
+            tracing::debug!(queue = name, %error, "failed to reset the queue's expiry timer");
+        }
+    }
+
+    async fn send_event(
+        &self,
+        location: PartitionLocation,
+        consumer: &str,
+        event: ConsumerEvent,
+        attachment: Option<wire::Attachment>,
+    ) -> Result<Response, Error> {
+        let (queue, consumer) = (location.partition.0, consumer.to_owned());
+        let request = Request::Consumer(Consumer { queue, consumer, event, attachment });
+        Ok(self.node.read_shard(location.shard, request, self.node.default_deadline()).await?.0)
+    }
+}
+
+/// Sends this node's heartbeats. They overlap, so that a lost one does not delay the next.
+pub(crate) async fn send_heartbeats(queues: &Arc<Queues>) {
+    let mut pending = JoinSet::new();
+    loop {
+        tokio::time::sleep(GATEWAY_HEARTBEAT_INTERVAL).await;
+        while pending.try_join_next().is_some() {}
+        let is_supported = queues.node.supports(FeatureLevel::STORED_CONSUMERS);
+        queues.attachments.lock().retain(|shard, all| {
+            all.retain(|_, consumer| consumer.strong_count() > 0);
+            let consumers = all.values().filter_map(std::sync::Weak::upgrade).collect();
+            pending.spawn(send_heartbeat(Arc::clone(queues), *shard, consumers, is_supported));
+            !all.is_empty()
+        });
+    }
+}
+
+/// Sends one heartbeat, and resolves any difference between the leader's consumers and this node's.
+async fn send_heartbeat(
+    queues: Arc<Queues>,
+    shard: ShardId,
+    consumers: Vec<Arc<Attachment>>,
+    is_supported: bool,
+) {
+    let stored = consumers.into_iter().filter_map(|consumer| {
+        let state = *consumer.state();
+        state.is_stored().then(|| (state.key, Arc::downgrade(&consumer)))
+    });
+    let (stored, sent_at): (Vec<_>, _) = (stored.collect(), Instant::now());
+    if stored.is_empty() && !is_supported {
+        return;
+    }
+    let digest = stored.iter().fold(0, |digest, (key, _)| digest ^ key);
+    let request = Request::GatewayHeartbeat { gateway: queues.attachments.gateway, digest };
+    let response = queues.node.read_shard(shard, request, sent_at + CONFIRMED_FOR).await;
+    let Ok((Response::GatewayConsumers(listed), _)) = response else { return };
+    let keys: Option<BTreeSet<u64>> =
+        listed.as_ref().map(|listed| listed.iter().map(|(_, key)| *key).collect());
+    for (key, consumer) in stored {
+        let Some(consumer) = consumer.upgrade() else { continue };
+        let mut state = consumer.state();
+        if let (Phase::Stored(at), true) = (state.phase, state.key == key) {
+            state.phase = Phase::Stored(at.max(sent_at));
+            state.is_in_doubt |= keys.as_ref().is_some_and(|keys| !keys.contains(&key));
+        }
+    }
+    let listed = listed.into_iter().flatten().map(|(queue, key)| (PartitionId(queue), key));
+    let dropped = listed.filter(|(_, key)| !queues.attachments.contains(shard, *key)).collect();
+    detach_all(&queues, shard, None, dropped, DetachCause::Lost).await;
+}
+
+/// Validates a consumer id. It may be empty unless the queue's settings require one.
+pub(crate) fn check_id(consumer: &str, settings: &QueueSettings) -> Result<(), Error> {
+    if consumer.len() > CONSUMER_BYTES_MAX {
+        let expected = format!("at most {CONSUMER_BYTES_MAX} bytes");
+        let value = format!("{} bytes long", consumer.len());
+        return Err(Error::invalid("consumer", value, &expected));
+    }
+    let setting = if settings.exclusive {
+        "exclusive"
+    } else if settings.single_active_consumer {
+        "single_active_consumer"
+    } else {
+        return Ok(());
+    };
+    if consumer.is_empty() {
+        let expected = format!("a consumer id (required by the queue setting {setting})");
+        return Err(Error::invalid("consumer", "empty", &expected));
+    }
+    Ok(())
+}
