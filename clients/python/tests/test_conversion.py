@@ -193,3 +193,23 @@ def test_aggregates_and_projectors_use_only_converted_events(client, name, store
 def test_an_incomplete_conversion_is_refused(arguments):
     with pytest.raises(kontiki.InvalidError):
         Conversion(*arguments)
+
+
+@pytest.mark.parametrize("label", ["", "2.0"])
+def test_a_value_that_was_validated_as_a_later_version_is_not_read_as_the_first(
+    client, name, label
+):
+    registry, new = client.schemas(), b'{"payload":{"order_id":2,"source":"web"}}'
+    registry.register(name, schema("order_id"))
+    registry.alter_config(name, compatibility="NONE")
+    client.create_queue(name, settings={"schema_subject": name})
+    client.send(name, '{"payload":{"order_id":1}}')
+    id = registry.register(name, schema("order_id", "source"), label=label).id
+    client.send_batch(name, [new, b"\0" + id.to_bytes(4, "big") + new])
+    add_source = [{"op": "add", "path": "/payload/source", "value": "unknown"}]
+    registry.set_converter(name, "1.0", "2.0", add_source)
+    convert = Conversion(name, "2.0")
+    old, plain, framed = client.receive(name, max_messages=3, wait=30, convert=convert)
+    assert b"unknown" in old.body and old.convert_error is None
+    assert plain.body == new and "may have version 2" in plain.convert_error
+    assert framed.body.endswith(new) and (framed.convert_error is None) == bool(label)

@@ -9,12 +9,14 @@
 //! * `change`: deletions, settings and converters; `proposal`: conditional proposals
 //! * `compile`: parses schemas; `view`: subjects for the data path; `cache`: keeps both
 //! * `validation`: checks written values; [`reading`]: converts and decodes values for readers
+//! * `identity`: the version of a value, for both of these
 //! * `metrics`: the registry's size
 
 mod cache;
 mod change;
 mod compatibility;
 mod compile;
+mod identity;
 mod metrics;
 mod proposal;
 mod read;

@@ -5,10 +5,14 @@ use std::sync::Arc;
 
 use kontiki_formats::convert::DEFAULT_VERSION;
 use kontiki_formats::frame::{self, HeaderId};
-use kontiki_formats::{Format, JsonValue, Schema};
+use kontiki_formats::{BatchBudget, Format, JsonValue, Schema};
 use kontiki_shards::{Error, NameFilter};
 
-use crate::{SchemaKey, Schemas, SubjectView};
+use crate::identity::{declared_label, identify};
+use crate::{SchemaKey, Schemas, SubjectView, Version};
+
+/// Maximum number of versions that a value without any version is checked against.
+const CANDIDATES_MAX: usize = 8;
 
 /// The version that a reader wants.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,14 +65,12 @@ pub struct ValueReader {
 struct WriterSchema {
     key: SchemaKey,
     schema: Arc<Schema>,
-    /// Its label in the target's subject.
-    label: Option<String>,
 }
 
 /// A value as JSON text.
 struct Decoded<'a> {
     json: Cow<'a, [u8]>,
-    label: Option<String>,
+    key: SchemaKey,
 }
 
 impl ValueReader {
@@ -135,11 +137,8 @@ impl ValueReader {
         let json = decoded.as_ref().map_or(stored.bytes, |decoded| &*decoded.json);
         let value = JsonValue::parse(json)
             .map_err(|violation| format!("only JSON values can be converted: {violation}"))?;
-        let header = stored.version.filter(|text| !text.is_empty());
-        let from = (decoded.as_ref().and_then(|decoded| decoded.label.clone()))
-            .or_else(|| header.map(|text| String::from_utf8_lossy(text).into_owned()))
-            .or_else(|| value.version().filter(|text| !text.is_empty()).map(Cow::into_owned))
-            .unwrap_or_else(|| DEFAULT_VERSION.to_owned());
+        let schema = decoded.as_ref().map(|decoded| decoded.key);
+        let from = self.source_label(schema, stored.version, &value)?;
         if from == target.version {
             return Ok(decoded.map(|decoded| decoded.json.into_owned()));
         }
@@ -148,6 +147,47 @@ impl ValueReader {
         };
         let converted = view.converters.convert(value, &from, &target.version, self.bytes_max);
         converted.map(Some).map_err(|error| error.0.into())
+    }
+
+    /// Returns the label from which a value is converted, or the reason why it is unknown.
+    fn source_label(
+        &self,
+        schema: Option<SchemaKey>,
+        header: Option<&[u8]>,
+        value: &JsonValue,
+    ) -> Result<String, String> {
+        let versions = self.view.as_ref().map_or(&[][..], |view| &view.versions);
+        let declared = declared_label(header, value);
+        match (identify(versions, schema, declared.as_deref()).label, schema) {
+            (Some(label), _) => Ok(label.to_owned()),
+            (None, Some(key)) => Err(format!(
+                "the schema with {} has no label in the subject {:?}: register it there with one",
+                describe(key),
+                self.subject().unwrap_or_default()
+            )),
+            (None, None) => match self.later_match(versions, value) {
+                None => Ok(DEFAULT_VERSION.to_owned()),
+                Some(number) => Err(format!(
+                    "the value declares no version, and may have version {number} of the subject: \
+                     give the label {DEFAULT_VERSION:?} to the version that such values have"
+                )),
+            },
+        }
+    }
+
+    /// Returns a version other than an unlabeled first one that may have accepted a value. Without
+    /// the default label, validation uses the version that is the latest at the time.
+    fn later_match(&self, versions: &[Version], value: &JsonValue) -> Option<u32> {
+        let is_candidate = |it: &&Version| {
+            it.definition.format == Format::Json && (it.version > 1 || !it.label.is_empty())
+        };
+        let refuses = |version: &Version| {
+            let schema = self.schemas.compiled(version.id);
+            schema.is_ok_and(|it| it.validate_json(value, &mut BatchBudget::default()).is_err())
+        };
+        let mut candidates = versions.iter().rev().filter(is_candidate).enumerate();
+        let found = candidates.find(|(index, it)| *index == CANDIDATES_MAX || !refuses(it));
+        found.map(|(_, version)| version.version)
     }
 
     /// Returns a key as plain JSON; `None` unless it is valid in a registered format. Other keys,
@@ -173,10 +213,9 @@ impl ValueReader {
             },
         };
         let bytes_max = self.bytes_max;
-        let WriterSchema { schema, label, .. } = self.writer_schema(key)?;
-        let label = label.clone();
+        let WriterSchema { schema, .. } = self.writer_schema(key)?;
         if schema.format() == Format::Json {
-            return Ok(Some(Decoded { json: Cow::Borrowed(payload), label }));
+            return Ok(Some(Decoded { json: Cow::Borrowed(payload), key }));
         }
         let json = match indexes.filter(|_| schema.format() == Format::Protobuf) {
             None => schema.to_json(payload),
@@ -191,7 +230,7 @@ impl ValueReader {
                 format!("the decoded value has {bytes} bytes, more than {bytes_max}").into()
             );
         }
-        Ok(Some(Decoded { json: Cow::Owned(json.into_bytes()), label }))
+        Ok(Some(Decoded { json: Cow::Owned(json.into_bytes()), key }))
     }
 
     fn writer_schema(&mut self, key: SchemaKey) -> Result<&WriterSchema, ReadFailure> {
@@ -202,23 +241,24 @@ impl ValueReader {
         Ok(self.last.insert(schema))
     }
 
-    fn load(&self, key: SchemaKey) -> Result<WriterSchema, ReadFailure> {
+    fn load(&mut self, key: SchemaKey) -> Result<WriterSchema, ReadFailure> {
         let found = self.schemas.find(key).filter(|found| {
             found.versions.iter().any(|version| self.readable.allows(&version.subject))
         });
         let found = found.ok_or_else(|| {
-            let name = match key {
-                SchemaKey::Id(id) => format!("the id {id}"),
-                SchemaKey::Guid(guid) => format!("the GUID {:032x}", u128::from_be_bytes(guid)),
-            };
-            let reason = format!("no schema that you may read has {name}");
+            let reason = format!("no schema that you may read has {}", describe(key));
             ReadFailure { reason, unknown_schema: Some(key) }
         })?;
-        let subject = self.subject();
-        let label = (found.versions.iter().rev())
-            .find(|version| Some(version.subject.as_str()) == subject && !version.label.is_empty())
-            .map(|version| version.label.clone());
+        // The schema and its label may be newer than the view.
+        self.reload();
         let schema = self.schemas.compiled(found.id).map_err(|error| error.detail)?;
-        Ok(WriterSchema { key, schema, label })
+        Ok(WriterSchema { key, schema })
+    }
+}
+
+fn describe(key: SchemaKey) -> String {
+    match key {
+        SchemaKey::Id(id) => format!("the id {id}"),
+        SchemaKey::Guid(guid) => format!("the GUID {:032x}", u128::from_be_bytes(guid)),
     }
 }

@@ -10,7 +10,6 @@
 //!    soft-deleted version has that label, the value is refused.
 //! 3. The latest version.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -21,7 +20,8 @@ use kontiki_formats::{BatchBudget, Format, JsonValue, Schema, Violation};
 use kontiki_shards::validator::{BatchValidator, EXEMPT_HEADER, HeaderRef, Mismatch, Validator};
 use kontiki_shards::{Code, Error, Kind};
 
-use crate::{Schemas, SubjectView, Version};
+use crate::identity::{declared_label, identify};
+use crate::{SchemaKey, Schemas, SubjectView, Version};
 
 /// Maximum number of characters of a declared label that an error shows.
 const LABEL_CHARS_MAX: usize = 32;
@@ -125,8 +125,9 @@ impl Subject {
         Some(Self { view, latest, has_labels, checked: 0 })
     }
 
-    fn newest(&self, matches: impl Fn(&Version) -> bool) -> Option<&Version> {
-        self.view.versions.iter().rfind(|version| !version.is_deleted && matches(version))
+    /// Returns the live version that has a schema.
+    fn named(&self, schema: SchemaKey) -> Option<&Version> {
+        identify(&self.view.versions, Some(schema), None).version.filter(|it| !it.is_deleted)
     }
 
     fn check(&self, compiled: &mut Compiled, value: &mut Value<'_>) -> Result<(), Failure> {
@@ -140,7 +141,7 @@ impl Subject {
             }
             return compiled.check_unframed(latest, value, bytes);
         };
-        match self.newest(|version| version.id == id) {
+        match self.named(SchemaKey::Id(id)) {
             Some(version) if version.definition.format == Format::Protobuf => {
                 compiled.of(version)?.validate(payload).map_err(invalid(version))
             }
@@ -163,14 +164,14 @@ impl Subject {
     ) -> Result<(), Failure> {
         let (version, indexes) = match frame::header_id(header) {
             Some(HeaderId::Id(id, indexes)) => {
-                (self.newest(|version| version.id == id).ok_or_else(|| unknown_id(id))?, indexes)
+                (self.named(SchemaKey::Id(id)).ok_or_else(|| unknown_id(id))?, indexes)
             }
             Some(HeaderId::Guid(guid, indexes)) => {
                 let unknown = || {
                     let guid = u128::from_be_bytes(guid);
                     no_version(format!("the subject has no schema with GUID {guid:032x}"))
                 };
-                (self.newest(|version| version.guid == guid).ok_or_else(unknown)?, indexes)
+                (self.named(SchemaKey::Guid(guid)).ok_or_else(unknown)?, indexes)
             }
             None => {
                 return Err(no_version(format!("header {VALUE_HEADER} has no schema id or GUID")));
@@ -185,37 +186,31 @@ impl Subject {
 
     /// Checks an unframed JSON value against a subject with labels.
     fn check_labeled(&self, compiled: &mut Compiled, value: &mut Value<'_>) -> Result<(), Failure> {
-        let bytes = value.bytes;
-        if let Some(version) = self.declared(value)? {
-            return compiled.check_unframed(version, value, bytes);
-        }
-        let default = self.newest(|version| version.label == DEFAULT_VERSION);
-        if default.is_none() && self.view.versions.iter().any(|it| it.label == DEFAULT_VERSION) {
-            let reason =
-                format!("the default version {DEFAULT_VERSION:?} is deleted{UNDECLARED_HINT}");
-            return Err(no_version(reason));
-        }
-        let version = default.unwrap_or(&self.view.versions[self.latest]);
+        let (bytes, header) = (value.bytes, value.label);
+        let json = value.json(bytes).map_err(|it| Failure::Invalid(None, it))?;
+        let declared = declared_label(header, json);
+        let found = identify(&self.view.versions, None, declared.as_deref()).version;
+        let version = match (found, declared.as_deref()) {
+            (Some(version), _) if !version.is_deleted => version,
+            (None, None) => &self.view.versions[self.latest],
+            (Some(_), None) => {
+                let reason =
+                    format!("the default version {DEFAULT_VERSION:?} is deleted{UNDECLARED_HINT}");
+                return Err(no_version(reason));
+            }
+            (_, Some(label)) => {
+                let shown: String = label.chars().take(LABEL_CHARS_MAX).collect();
+                let reason =
+                    format!("the subject has no version with the declared label {shown:?}");
+                return Err(no_version(reason));
+            }
+        };
+        let hint = if declared.is_none() { UNDECLARED_HINT } else { "" };
         let mut checked = compiled.check_unframed(version, value, bytes);
         if let Err(Failure::Invalid(_, violation)) = &mut checked {
-            violation.reason.push_str(UNDECLARED_HINT);
+            violation.reason.push_str(hint);
         }
         checked
-    }
-
-    /// Returns the version whose label an unframed JSON value declares, if it declares one.
-    fn declared(&self, value: &mut Value<'_>) -> Result<Option<&Version>, Failure> {
-        let bytes = value.bytes;
-        let label: Option<Cow<'_, str>> = match value.label.filter(|label| !label.is_empty()) {
-            Some(header) => Some(String::from_utf8_lossy(header)),
-            None => value.json(bytes).map_err(|it| Failure::Invalid(None, it))?.version(),
-        };
-        let Some(label) = label.filter(|label| !label.is_empty()) else { return Ok(None) };
-        let found = self.newest(|version| version.label == label);
-        found.map(Some).ok_or_else(|| {
-            let shown: String = label.chars().take(LABEL_CHARS_MAX).collect();
-            no_version(format!("the subject has no version with the declared label {shown:?}"))
-        })
     }
 }
 

@@ -234,18 +234,34 @@ async fn empty_versions_and_missing_message_indexes_mean_the_same_as_in_validati
     let service = start().await;
     let text = r#"syntax = "proto3"; message M { int32 n = 1; }"#;
     let id = register(&service, "p", v1::SchemaFormat::Protobuf, text).await;
-    let messages = vec![
+    let mut messages = vec![
         with_header(b"{}", "version", ""),
         message(r#"{"version":""}"#),
         with_header(&[8, 7], VALUE_HEADER, [&[0][..], &id.to_be_bytes()].concat()),
     ];
+    messages[2].headers.push(v1::Header { name: "version".to_owned(), value: Some("1.0".into()) });
     send(&service, messages).await;
     let expected = [
         r#"{"source":"unknown"} version=2.0"#,
         r#"{"source":"unknown","version":"2.0"}"#,
-        r#"{"n":7,"source":"unknown"}"#,
+        r#"{"n":7,"source":"unknown"} version=2.0"#,
     ];
     assert_eq!(peeked(&service, to("2.0", peek(0))).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_with_the_id_of_an_unlabeled_schema_is_not_converted() {
+    let service = start().await;
+    for subject in ["s", "other"] {
+        let text = format!(r#"{{"title":"{subject}"}}"#);
+        let id = register(&service, subject, v1::SchemaFormat::Json, &text).await;
+        let (id, body) = ([&[0][..], &id.to_be_bytes()].concat(), br#"{"source":"web"}"#);
+        let framed = message([&id[..], body].concat());
+        send(&service, vec![framed, with_header(body, VALUE_HEADER, id)]).await;
+    }
+    let read = peeked(&service, to("2.0", peek(0))).await;
+    let unchanged = read.iter().filter(|it| it.contains("web") && it.contains("has no label"));
+    assert_eq!(unchanged.count(), 4, "{read:?}");
 }
 
 #[tokio::test(start_paused = true)]
