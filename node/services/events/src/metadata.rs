@@ -12,6 +12,8 @@ pub const SOFT_DELETED: u64 = i64::MAX.cast_unsigned();
 const COUNT_MAX: &str = "$maxCount";
 const AGE_SECONDS_MAX: &str = "$maxAge";
 const TRUNCATE_BEFORE: &str = "$tb";
+/// Replaces the marker of a soft delete, so that readers can still tell it from a truncation.
+const DELETED_BEFORE: &str = "kontiki.deleted-before";
 
 #[derive(Debug, Default)]
 pub(crate) struct Metadata(Map<String, Value>);
@@ -39,11 +41,14 @@ impl Metadata {
         // Keeping the marker of an earlier soft delete would delete the events appended since.
         let is_marked = self.get(TRUNCATE_BEFORE) == SOFT_DELETED;
         let truncate_before = changes.truncate_before.or(is_marked.then_some(row.truncate_before));
+        let is_replaced = is_marked && truncate_before != Some(SOFT_DELETED);
+        let deleted_before = is_replaced.then_some(row.truncate_before);
         let age = changes.age_ms_max.map(|age_ms| age_ms.div_ceil(1_000));
         let members = [
             (COUNT_MAX, changes.count_max),
             (AGE_SECONDS_MAX, age),
             (TRUNCATE_BEFORE, truncate_before),
+            (DELETED_BEFORE, deleted_before),
         ];
         for (name, value) in members {
             match value {
@@ -113,7 +118,9 @@ mod tests {
             LimitChanges { count_max: Some(2), age_ms_max: Some(0), truncate_before: None };
         metadata.change(changes, &StreamRow { truncate_before: 4, ..StreamRow::default() });
         let changed: Value = serde_json::from_slice(&metadata.encode()).unwrap();
-        assert_eq!(changed, serde_json::json!({"$tb": 4, "$maxCount": 2, "owner": "a"}));
+        let expected =
+            serde_json::json!({"$tb": 4, DELETED_BEFORE: 4, "$maxCount": 2, "owner": "a"});
+        assert_eq!(changed, expected);
     }
 
     #[test]
