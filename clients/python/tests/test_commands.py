@@ -161,3 +161,26 @@ def test_a_query_returns_its_declared_type_or_the_error(client, name):
         assert (bus.send(Split(2)), bus.send(Split(-1))) == ([Deposited(3)] * 2, None)
         with pytest.raises(cqrs.RejectedError, match="by zero"):
             bus.send(Split(0))
+
+
+@pytest.mark.parametrize("has_reply_queue", [False, True])
+@pytest.mark.parametrize("problem", ["unknown type", "expected int"])
+def test_a_command_stays_for_a_newer_worker(
+    client, store, name, handlers, caplog, has_reply_queue, problem
+):
+    older = cqrs.CommandHandlers(cqrs.Repository(client, Account, store=store.name))
+    if problem == "expected int":
+        older.register(Deposit, lambda account, _: account.record(Deposited("x")))
+    headers = {"type": "Deposit", "reply-to": f"queue:{name}-dead" if has_reply_queue else ""}
+    client.send(name, kontiki.OutgoingMessage('{"account":"a","amount":1}', headers=headers))
+    with client.worker(name, older):
+        wait_until(lambda: problem in caplog.text)
+    with client.worker(name, handlers):
+        wait_until(lambda: store.head() == 1)
+
+
+def test_a_caller_can_tell_an_unknown_type_from_a_rejection(handlers, bus):
+    with pytest.raises(cqrs.UnknownTypeError):
+        bus.send(Deposited(1), command_id="1")
+    handlers.register(Deposited, Account.record)
+    assert bus.send(Deposited(1), command_id="1").version == 1

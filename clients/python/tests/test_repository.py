@@ -1,5 +1,7 @@
 import json
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from datetime import timedelta
 
 import pytest
 from accounts import Account, Deposit, Deposited, deposit
@@ -105,3 +107,52 @@ def test_snapshots_need_a_dataclass(client):
 
     with pytest.raises(kontiki.InvalidError, match="@dataclass"):
         cqrs.Repository(client, Plain, snapshot_every=1)
+
+
+@pytest.mark.parametrize(
+    "limit", [{"truncate_before": 3}, {"truncate_before": 4}, {"count_max": 1}, {"age_max": 1}]
+)
+def test_a_partial_history_is_not_loaded(accounts, with_snapshots, store, limit):
+    for _ in range(2):
+        with_snapshots.update("a", lambda account: account.record(Deposited(1)))
+    deposit(store, 1, 1)
+    time = next(iter(store.read("account-a"))).time
+    assert accounts.load("a", as_of=time - timedelta(seconds=1)).version == 0
+    store.alter_stream("account-a", **limit)
+    wait_until(lambda: len(list(store.read("account-a"))) < 2)
+    for repository, as_of, at in [
+        (accounts, None, 0),
+        (accounts, time, 0),
+        (with_snapshots, None, 2),
+    ]:
+        with pytest.raises(cqrs.IncompleteHistoryError, match=f"event {at} of"):
+            repository.load("a", as_of=as_of)
+
+
+def test_a_new_field_does_not_replace_the_only_snapshot(client, with_snapshots, store):
+    @dataclass
+    class Noted(Account):
+        note: str = ""
+
+    for _ in range(3):
+        with_snapshots.update("a", lambda account: account.record(Deposited(10)))
+    store.alter_stream("account-a", truncate_before=2)
+    newer = cqrs.Repository(client, Noted, store=store.name, snapshot_every=2)
+    with pytest.raises(cqrs.IncompleteHistoryError):
+        newer.update("a", lambda account: account.record(Deposited(10)))
+    assert with_snapshots.load("a").balance == 30
+    migrated = '{"version":2,"state":{"balance":20,"note":""}}'
+    store.append(kontiki.NewEvent("snapshot-account-a", "Snapshot", migrated))
+    assert newer.load("a").balance == 30
+
+
+def test_a_deletion_differs_from_a_truncation_after_later_limits(accounts, with_snapshots, store):
+    for _ in range(2):
+        with_snapshots.update("a", lambda account: account.record(Deposited(10)))
+    store.delete_stream("account-a")
+    deposit(store, *[1] * 2500)
+    store.alter_stream("account-a", count_max=5000)
+    assert accounts.load("a").balance == with_snapshots.load("a").balance == 2500
+    store.alter_stream("account-a", truncate_before=3)
+    with pytest.raises(cqrs.IncompleteHistoryError):
+        with_snapshots.load("a")

@@ -162,3 +162,19 @@ def test_a_runner_raises_the_error_of_any_of_its_workers(client, name, runner):
     client.delete_queue(f"{name}-timeouts")
     with pytest.raises(kontiki.NotFoundError):
         runner.run()
+
+
+def test_an_unknown_input_stays_for_a_newer_runner(client, name, sagas, runner, caplog):
+    sagas.kind.inputs = ()
+    start(client, name, "a", 1, 600)
+    with runner:
+        wait_until(lambda: "unknown type 'Start'" in caplog.text)
+        sagas.kind.inputs = (Start,)
+        wait_until(lambda: sagas.load("a").state == "waiting")
+
+
+def test_an_unlisted_event_does_not_block_a_feed(client, store, name, runner):
+    client.create_feed(f"{name}-feed", store.name, name)
+    store.append(kontiki.NewEvent("other-1", "Unrelated"))
+    with pytest.raises(kontiki.Reject):
+        runner.handle(take(client, name))

@@ -7,12 +7,14 @@ import logging
 import random
 import threading
 import time
+import weakref
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 import grpc
 from google.protobuf.message import Message
 
+from kontiki import _process
 from kontiki._status import from_status
 from kontiki.conversion import Metadata
 from kontiki.errors import (
@@ -99,6 +101,7 @@ class Connection:
         self._addresses = list(dict.fromkeys(addresses))
         self._nodes: dict[str, Node] = {}
         self._partitions: dict[str, tuple[float, int]] = {}
+        _connections.add(self)
 
     def call(
         self,
@@ -281,3 +284,17 @@ class Connection:
             current, *others = self._addresses
             kept = [address for address in others if address in known]
             self._addresses = list(dict.fromkeys([current, *kept, *known]))
+
+
+_connections: weakref.WeakSet[Connection] = weakref.WeakSet()
+# Never closed or collected, because the parent process still uses their sockets.
+_inherited: list[Node] = []
+
+
+def _abandon_channels() -> None:
+    for connection in _connections:
+        _inherited.extend(connection._nodes.values())
+        connection._lock, connection._nodes = threading.Lock(), {}
+
+
+_process.after_fork(_abandon_channels)

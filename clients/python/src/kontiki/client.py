@@ -1,7 +1,9 @@
 """The entry point of the package."""
 
+import contextlib
 import os
 import re
+import weakref
 from collections.abc import Callable, Sequence
 
 from kontiki._connection import Connection
@@ -53,6 +55,8 @@ class Client(AdminCalls, FeedCalls, QueueCalls, TrackingCalls, TransactionCalls)
             attempt_timeout=attempt_timeout,
             connect_timeout=connect_timeout,
         )
+        # The thread of an open producer keeps it alive.
+        self._producers: set[weakref.ref[Producer]] = set()
 
     def __repr__(self) -> str:
         return f"Client({','.join(self._bootstrap)!r})"
@@ -82,7 +86,9 @@ class Client(AdminCalls, FeedCalls, QueueCalls, TrackingCalls, TransactionCalls)
             buffer_bytes: Size of the unsent records at which `send` blocks.
             compression: Codec with which the node stores the records.
         """
-        return Producer(self._connection, batch_bytes, buffer_bytes, compression)
+        producer = Producer(self._connection, batch_bytes, buffer_bytes, compression)
+        self._producers.add(weakref.ref(producer, self._producers.discard))
+        return producer
 
     def consumer(
         self,
@@ -166,8 +172,17 @@ class Client(AdminCalls, FeedCalls, QueueCalls, TrackingCalls, TransactionCalls)
         return SchemaRegistry(self._connection)
 
     def close(self) -> None:
-        """Cancels all open calls. Close producers, consumers and workers first."""
-        self._connection.close()
+        """Flushes and closes open producers, and then cancels all open calls.
+
+        Raises the error of a buffered record that is not stored within the client's timeout. Close
+        consumers and workers first.
+        """
+        with contextlib.ExitStack() as closing:
+            closing.callback(self._connection.close)
+            for reference in self._producers.copy():
+                self._producers.discard(reference)
+                if (producer := reference()) is not None:
+                    closing.callback(producer._close_with_client)
 
 
 def _addresses(bootstrap: str | Sequence[str] | None) -> list[str]:

@@ -9,6 +9,7 @@ from typing import Literal
 
 from kontiki._connection import Connection, logger
 from kontiki._membership import Membership, Partition
+from kontiki._process import Owner
 from kontiki.conversion import Conversion, metadata_of
 from kontiki.errors import (
     ClosedError,
@@ -55,6 +56,7 @@ class Consumer:
         for topic in topics:
             connection.partition_count(topic)  # A misspelled topic would just stay silent.
         self._connection = connection
+        self._owner = Owner("consumer")
         self._start = start
         self._metadata = metadata_of(convert)
         self._auto_commit = auto_commit
@@ -75,6 +77,8 @@ class Consumer:
         return self
 
     def __exit__(self, exception: object, *_: object) -> None:
+        if not self._owner.is_current:
+            return
         with self._lock:
             if exception is None:
                 self._mark_processed()
@@ -88,6 +92,7 @@ class Consumer:
     @property
     def assignment(self) -> list[tuple[str, int]]:
         """The topic and number of each partition, as of the last poll."""
+        self._owner.check()
         with self._lock:
             return sorted(self._positions)
 
@@ -96,6 +101,7 @@ class Consumer:
 
         While the cluster is unavailable, the call can last for the client's timeout.
         """
+        self._owner.check()
         if max_records < 1:
             raise InvalidError(f"max_records is {max_records}, expected at least 1")
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
@@ -120,6 +126,7 @@ class Consumer:
 
     def commit(self) -> None:
         """Commits all records returned so far. Raises `ConflictError` if a partition was lost."""
+        self._owner.check()
         with self._lock:
             if self._is_closed:
                 raise ClosedError("the consumer is closed")
@@ -132,6 +139,8 @@ class Consumer:
 
     def close(self) -> None:
         """Commits the processed records if `auto_commit` is set, and leaves the group."""
+        if not self._owner.is_current:
+            return  # The membership and the offsets are those of the parent process.
         self.stop()
         with self._lock:
             if not self._is_closed:

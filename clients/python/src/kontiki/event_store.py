@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 
 from kontiki import events as codec
 from kontiki._connection import Connection
+from kontiki._process import Owner
 from kontiki._stream import Stream
 from kontiki.conditions import Conflict, Expected, StreamInfo, TagCondition, TagQuery
 from kontiki.conversion import Conversion, metadata_of
@@ -105,6 +106,7 @@ class EventSubscription:
         start: int | None,
         convert: Conversion | None = None,
     ) -> None:
+        self._owner = Owner("subscription")
         self._by_revision = selection.HasField("stream")
         self._request = pb.SubscribeEventsRequest(selection=selection, start=start)
         self._stream = Stream(
@@ -133,6 +135,7 @@ class EventSubscription:
 
     def poll(self, max_events: int = _PAGE_EVENTS) -> list[Event]:
         """Waits for events. Returns none if only `next` advances, and after 10 s or `close`."""
+        self._owner.check()
         if not self._received:
             self._receive()
         if self._is_closed:
@@ -144,7 +147,8 @@ class EventSubscription:
     def close(self) -> None:
         """Ends the subscription."""
         self._is_closed = True
-        self._stream.close()
+        if self._owner.is_current:
+            self._stream.close()
 
     def _receive(self) -> None:
         try:

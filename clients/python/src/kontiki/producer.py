@@ -9,11 +9,12 @@ import random
 import threading
 import time
 from collections import deque
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from dataclasses import dataclass, field
 from typing import Literal
 
-from kontiki._connection import Connection, after_unknown, backoff
+from kontiki import _process
+from kontiki._connection import Connection, after_unknown, backoff, logger
 from kontiki._partitioner import partition_for_key
 from kontiki.errors import (
     ClosedError,
@@ -63,7 +64,8 @@ class _Partition:
 class Producer:
     """Stores each record once and in order, also across node failures. Thread-safe.
 
-    Create it with `Client.producer`, and close it before the program ends.
+    Create it with `Client.producer`, after any `fork`. If it is still open when its client closes
+    or the program exits, its records are flushed then.
     """
 
     def __init__(
@@ -90,6 +92,8 @@ class Producer:
         self._is_closed = False
         self._thread = threading.Thread(target=self._run, name="kontiki-producer", daemon=True)
         self._thread.start()
+        self._owner = _process.Owner("producer")
+        _process.flush_at_exit(self._drain)
 
     def __enter__(self) -> "Producer":
         return self
@@ -112,6 +116,7 @@ class Producer:
         Blocks while the buffer is full. The future's callbacks run in the producer's thread, so
         they must not wait for the producer.
         """
+        self._owner.check()
         record = encode_record(value, key, headers, timestamp_ms)
         count = self._connection.partition_count(topic)
         if partition is None:
@@ -132,10 +137,13 @@ class Producer:
             batch.entries.append((record, future, size))
             batch.size += size
             self._buffered += size
+        if _process.exiting.is_set():
+            self._drain()
         return future
 
     def flush(self) -> None:
         """Waits for the records sent so far. Raises the first failure since the last flush."""
+        self._owner.check()
         with self._changed:
             last = [p.batches[-1].entries[-1][1] for p in self._waiting]
         for future in last:
@@ -146,12 +154,42 @@ class Producer:
             raise error
 
     def close(self) -> None:
-        """Flushes the producer and stops its thread."""
+        """Flushes the producer and stops its thread. In a forked child, it does nothing."""
+        if self._owner.is_current:
+            self._stop()
+            self._thread.join()
+            _process.cancel_flush(self._drain)
+            self.flush()
+
+    def _close_with_client(self) -> None:
+        if self._owner.is_current:
+            self._stop()
+            _process.cancel_flush(self._drain)
+            self._drain()
+
+    def _stop(self) -> None:
         with self._changed:
             self._is_closed = True
             self._changed.notify_all()
-        self._thread.join()
-        self.flush()
+
+    def _drain(self) -> None:
+        """Flushes on the application's behalf, for at most the client's timeout."""
+        if threading.current_thread() is self._thread:
+            return  # A future's callback would wait for itself.
+        with self._changed:
+            futures = [f for p in self._waiting for b in p.batches for _, f, _ in b.entries]
+            pending = [future for future in futures if not future.done()]
+            earlier = self._error
+        if earlier is not None:
+            # Not raised, because the application may have handled it through the record's future.
+            logger.warning("a producer that was not closed failed to store records: %s", earlier)
+        if unconfirmed := wait(pending, self._connection.timeout).not_done:
+            raise UnknownOutcomeError(
+                f"{len(unconfirmed)} records of an open producer were not confirmed within "
+                f"{self._connection.timeout} s: check the cluster, and send them again"
+            )
+        for future in pending:
+            future.result()
 
     def _has_room(self, size: int) -> bool:
         return self._is_closed or not self._buffered or self._buffered + size <= self._buffer_bytes

@@ -1,12 +1,12 @@
 """Processes the messages of a queue in a pool of threads."""
 
-import inspect
 import threading
 import time
 import uuid
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 
+from kontiki import _callbacks
 from kontiki._connection import Connection, logger
 from kontiki._queues import QueueCalls
 from kontiki.admin import AdminCalls
@@ -41,6 +41,9 @@ class Worker:
     exception but `Reject` releases it as failed, with the exception's class name as the error
     class. Leases are extended while handlers run. A FIFO group is processed in order.
 
+    If the handler returns a `concurrent.futures.Future`, the worker waits for it. An awaitable or
+    a generator has not run, so it fails the delivery.
+
     Call `run`, or use the worker in a `with` block to run it in the background.
     """
 
@@ -55,7 +58,7 @@ class Worker:
     ) -> None:
         if not 1 <= concurrency <= _MESSAGES_PER_CALL:
             raise InvalidError(f"concurrency is {concurrency}, expected 1 to {_MESSAGES_PER_CALL}")
-        _refuse_async(handler)
+        _callbacks.check(handler, "the handler")
         settings = AdminCalls(connection).describe_queue(queue).settings
         self._connection = connection
         self._calls = QueueCalls(connection)
@@ -167,7 +170,10 @@ class Worker:
 
     def _handle(self, message: Message) -> None:
         try:
-            self._handler(message)
+            result = self._handler(message)
+            while isinstance(result, Future) and not message.settled:
+                result = result.result()
+            _callbacks.completed(result, "the handler")
         except Reject as reason:
             if not message.settled:
                 self._calls.reject(message, str(reason))
@@ -202,12 +208,6 @@ class Worker:
                 logger.warning("failed to extend leases of queue %r: %s", self._queue, error)
 
 
-def _refuse_async(handler: object) -> None:
-    # Its message would be acknowledged without the handler having run.
-    if inspect.iscoroutinefunction(handler):
-        raise InvalidError("the handler is an async function: use a plain one")
-
-
 def _check(response: pb.SettleResponse) -> None:
     # A lease that has ended is reported when its message is settled.
     for result in response.results:
@@ -219,12 +219,12 @@ def responder(
     calls: QueueCalls, handler: Callable[[Message], Data | Reply]
 ) -> Callable[[Message], None]:
     """Returns a worker's handler that replies with the result or exception of `handler`."""
-    _refuse_async(handler)
+    _callbacks.check(handler, "the handler")
 
     def respond(message: Message) -> None:
         reply, failure = Reply(b""), None
         try:
-            result = handler(message)
+            result = _callbacks.completed(handler(message), "the handler")
             reply = result if isinstance(result, Reply) else Reply(to_bytes(result))
         except Retry:
             raise
@@ -235,10 +235,12 @@ def responder(
         text = None if failure is None else str(failure) or type(failure).__name__
         try:
             calls.reply(message, reply.body, headers=reply.headers, error=text)
-        except NotFoundError:
-            pass  # The caller is no longer waiting.
-        except InvalidError as error:
-            raise Reject(str(error)) from None
+        except (NotFoundError, InvalidError) as error:
+            if isinstance(failure, _callbacks.NotRunError):
+                raise failure from None  # Nobody has learned that the request was not processed.
+            if isinstance(error, InvalidError):
+                raise Reject(str(error)) from None
+            # Otherwise, the caller is no longer waiting.
         if isinstance(failure, Reject):
             raise failure
 

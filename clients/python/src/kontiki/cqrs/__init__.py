@@ -8,9 +8,11 @@ from kontiki.cqrs.aggregate import Aggregate, Repository
 from kontiki.cqrs.bus import CommandBus, Query, QueryBus, Receipt
 from kontiki.cqrs.errors import (
     EventFailedError,
+    IncompleteHistoryError,
     InconsistentModelError,
     RejectedError,
     UndecodableEventError,
+    UnknownTypeError,
 )
 from kontiki.cqrs.handlers import CommandHandlers, QueryHandlers
 from kontiki.cqrs.projector import Projector
@@ -24,6 +26,7 @@ __all__ = [
     "CommandHandlers",
     "CommandReply",
     "EventFailedError",
+    "IncompleteHistoryError",
     "InconsistentModelError",
     "Projector",
     "Query",
@@ -37,5 +40,6 @@ __all__ = [
     "SagaRunner",
     "Timeout",
     "UndecodableEventError",
+    "UnknownTypeError",
     "View",
 ]

@@ -5,15 +5,21 @@ import re
 from collections.abc import Iterable
 
 from kontiki.cqrs import _json
-from kontiki.errors import InvalidError
+from kontiki.errors import InvalidError, KontikiError
 from kontiki.events import Event
 from kontiki.messages import Message, error_text
 
 TYPE = "type"
 COMMAND_ID = "command-id"
 REPLY_TO = "reply-to"
+# The start of the error reply to a command or query that the worker does not know.
+UNKNOWN_TYPE = "unknown type "
 
 _GROUP_BYTES_MAX = 128
+
+
+class UnsupportedError(KontikiError):
+    """This program cannot process a message, but a newer one may. The message must be kept."""
 
 
 def text(message: Message, header: str) -> str | None:
@@ -23,12 +29,18 @@ def text(message: Message, header: str) -> str | None:
 
 def decode(message: Message, kinds: Iterable[type]) -> object:
     """Decodes a command, a query, or an event that a feed has copied."""
-    if message.convert_error is not None:
-        raise InvalidError(message.convert_error)
     name = text(message, TYPE) or text(message, "kontiki.event.type")
     if name is None:
         raise InvalidError(f"the message has no header {TYPE!r}")
-    return _json.decode_named(name, message.body, kinds)
+    try:
+        kind = _json.named(name, kinds)
+    except InvalidError as error:
+        if text(message, TYPE):
+            raise UnsupportedError(str(error)) from None
+        raise  # A feed without a filter copies every type, so no program may ever know this one.
+    if message.convert_error is not None:
+        raise UnsupportedError(f"{UNKNOWN_TYPE}version: {message.convert_error}")
+    return _json.decode(message.body or b"{}", kind, name)
 
 
 def decode_event(event: Event, kinds: Iterable[type]) -> object:
@@ -61,3 +73,8 @@ def reply_address(message: Message) -> str:
 
 def expects_reply(message: Message) -> bool:
     return bool(reply_address(message))
+
+
+def has_caller(message: Message) -> bool:
+    """Whether the sender waits for the reply, and can therefore send the message again."""
+    return expects_reply(message) and not reply_address(message).startswith("queue:")

@@ -1,6 +1,8 @@
 """Aggregates, and the repository that loads and saves them with optimistic concurrency."""
 
+import contextlib
 import dataclasses
+import functools
 import random
 import time
 from abc import ABC, abstractmethod
@@ -9,13 +11,15 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, ClassVar, Generic, TypeVar
 
+from kontiki import _callbacks
 from kontiki._connection import logger
 from kontiki.client import Client
-from kontiki.conditions import Count, StreamInfo
+from kontiki.conditions import Count
 from kontiki.conversion import Conversion
-from kontiki.cqrs import _json, _wire
-from kontiki.cqrs.errors import UndecodableEventError
+from kontiki.cqrs import _json, _round_trip, _wire
+from kontiki.cqrs.errors import IncompleteHistoryError, UndecodableEventError
 from kontiki.errors import AppendConflictError, InvalidError, KontikiError
+from kontiki.event_store import EventPage
 from kontiki.events import EventFilter, NewEvent
 from kontiki.messages import Data
 from kontiki.unit import Outcome, Unit
@@ -26,6 +30,10 @@ T = TypeVar("T")
 _CONFLICTS_MAX = 100
 # The value of `$tb` (truncate before) in the metadata of a stream that was soft-deleted.
 _SOFT_DELETED = 2**63 - 1
+# A concurrent deletion, or a new snapshot and a truncation, can look like missing events.
+_LOADS_MAX = 3
+# The metadata of a snapshot whose writer has checked that it loads as the same state.
+_VERIFIED = b'{"verified":true}'
 
 
 @dataclass
@@ -57,10 +65,14 @@ class Aggregate(ABC):
         """Changes the state. It must not refuse an event, which has already happened."""
 
     def record(self, event: object, *, tags: Sequence[str] = (), metadata: Data = b"") -> None:
-        """Applies an event, and keeps it for the next save."""
-        name, data = type(event).__name__, _json.encode(event)
-        # An event that cannot be decoded would make every later load fail.
-        self.apply(_json.decode_named(name, data, self.events))
+        """Applies an event as a later load will decode it, and keeps it for the next save.
+
+        Raises `InvalidError` if the event would not load, or would load as a different value.
+        """
+        name = type(event).__name__
+        kind = _json.named(name, self.events)
+        data = _round_trip.encode(event, kind)
+        _callbacks.completed(self.apply(_json.decode(data, kind, name)), "apply")
         self._unsaved.append(NewEvent(self.stream, name, data, tags=tags, metadata=metadata))
 
 
@@ -80,7 +92,8 @@ class Repository(Generic[A]):
         store: Name of the event store.
         snapshot_every: Store the state after this many events, in the stream `snapshot-<stream>`,
             and load from there. The state must be in the fields of a dataclass. A snapshot with
-            other fields is ignored. Delete that stream together with the aggregate's.
+            other fields is ignored, and one that would load as a different state is skipped with a
+            warning. Delete that stream together with the aggregate's.
         convert: The version in which to load events. Events of that version need a field
             `version`, or they would be converted too.
     """
@@ -94,6 +107,7 @@ class Repository(Generic[A]):
         snapshot_every: int = 0,
         convert: Conversion | None = None,
     ) -> None:
+        _callbacks.check(kind.apply, "apply")
         self.client = client
         self.kind = kind
         self.store = client.events(store)
@@ -106,13 +120,15 @@ class Repository(Generic[A]):
             raise InvalidError(f"{kind.__name__} needs the @dataclass decorator for snapshots")
 
     def load(self, id: str, *, as_of: datetime | None = None) -> A:
-        """Returns the current state, or that at a time. A new aggregate has version 0."""
-        if self._snapshot_every and as_of is None and (restored := self._restore(id)) is not None:
-            if self._continues_snapshot(restored, self._replay(restored, None)):
-                return restored
-        aggregate = self.kind(id)
-        self._replay(aggregate, as_of)
-        return aggregate
+        """Returns the current state, or that at a time. A new aggregate has version 0.
+
+        Raises `IncompleteHistoryError` if events are truncated or expired, and no usable snapshot
+        covers them. A load with `as_of` uses no snapshot.
+        """
+        for _ in range(_LOADS_MAX - 1):
+            with contextlib.suppress(IncompleteHistoryError):
+                return self._load(id, as_of)
+        return self._load(id, as_of)
 
     def save(self, aggregate: A) -> int:
         """Appends the recorded events, and advances the version so that it can be saved again.
@@ -133,7 +149,7 @@ class Repository(Generic[A]):
 
         def attempt() -> int:
             aggregate = self.load(id)
-            change(aggregate)
+            _callbacks.completed(change(aggregate), "change")
             return self.save(aggregate)
 
         return retry_conflicts(attempt)
@@ -151,37 +167,65 @@ class Repository(Generic[A]):
             self._advance(aggregate)
         return outcome
 
-    def _replay(self, aggregate: A, as_of: datetime | None) -> StreamInfo:
-        """Applies the events after the aggregate's version, and returns the stream's state."""
-        start = aggregate.version
-        reader = self.store.read(aggregate.stream, start=start, as_of=as_of, convert=self._convert)
+    def _load(self, id: str, as_of: datetime | None) -> A:
+        if self._snapshot_every and as_of is None and (snapshot := self._restore(id)):
+            restored, is_reliable = snapshot
+            if not is_reliable:
+                # The snapshot may differ from the events, so it counts only if they are unusable.
+                with contextlib.suppress(IncompleteHistoryError, UndecodableEventError):
+                    return self._replay(id, self.kind(id), None)
+            return self._replay(id, restored, None)
+        return self._replay(id, self.kind(id), as_of)
+
+    def _replay(self, id: str, aggregate: A, as_of: datetime | None) -> A:
+        """Applies the events after the aggregate's version, none of which may be missing."""
+        stream, start = aggregate.stream, aggregate.version
+        reader = self.store.read(stream, start=start, as_of=as_of, convert=self._convert)
+        assert reader.first.stream is not None
+        deleted = self._deleted_before(aggregate, reader.first)
+        if aggregate._snapshot_version and not deleted < start <= reader.first.stream.count:
+            # The stream was deleted after the snapshot.
+            return self._replay(id, self.kind(id), as_of)
+        revision = max(start, deleted)
         for page in reader.pages():
             for event in page.events:
+                if event.revision != revision:
+                    raise _incomplete(stream, revision)
                 try:
                     decoded = _wire.decode_event(event, aggregate.events)
                 except InvalidError as error:
                     where = f"event {event.revision} of stream {event.stream!r}"
                     raise UndecodableEventError(f"{where}: {error}") from None
-                aggregate.apply(decoded)
-                aggregate.version = event.revision + 1
+                _callbacks.completed(aggregate.apply(decoded), "apply")
+                aggregate.version = revision = revision + 1
         assert page.stream is not None
-        if aggregate.version == start and as_of is None:
-            # No event is visible, but deleted and expired ones count towards the version.
-            aggregate.version = page.stream.count
-        return page.stream
+        if revision < page.stream.count:
+            # The remaining events must be later than `as_of`, and not missing.
+            if as_of is None or not any(self.store.read(stream, start=revision, end=revision)):
+                raise _incomplete(stream, revision)
+        if as_of is None:
+            aggregate.version = revision  # Deleted events count towards the version.
+        return aggregate
 
-    def _continues_snapshot(self, aggregate: A, stream: StreamInfo) -> bool:
-        """Whether the stream has all events after the snapshot, and was not deleted since."""
-        version = aggregate._snapshot_version
-        if stream.status != "exists" or not stream.truncate_before <= version <= stream.count:
-            return False
-        if stream.truncate_before < version:
-            return True
-        # Only the metadata tells a truncation up to the snapshot from a deletion and a new start.
-        system = EventFilter(include_system=True)
-        newest = self.store.read(f"$${aggregate.stream}", filter=system, backward=True, limit=1)
-        limits = (_json.decode(event.data, dict, "stream metadata") for event in newest)
-        return all(limit.get("$tb") != _SOFT_DELETED for limit in limits)
+    def _deleted_before(self, aggregate: A, page: EventPage) -> int:
+        """Returns the revision at which a soft-deleted stream starts again, as of `page`.
+
+        It may be 0 for a deletion before the aggregate's version.
+        """
+        assert page.stream is not None
+        if page.stream.status != "exists":
+            return page.stream.count
+        if page.stream.truncate_before < max(aggregate.version, 1):
+            return 0
+        # Only the metadata tells a truncation from a deletion and a new start.
+        name, system = f"$${aggregate.stream}", EventFilter(include_system=True)
+        newest = next(iter(self.store.read(name, filter=system, backward=True, limit=1)), None)
+        if newest is None or newest.position > page.head:
+            raise _incomplete(aggregate.stream, aggregate.version)
+        limits = _json.decode(newest.data, dict, "stream metadata")
+        if (limits.get("$tb") or 0) >= _SOFT_DELETED:
+            return page.stream.truncate_before
+        return int(limits.get("kontiki.deleted-before", 0))
 
     def _advance(self, aggregate: A) -> None:
         aggregate.version += len(aggregate._unsaved)
@@ -196,15 +240,18 @@ class Repository(Generic[A]):
     def _snapshot(self, aggregate: A) -> None:
         if omitted := set(vars(aggregate)) - {f.name for f in dataclasses.fields(aggregate)}:
             raise InvalidError(f"the attributes {sorted(omitted)} are not fields: declare them")
-        state = {name: getattr(aggregate, name) for name in self._state}
-        data = _json.encode(_Snapshot(aggregate.version, state))
+        kind = _state_class(self.kind)
+        state = kind(*(getattr(aggregate, name) for name in self._state))
+        encoded = _round_trip.encode(state, kind, exact=True)
+        data = b'{"version":%d,"state":%b}' % (aggregate.version, encoded)
         stream = f"snapshot-{aggregate.stream}"
         if aggregate._snapshot_version == 0:
             self.store.alter_stream(stream, count_max=1)
-        self.store.append(NewEvent(stream, "Snapshot", data))
+        self.store.append(NewEvent(stream, "Snapshot", data, metadata=_VERIFIED))
         aggregate._snapshot_version = aggregate.version
 
-    def _restore(self, id: str) -> A | None:
+    def _restore(self, id: str) -> tuple[A, bool] | None:
+        """Returns the newest snapshot, and whether it certainly has the state that was saved."""
         aggregate, kinds = self.kind(id), _json.annotations(self.kind)
         for event in self.store.read(f"snapshot-{aggregate.stream}", backward=True, limit=1):
             try:
@@ -217,7 +264,8 @@ class Repository(Generic[A]):
                 logger.warning("ignoring the snapshot of %r: %s", aggregate.stream, error)
                 return None
             aggregate.version = aggregate._snapshot_version = snapshot.version
-            return aggregate
+            is_plain = all(kinds[name] in (bool, int, float, str) for name in self._state)
+            return aggregate, is_plain or event.metadata == _VERIFIED
         return None
 
 
@@ -229,6 +277,21 @@ def retry_conflicts(attempt: Callable[[], T]) -> T:
         except AppendConflictError:
             time.sleep(random.uniform(0, conflicts / 500))
     return attempt()
+
+
+def _incomplete(stream: str, revision: int) -> IncompleteHistoryError:
+    return IncompleteHistoryError(
+        f"event {revision} of stream {stream!r} is truncated or expired, and no usable snapshot "
+        "covers it: load with a snapshot that has the aggregate's fields, or delete the stream"
+    )
+
+
+@functools.cache
+def _state_class(kind: type) -> type:
+    """Returns a dataclass with the fields that a snapshot of an aggregate has."""
+    hints = _json.annotations(kind)
+    state = [(f.name, hints[f.name]) for f in dataclasses.fields(kind) if not _is_internal(f)]
+    return dataclasses.make_dataclass(kind.__name__, state)
 
 
 def _is_internal(field: dataclasses.Field[Any]) -> bool:

@@ -8,8 +8,8 @@ from typing import Any, Generic, TypeVar
 
 from kontiki._connection import after_unknown, backoff
 from kontiki.client import Client
-from kontiki.cqrs import _json, _wire
-from kontiki.cqrs.errors import RejectedError
+from kontiki.cqrs import _json, _round_trip, _wire
+from kontiki.cqrs.errors import RejectedError, UnknownTypeError
 from kontiki.errors import InvalidError, KontikiError, RequestFailedError
 
 R = TypeVar("R")
@@ -43,7 +43,7 @@ class _Bus:
         self._attempt_timeout = attempt_timeout
 
     def _request(self, value: object, headers: dict[str, str], group: str) -> bytes:
-        body, headers = _json.encode(value), {_wire.TYPE: type(value).__name__, **headers}
+        body, headers = _round_trip.encode(value), {_wire.TYPE: type(value).__name__, **headers}
         deadline, failures, was_unknown = time.monotonic() + self._timeout, 0, False
         while True:
             timeout = min(self._attempt_timeout, max(deadline - time.monotonic(), 0.1))
@@ -52,7 +52,8 @@ class _Bus:
                     self._queue, body, headers=headers, group=group, timeout=timeout
                 ).body
             except RequestFailedError as error:
-                raise RejectedError(str(error)) from None
+                is_unknown = str(error).startswith(_wire.UNKNOWN_TYPE)
+                raise (UnknownTypeError if is_unknown else RejectedError)(str(error)) from None
             except KontikiError as error:
                 delay = backoff(failures, error)
                 if not error.is_retryable or time.monotonic() + delay >= deadline:
@@ -84,8 +85,11 @@ class QueryBus(_Bus):
 
     def send(self, query: Query[R]) -> R:
         """Returns the result of a query, or raises `RejectedError` with the handler's error."""
-        bases = getattr(query, "__orig_bases__", ())
-        kinds = (typing.get_args(base)[0] for base in bases if typing.get_origin(base) is Query)
-        kind: Any = next(kinds, Any)
-        result: R = _json.decode(self._request(query, {}, ""), kind, "reply")
+        result: R = _json.decode(self._request(query, {}, ""), result_kind(query), "reply")
         return result
+
+
+def result_kind(query: object) -> Any:  # noqa: ANN401
+    """Returns the `R` of a `Query[R]`, or else `Any`."""
+    bases = getattr(query, "__orig_bases__", ())
+    return next((typing.get_args(it)[0] for it in bases if typing.get_origin(it) is Query), Any)

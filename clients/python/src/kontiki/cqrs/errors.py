@@ -8,6 +8,14 @@ class RejectedError(RequestFailedError):
     """Raised by a handler to refuse a command or query, and then by the bus with the same text."""
 
 
+class UnknownTypeError(RejectedError):
+    """The worker does not know the type of a command or query. A newer one may accept a repeat."""
+
+
+class IncompleteHistoryError(KontikiError):
+    """An aggregate cannot be loaded, because events that no usable snapshot covers are gone."""
+
+
 class UndecodableEventError(KontikiError):
     """A stored event of an aggregate cannot be decoded. A newer program may be able to load it."""
 

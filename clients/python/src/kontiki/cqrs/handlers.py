@@ -5,15 +5,16 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
+from kontiki import _callbacks
 from kontiki._connection import logger
 from kontiki.client import Client
-from kontiki.cqrs import _callbacks, _json, _wire
+from kontiki.cqrs import _json, _round_trip, _wire
 from kontiki.cqrs.aggregate import A, Repository, retry_conflicts
-from kontiki.cqrs.bus import Receipt
+from kontiki.cqrs.bus import Receipt, result_kind
 from kontiki.cqrs.errors import RejectedError
 from kontiki.errors import InvalidError, NotFoundError, StreamTombstonedError
 from kontiki.messages import Message
-from kontiki.worker import Reject, Retry, _refuse_async
+from kontiki.worker import Reject, Retry
 
 T = TypeVar("T")
 
@@ -38,6 +39,7 @@ class CommandHandlers(Generic[A]):
     A command's events, acknowledgement and id are committed in one unit of work. For as long as
     the id is kept, by default 24 hours, a repeat gets the first reply, even if that was a
     rejection. A malformed command gets an error reply, or is dead-lettered if it expects none.
+    One of an unknown type is released as failed, for a newer worker, unless its caller is waiting.
 
     A command with an id and a `queue:` reply address is acknowledged after its reply is stored
     instead, so the reply may be stored more than once.
@@ -61,8 +63,9 @@ class CommandHandlers(Generic[A]):
     def __call__(self, message: Message) -> None:
         try:
             decision, position = self._decide(message)
-        except (InvalidError, StreamTombstonedError) as error:
-            if error.outcome_unknown:
+        except (InvalidError, StreamTombstonedError, _wire.UnsupportedError) as error:
+            is_kept = isinstance(error, _wire.UnsupportedError) and not _wire.has_caller(message)
+            if is_kept or error.outcome_unknown:
                 raise
             _refuse(self._client, message, str(error))
             return
@@ -98,6 +101,9 @@ class CommandHandlers(Generic[A]):
         except RejectedError as error:
             aggregate._unsaved.clear()
             decision = _Decision(error=_wire.reason(str(error)))
+        except InvalidError as error:
+            # The handler is at fault, for example for an event that cannot be stored.
+            raise _wire.UnsupportedError(str(error)) from error
         unit = self._client.unit()
         # A waiting caller repeats a command whose reply is lost. For a reply queue, only the
         # redelivery does. The unit cannot send the reply, which has reserved headers.
@@ -131,19 +137,20 @@ class QueryHandlers:
 
     def register(self, kind: type[T], handler: Callable[[T], object]) -> None:
         """Replies to each query of a class with the result of `handler`, or with its exception."""
-        _refuse_async(handler)
+        _callbacks.check(handler, "the handler")
         self._handlers[kind] = handler
 
     def __call__(self, message: Message) -> None:
         if not _wire.expects_reply(message):
-            raise Reject("the query has no reply address: send it as a request")
+            _refuse(self._client, message, "the query has no reply address: send it as a request")
         try:
             query = _wire.decode(message, self._handlers)
-            _reply(self._client, message, _json.encode(self._handlers[type(query)](query)))
+            result = _callbacks.completed(self._handlers[type(query)](query), "the handler")
+            _reply(self._client, message, _round_trip.encode(result, result_kind(query)))
         except Retry:
             raise
         except Exception as error:
-            if not isinstance(error, RejectedError | InvalidError):
+            if not isinstance(error, RejectedError | InvalidError | _wire.UnsupportedError):
                 logger.exception("the handler failed on %s of %r", message.id, message.queue)
             _refuse(self._client, message, str(error) or type(error).__name__)
 
@@ -159,5 +166,6 @@ def _reply(client: Client, message: Message, body: bytes = b"", error: str | Non
 
 def _refuse(client: Client, message: Message, reason: str) -> None:
     if not _wire.expects_reply(message):
+        logger.warning("rejecting %s of %r: %s", message.id, message.queue, reason)
         raise Reject(reason)
     _reply(client, message, error=_wire.reason(reason))

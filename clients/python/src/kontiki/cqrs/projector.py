@@ -9,9 +9,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
+from kontiki import _callbacks
 from kontiki._connection import logger
 from kontiki.conversion import Conversion
-from kontiki.cqrs import _callbacks, _wire
+from kontiki.cqrs import _wire
 from kontiki.cqrs._service import Service
 from kontiki.cqrs.errors import EventFailedError, InconsistentModelError
 from kontiki.cqrs.read_model import ReadModel

@@ -38,7 +38,11 @@ class ReadModel:
     def get(self, key: str, kind: type[T], *, after: int = 0) -> T | None:
         """Returns the value of a key as a `kind`, such as a dataclass, `dict` or `int`."""
         record = self.lookups.get(key, after=self._after(after, self._timeout))
-        return None if record is None else _json.decode(record.value or b"", kind, repr(key))
+        return (
+            None
+            if record is None
+            else _json.decode(record.value or b"", kind, repr(key), ordered=False)
+        )
 
     def list(
         self, prefix: str, kind: type[T], *, start: str = "", end: str = "", after: int = 0
@@ -47,7 +51,7 @@ class ReadModel:
         wait = self._after(after, self._timeout)
         for record in self.lookups.list(prefix, start=start, end=end, after=wait):
             key = (record.key or b"").decode(errors="replace")
-            yield key, _json.decode(record.value or b"", kind, repr(key))
+            yield key, _json.decode(record.value or b"", kind, repr(key), ordered=False)
 
     def checkpoint(self) -> int | None:
         """Returns the position up to which events are projected; None before the first commit."""

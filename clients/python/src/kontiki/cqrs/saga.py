@@ -9,8 +9,9 @@ from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Generic, TypeVar
 
+from kontiki import _callbacks
 from kontiki._connection import logger
-from kontiki.cqrs import _callbacks, _json, _wire
+from kontiki.cqrs import _round_trip, _wire
 from kontiki.cqrs._service import Service
 from kontiki.cqrs.aggregate import Aggregate, Repository, retry_conflicts
 from kontiki.errors import InvalidError, StreamTombstonedError
@@ -89,7 +90,7 @@ class Saga(Aggregate):
             _wire.COMMAND_ID: command_id,
             "correlation-id": correlation_id,
         }
-        body, group = _json.encode(command), _wire.group(self.id)
+        body, group = _round_trip.encode(command), _wire.group(self.id)
         self._outbox.append((queue, OutgoingMessage(body, headers=headers, group=group)))
 
     def set_timeout(self, name: str, delay: float) -> None:
@@ -147,7 +148,10 @@ class SagaRunner(Service, Generic[S]):
             worker.stop()
 
     def handle(self, message: Message) -> None:
-        """Takes the step for one message, as a worker's handler. An invalid one is rejected."""
+        """Takes the step for one message, as a worker's handler. An invalid one is rejected.
+
+        One with an unknown `type` header fails instead, so that it stays for a newer runner.
+        """
         with _rejecting(message):
             id, input, key = self._decode(message)
             if key and (stored := self._repository.client.describe_key(key)) and stored.committed:
@@ -170,7 +174,8 @@ class SagaRunner(Service, Generic[S]):
             )
         kind = self._repository.kind
         input = _wire.decode(message, kind.inputs)
-        return kind.id_for(input, (message.key or b"").decode(errors="replace")), input, None
+        id = kind.id_for(input, (message.key or b"").decode(errors="replace"))
+        return _callbacks.completed(id, "id_for"), input, None
 
     def _step(self, id: str, input: object, key: str | None, message: Message) -> None:
         with _rejecting(message):

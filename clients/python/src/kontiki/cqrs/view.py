@@ -2,9 +2,9 @@
 
 from collections import OrderedDict
 from collections.abc import Mapping
-from typing import TypeVar
+from typing import Any, TypeVar
 
-from kontiki.cqrs import _json
+from kontiki.cqrs import _json, _round_trip
 from kontiki.errors import InvalidError, KontikiError
 from kontiki.lookups import Lookups
 
@@ -74,11 +74,14 @@ class View:
             except KontikiError as error:
                 self._failed_lookup = error
                 raise
-        return None if value is None else _json.decode(value, kind, repr(key))
+        return None if value is None else _json.decode(value, kind, repr(key), ordered=False)
 
-    def put(self, key: str, value: object) -> None:
-        """Sets the value of a key: a dataclass, or anything else that JSON can represent."""
-        self._writes[_checked(key)] = _json.encode(value)
+    def put(self, key: str, value: object, kind: object = Any) -> None:
+        """Sets the value of a key: a dataclass, or anything else that JSON can represent.
+
+        Give the `kind` with which it will be read if that has a union, as `list[Credit | Debit]`.
+        """
+        self._writes[_checked(key)] = _round_trip.encode(value, kind)
 
     def delete(self, key: str) -> None:
         """Removes a key."""

@@ -1,0 +1,201 @@
+"""Encodes a value only if it will load as the same value.
+
+JSON has no classes, so a union loads as its first member that fits. A dataclass for which that is
+wrong or ambiguous gets a tag. All other values keep the plain form that other languages read.
+"""
+
+import dataclasses
+import functools
+import json
+import types
+import typing
+from collections.abc import Iterator
+from datetime import datetime
+from enum import Enum
+from typing import Any, NamedTuple
+
+from kontiki._connection import logger
+from kontiki.cqrs import _json
+from kontiki.errors import InvalidError
+
+_COLLECTIONS = (list, tuple, set, frozenset)
+_ABSENT = object()
+
+
+def encode(value: object, kind: Any = Any, *, exact: bool = False) -> bytes:  # noqa: ANN401
+    """Encodes a value that will be decoded as a `kind`, or raises `InvalidError`.
+
+    Args:
+        kind: With `Any`, each outermost dataclass is expected to be decoded as its own class.
+        exact: Also refuse conversions such as from a tuple to a list, and shared mutable objects.
+            An event can allow these, because `apply` only ever sees its decoded copy.
+    """
+    root = _Place(type(value).__name__, _union_members(kind), "")
+    tagged: set[type] = set()
+    problem = ""
+    while True:
+        data, comparison = _json.encode(value, tagged), _Comparison(exact, set(tagged))
+        try:
+            problems = list(comparison.compare(value, _json.decode(data, kind, root.path), root))
+        except Exception as error:  # Decoding runs the application's constructors.
+            if exact or problem:
+                raise InvalidError(problem or str(error)) from None
+            return data  # A reader gets this error too, and not another value.
+        problem = problems[0] if problems else ""
+        if comparison.ambiguous != tagged:
+            tagged = comparison.ambiguous
+        elif problem:
+            raise InvalidError(problem)
+        else:
+            return data
+
+
+class _Place(NamedTuple):
+    path: str
+    # The classes among which the unions of the enclosing annotation choose.
+    choices: tuple[Any, ...]
+    # The enclosing field, as "Class.name"; empty outside any dataclass.
+    field: str
+
+    def item(self, key: object) -> "_Place":
+        return _Place(f"{self.path}[{key!r}]", self.choices, self.field)
+
+
+class _Comparison:
+    """Describes the differences from a decoded copy, and collects the classes that need a tag."""
+
+    def __init__(self, exact: bool, ambiguous: set[type]) -> None:
+        self.ambiguous = ambiguous
+        self._exact = exact
+        self._mutable: set[int] = set()
+
+    def compare(self, value: object, loaded: object, at: _Place) -> Iterator[str]:
+        if self._exact and type(value).__hash__ in (None, object.__hash__) and value is not None:
+            if id(value) in self._mutable:
+                yield f"{at.path} is shared with another field, but would load as a copy: copy it"
+            self._mutable.add(id(value))
+        if dataclasses.is_dataclass(value):
+            yield from self._dataclass(value, loaded, at)
+        elif type(value) is not type(loaded) and not self._may_convert(value, loaded, at):
+            yield _changed(value, loaded, at)
+        elif isinstance(value, dict) and isinstance(loaded, dict):
+            if len(value) != len(loaded):
+                yield f"{at.path} has keys that are the same in JSON: use keys of one type"
+            for key, loaded_key in zip(value, loaded, strict=False):
+                yield from self.compare(key, loaded_key, at._replace(path=f"a key of {at.path}"))
+                yield from self.compare(value[key], loaded[loaded_key], at.item(key))
+        elif isinstance(value, dict) and dataclasses.is_dataclass(loaded):
+            yield from self._fields(value, loaded, at)
+        elif isinstance(value, _COLLECTIONS) and isinstance(loaded, set | frozenset):
+            yield from self._set(list(value), list(loaded), at)
+        elif isinstance(value, _COLLECTIONS) and isinstance(loaded, list | tuple):
+            if len(value) != len(loaded):
+                yield _changed(value, loaded, at)
+            for index, (item, loaded_item) in enumerate(zip(value, loaded, strict=False)):
+                yield from self.compare(item, loaded_item, at.item(index))
+        elif type(value) is type(loaded) and value != loaded and str(value) != str(loaded):
+            yield _changed(value, loaded, at)
+        elif self._exact and isinstance(value, datetime) and isinstance(loaded, datetime):
+            if value.tzinfo != loaded.tzinfo:
+                yield f"{at.path} would load with an offset instead of its time zone: use UTC"
+
+    def _dataclass(self, value: Any, loaded: object, at: _Place) -> Iterator[str]:  # noqa: ANN401
+        kind = type(value)
+        if isinstance(loaded, dict) and not at.field and kind not in at.choices:
+            loaded = _json.convert(loaded, kind, at.path)
+        if type(loaded) is not kind:
+            self.ambiguous.add(kind)
+            yield _changed(value, loaded, at)
+            return
+        # The first of two such classes loads correctly only until the union is reordered.
+        if kind not in self.ambiguous and any(_also_fits(value, other) for other in at.choices):
+            self.ambiguous.add(kind)
+        members = {name: getattr(value, name) for name in _json.field_names(kind)}
+        if self._exact:
+            for name, extra in getattr(value, "__dict__", {}).items():
+                if name not in members and extra != getattr(loaded, name, _ABSENT):
+                    yield f"{at.path}.{name} is not a field: declare it"
+        yield from self._fields(members, loaded, at)
+
+    def _fields(self, members: dict[str, object], loaded: object, at: _Place) -> Iterator[str]:
+        kind: type = type(loaded)
+        for name, choices in _choices(kind).items():
+            place = _Place(f"{at.path}.{name}", choices, f"{kind.__name__}.{name}")
+            if not hasattr(loaded, name):
+                yield f"{place.path} would not be loaded: remove init=False"
+            elif name in members:
+                yield from self.compare(members[name], getattr(loaded, name), place)
+
+    def _set(self, items: list[object], loaded: list[object], at: _Place) -> Iterator[str]:
+        by_data: dict[bytes, list[object]] = {}
+        for item in loaded:
+            by_data.setdefault(_json.encode(item), []).append(item)
+        for item in items:
+            problems = [f"{at.path} would load without its items"]
+            for candidate in by_data.get(_json.encode(item), loaded):
+                if not (problems := list(self.compare(item, candidate, at))):
+                    break
+            yield from problems
+
+    def _may_convert(self, value: object, loaded: object, at: _Place) -> bool:
+        """Whether a change of class is harmless."""
+        if type(value) is int and type(loaded) is float:
+            return value == loaded
+        if self._exact or value is None or loaded is None:
+            return False
+        if isinstance(value, list | tuple) and isinstance(loaded, list | tuple):
+            return True
+        if isinstance(value, Enum):
+            if isinstance(loaded, Enum) or type(value) in at.choices:
+                return False
+        elif type(value) in at.choices:
+            return value == loaded
+        if dataclasses.is_dataclass(loaded):
+            return not any(_also_fits(loaded, other) for other in at.choices)
+        if at.field and type(loaded) in (str, int) and value != loaded:
+            _warn_once(at.field, type(value).__name__, type(loaded).__name__)
+        return True
+
+
+def _changed(value: object, loaded: object, at: _Place) -> str:
+    if type(value) is type(loaded):
+        return f"{at.path} would load with another value: check init=False and __post_init__"
+    return (
+        f"{at.path} has the class {type(value).__name__}, but would load as "
+        f"{type(loaded).__name__}: annotate its exact class, or use a union of dataclasses"
+    )
+
+
+@functools.lru_cache(maxsize=1024)
+def _warn_once(field: str, stored: str, loaded: str) -> None:
+    logger.warning("a %s in %s loads as %s: annotate its class to keep it", stored, field, loaded)
+
+
+def _also_fits(value: object, other: type) -> bool:
+    """Whether another dataclass has the same fields, and accepts their values."""
+    kind: type = type(value)
+    if other is kind or not dataclasses.is_dataclass(other):
+        return False
+    if _json.field_names(other) != _json.field_names(kind):
+        return False
+    try:
+        _json.convert(json.loads(_json.encode(value)), other, "")
+    except Exception:  # Its constructor may refuse the values in any way.
+        return False
+    return True
+
+
+@functools.cache
+def _choices(kind: type) -> dict[str, tuple[Any, ...]]:
+    hints = _json.annotations(kind)
+    return {field.name: _union_members(hints[field.name]) for field in dataclasses.fields(kind)}
+
+
+def _union_members(kind: object) -> tuple[Any, ...]:
+    """Returns the members of all unions in an annotation, except for a plain `X | None`."""
+    kind = _json.without_new_type(kind)
+    arguments = [_json.without_new_type(it) for it in typing.get_args(kind) if it is not type(None)]
+    members = [member for argument in arguments for member in _union_members(argument)]
+    if len(arguments) > 1 and typing.get_origin(kind) in (typing.Union, types.UnionType):
+        members += [typing.get_origin(argument) or argument for argument in arguments]
+    return tuple(members)

@@ -1,0 +1,123 @@
+"""Programs that exit or fork with open producers, consumers and subscriptions."""
+
+import subprocess
+import sys
+import textwrap
+
+import pytest
+
+import kontiki
+from kontiki.v1 import log_pb2
+
+PRELUDE = """
+import atexit, multiprocessing, sys
+last = []
+atexit.register(lambda: [function() for function in last])
+import kontiki
+client, name = kontiki.Client(sys.argv[1], security=kontiki.Security()), sys.argv[2]
+
+def send(producer):
+    for _ in range(100):
+        producer.send(name, "x")
+
+def in_child(function):
+    child = multiprocessing.get_context("fork").Process(target=function, daemon=True)
+    child.start()
+    child.join(90)
+    assert child.exitcode == 0, child.exitcode
+
+def refused(*functions):
+    for function in functions:
+        try:
+            function()
+        except kontiki.ClosedError as error:
+            assert "fork" in str(error)
+        else:
+            raise AssertionError(function)
+"""
+
+
+@pytest.fixture
+def run(cluster, client, name):
+    """Runs a program, and returns the number of stored records and its standard error."""
+    client.create_topic(name, partitions=1)
+
+    def run(code):
+        program = PRELUDE + textwrap.dedent(code)
+        command = [sys.executable, "-c", program, ",".join(cluster.addresses), name]
+        done = subprocess.run(command, capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
+        request = log_pb2.ListOffsetsRequest(queries=[{"topic": name, "latest": True}])
+        response = client.connection.call(
+            "Log/ListOffsets", request, log_pb2.ListOffsetsResponse, idempotent=True
+        )
+        return response.results[0].offset, done.stderr
+
+    return run
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "with client: send(client.producer())",
+        "send(client.producer())",
+        "producer = client.producer(); last.append(lambda: send(producer))",
+        "in_child(lambda: send(client.producer()))",
+    ],
+)
+def test_an_unclosed_producer_stores_its_records(run, code):
+    assert run(code)[0] == 100
+
+
+def test_a_record_that_fails_at_exit_is_reported(run):
+    stored, errors = run("client.producer().send(name, bytes(3 << 20))")
+    assert stored == 0 and "records" in errors
+
+
+def test_closing_a_client_raises_for_buffered_records_only(cluster, client, name, monkeypatch):
+    def unavailable(*_):
+        raise kontiki.UnavailableError("no node responds")
+
+    client.create_topic(name)
+    assert client.producer().send(name, bytes(3 << 20)).exception()
+    client.close()
+    other = cluster.client()
+    other.connection.partition_count(name)
+    monkeypatch.setattr(other.connection, "attempt", unavailable)
+    future = other.producer().send(name, "x")
+    other.connection.timeout = 0.1
+    with pytest.raises(kontiki.UnknownOutcomeError, match="1 records"):
+        other.close()
+    monkeypatch.undo()
+    assert isinstance(future.exception(), kontiki.ClosedError)
+
+
+def test_a_child_cannot_use_or_close_the_objects_of_its_parent(run):
+    code = """
+    producer, consumer = client.producer(), client.consumer(name, name)
+    subscription = client.events().subscribe(name)
+    send(producer)
+
+    def child():
+        with client, producer, consumer, subscription:
+            refused(lambda: send(producer), producer.flush)
+            refused(consumer.poll, consumer.commit, subscription.poll)
+
+    in_child(child)
+    with client, producer, consumer, subscription:
+        send(producer)
+        assert consumer.poll()
+        consumer.commit()
+        client.events().append(kontiki.NewEvent(name, "Forked"))
+        assert next(iter(subscription)).type == "Forked"
+    """
+    assert run(code)[0] == 200
+
+
+def test_an_idle_client_connects_again_in_a_child(run):
+    code = """
+    client.describe_topic(name)
+    in_child(lambda: send(client.producer()))
+    send(client.producer())
+    """
+    assert run(code)[0] == 200
