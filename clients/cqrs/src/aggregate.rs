@@ -5,7 +5,7 @@ use kontiki_client::v1;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{Error, json};
+use crate::{Error, fingerprint, json};
 
 /// A state that is derived from the events of one stream. The default is the state without events.
 pub trait Aggregate: Default + Send + Sync + 'static {
@@ -60,12 +60,13 @@ impl<A: Aggregate> Entity<A> {
     /// and tags can be set on the result.
     ///
     /// # Errors
-    /// Returns [`Error::Invalid`] if the event cannot be encoded and decoded again, for example
+    /// Returns [`Error::Invalid`] if the event would not load as the same value, for example
     /// because it has a NaN. The state is then unchanged.
     pub fn record(&mut self, event: &A::Event) -> Result<&mut v1::NewEvent, Error> {
         let (event_type, data) = json::encode_variant(event)?;
         // An event that cannot be decoded would make every later load fail.
         let decoded: A::Event = json::decode_variant(&event_type, &data)?;
+        fingerprint::ensure_same(event, &decoded)?;
         let mut encoded = new_event(self.stream.clone(), event_type, data);
         // The id is chosen here so that a save can be repeated after an unknown outcome.
         encoded.id = new_id();
@@ -102,6 +103,7 @@ mod tests {
     enum Event {
         Measured {
             value: f64,
+            limit: Option<f64>,
             #[serde(skip)]
             note: String,
         },
@@ -119,11 +121,14 @@ mod tests {
 
     #[test]
     fn an_event_is_recorded_as_a_load_will_decode_it() {
-        let measured = |value| Event::Measured { value, note: "not stored".to_owned() };
+        let measured =
+            |value, limit| Event::Measured { value, limit, note: "not stored".to_owned() };
         let mut entity = Entity::<Notes>::new("1");
-        assert!(matches!(entity.record(&measured(f64::NAN)), Err(Error::Invalid(_))));
+        for event in [measured(f64::NAN, None), measured(1.5, Some(f64::INFINITY))] {
+            assert!(matches!(entity.record(&event), Err(Error::Invalid(_))));
+        }
         assert!(entity.to_append().is_none());
-        entity.record(&measured(1.5)).unwrap();
+        entity.record(&measured(1.5, None)).unwrap();
         assert_eq!(entity.state().0, [""]);
     }
 }

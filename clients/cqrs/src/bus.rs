@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::message::{self, header};
-use crate::{Command, Error, Receipt, json};
+use crate::{Command, Error, Receipt, fingerprint, json};
 
 /// Maximum number of requests for one command or query, if they get no reply.
 const ATTEMPTS_MAX: u32 = 3;
@@ -54,11 +54,16 @@ impl CommandBus {
     ///
     /// # Errors
     /// Returns [`Error::Rejected`] with the handler's reason. After a client error that leaves the
-    /// outcome unknown, send the command again with the same id. An empty id is
-    /// [`Error::Invalid`].
+    /// outcome unknown, send the command again with the same id. An empty id, or a command that
+    /// would arrive as a different value, is [`Error::Invalid`].
     pub async fn send_with_id<C: Command>(&self, id: &str, command: &C) -> Result<Receipt, Error> {
         if id.is_empty() {
             return Err(Error::Invalid("command id is empty: give an id, or use send".to_owned()));
+        }
+        let (name, body) = json::encode_variant(command)?;
+        // The handler reports a command that cannot be decoded at all.
+        if let Ok(decoded) = json::decode_variant::<C>(&name, &body) {
+            fingerprint::ensure_same(command, &decoded)?;
         }
         let mut request = self.0.encode(command, command.aggregate_id())?;
         request.headers.push(header(message::COMMAND_ID, id));

@@ -58,7 +58,8 @@ enum Decision {
 /// A command with a `command-id` header takes effect once for as long as its idempotency key is
 /// kept, by default 24 hours. A repeat gets the first reply, even if that was a rejection. A
 /// malformed command gets an error reply, or is dead-lettered if it has no reply address. A
-/// command whose aggregate cannot be loaded is released as failed.
+/// command is released as failed if its aggregate cannot be loaded, or if its type is unknown and
+/// no caller waits for the reply.
 ///
 /// A command with an id and a `queue:` reply address is acknowledged after its reply is stored, so
 /// the reply may be stored more than once.
@@ -95,6 +96,9 @@ impl<C: Command> Handler<C> {
                 }
                 Verdict::Acknowledge
             }
+            Err(error @ Error::UnknownType(_)) if message::has_caller(&message) => {
+                message::refuse(&message, &error)
+            }
             Err(error) if is_permanent(&error) => message::refuse(&message, &error),
             Err(error) => message::retry(&message, &error),
         }
@@ -130,7 +134,11 @@ impl<C: Command> Handler<C> {
         let decision = match command.decide(entity.state()) {
             Ok(events) => {
                 for event in &events {
-                    entity.record(event)?;
+                    // The handler is at fault, so the command stays unless a caller can repeat it.
+                    entity.record(event).map_err(|error| match message::has_caller(message) {
+                        true => error,
+                        false => Error::UndecodableEvent(error.to_string()),
+                    })?;
                 }
                 Decision::Accepted { stream: entity.stream.clone(), version: entity.next_version() }
             }

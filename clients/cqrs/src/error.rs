@@ -33,7 +33,7 @@ pub enum Error {
     /// A value cannot be converted to or from JSON, or is otherwise unusable.
     #[error("{0}")]
     Invalid(String),
-    /// An aggregate cannot be loaded, because this program cannot decode one of its stored events.
+    /// This program cannot decode an event that an aggregate has stored or a command has caused.
     /// A newer version may be able to.
     #[error("{0}")]
     UndecodableEvent(String),
@@ -58,6 +58,21 @@ pub enum Error {
         /// The mismatch that was found.
         problem: &'static str,
     },
+    /// An aggregate cannot be loaded, because events that no usable snapshot covers are truncated
+    /// or expired.
+    #[error(
+        "event {revision} of stream {stream:?} is truncated or expired, and no usable snapshot \
+         covers it: load with a snapshot that has the aggregate's fields, or delete the stream"
+    )]
+    IncompleteHistory {
+        /// The aggregate's stream.
+        stream: String,
+        /// The first missing revision.
+        revision: u64,
+    },
+    /// A message has a type or version that this program does not know. A newer one may.
+    #[error("{0}")]
+    UnknownType(String),
 }
 
 impl Error {

@@ -13,9 +13,15 @@ use crate::Error;
 /// Decodes an event as the variant of `E` that has the name of its type.
 ///
 /// # Errors
-/// Returns [`Error::Invalid`] if there is no such variant, or the data does not match its fields.
+/// Returns [`Error::Invalid`] if there is no such variant, the data does not match its fields, or
+/// the node could not convert the event to the version that the client asked for.
 pub fn decode_event<E: DeserializeOwned>(event: &v1::Event) -> Result<E, Error> {
-    decode_variant(&event.r#type, &event.data).map_err(|error| {
+    let decoded = match event.conversion_error() {
+        // Data of another version could decode too, with another meaning.
+        Some(reason) => Err(Error::Invalid(reason.into())),
+        None => decode_variant(&event.r#type, &event.data),
+    };
+    decoded.map_err(|error| {
         Error::Invalid(format!("event {} of stream {:?}: {error}", event.revision, event.stream))
     })
 }
@@ -54,6 +60,12 @@ pub(crate) fn decode_variant<T: DeserializeOwned>(name: &str, data: &[u8]) -> Re
             Err(error)
         }
     })
+}
+
+/// Whether the enum `T` has no variant with this name.
+pub(crate) fn lacks_variant<T: DeserializeOwned>(name: &str) -> bool {
+    let decoded = serde_json::from_value::<T>(name.into());
+    decoded.is_err_and(|error| error.to_string().starts_with("unknown variant"))
 }
 
 /// Returns the names of the members of a JSON object, or `None` for any other data.
@@ -96,6 +108,20 @@ mod tests {
         assert_eq!(decode_variant::<Event>("Closed", br#"{"by":"a"}"#), Ok(Event::Closed));
         assert_eq!(decode_variant::<Event>("Closed", b""), Ok(Event::Closed));
         assert!(decode_variant::<Event>("Closed", b"{").is_err());
+    }
+
+    #[test]
+    fn an_event_that_was_not_converted_is_not_decoded() {
+        let mut event = v1::Event::default();
+        event.r#type = "Closed".to_owned();
+        assert_eq!(decode_event(&event), Ok(Event::Closed));
+        event.convert_error = "No converter found".to_owned();
+        assert!(decode_event::<Event>(&event).is_err());
+    }
+
+    #[test]
+    fn an_unknown_variant_differs_from_a_malformed_one() {
+        assert_eq!(["Gone", "Added", "Closed"].map(lacks_variant::<Event>), [true, false, false]);
     }
 
     #[test]

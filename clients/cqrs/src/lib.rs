@@ -16,6 +16,7 @@ mod aggregate;
 mod bus;
 mod command;
 mod error;
+mod fingerprint;
 mod json;
 mod message;
 mod projector;

@@ -35,7 +35,16 @@ pub(crate) fn non_empty(message: &v1::IncomingMessage, name: &str) -> Option<Str
 pub(crate) fn decode<T: DeserializeOwned>(message: &v1::IncomingMessage) -> Result<T, Error> {
     let name = non_empty(message, TYPE).or_else(|| non_empty(message, "kontiki.event.type"));
     let name = name.ok_or_else(|| Error::Invalid(format!("message has no header {TYPE:?}")))?;
-    json::decode_variant(&name, &message.body)
+    // A feed without a filter copies every type of event, so no program may ever know this one.
+    let is_from_feed = || non_empty(message, TYPE).is_none();
+    match (json::decode_variant(&name, &message.body), message.conversion_error()) {
+        (Err(error), _) if json::lacks_variant::<T>(&name) => match is_from_feed() {
+            true => Err(error),
+            false => Err(Error::UnknownType(format!("unknown type {name:?}: {error}"))),
+        },
+        (_, Some(reason)) => Err(Error::UnknownType(format!("unknown type version: {reason}"))),
+        (decoded, None) => decoded,
+    }
 }
 
 /// Returns the message group for an aggregate's id. Only FIFO and fair queues use it.
@@ -57,11 +66,17 @@ pub(crate) fn expects_reply(message: &v1::IncomingMessage) -> bool {
     reply_address(message).is_some()
 }
 
+/// Whether the sender waits for the reply, and can therefore send the message again.
+pub(crate) fn has_caller(message: &v1::IncomingMessage) -> bool {
+    reply_address(message).is_some_and(|to| !to.starts_with("queue:"))
+}
+
 /// Reports an error to the sender, or dead-letters the message if no reply is expected.
 pub(crate) fn refuse(message: &v1::IncomingMessage, error: &Error) -> Verdict {
     if expects_reply(message) {
         Verdict::Reply(Response::failed(reason(&error.to_string())))
     } else {
+        tracing::warn!(id = message.message_id, %error, "invalid message; rejecting it");
         Verdict::RejectBecause(Failure::new("invalid", error))
     }
 }

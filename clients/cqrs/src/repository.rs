@@ -11,10 +11,14 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{Aggregate, Entity, Error, json};
+use crate::{Aggregate, Entity, Error, fingerprint, json};
 
 /// Maximum number of retries after conflicts. Each conflict means that another writer succeeded.
 const RETRIES_MAX: u64 = 100;
+/// A concurrent deletion, or a new snapshot and a truncation, can look like missing events.
+const LOADS_MAX: usize = 3;
+/// The metadata of a snapshot whose writer has checked that it loads as the same state.
+const VERIFIED: &str = r#"{"verified":true}"#;
 
 /// Loads and saves the aggregates of one type. Clones are cheap.
 #[derive(Debug)]
@@ -53,6 +57,9 @@ impl<A: Aggregate> Repository<A> {
     /// Stores the state after every `interval` events, in the stream `snapshot-<stream>`, and loads
     /// from there. A snapshot is ignored if it cannot be decoded, or has other top-level fields
     /// than the aggregate. When deleting an aggregate's stream, delete that stream too.
+    ///
+    /// A state that would load differently is not stored, with a warning. That check cannot see
+    /// fields with `#[serde(skip)]`, which load with their defaults.
     #[must_use]
     pub fn with_snapshots(mut self, interval: u64) -> Self
     where
@@ -60,7 +67,7 @@ impl<A: Aggregate> Repository<A> {
     {
         self.snapshots = Some(Arc::new(Snapshots {
             interval: interval.max(1),
-            encode: |version, state| json::encode(&Snapshot { version, state }),
+            encode: encode_snapshot::<A>,
             decode: decode_snapshot::<A>,
         }));
         self
@@ -76,22 +83,34 @@ impl<A: Aggregate> Repository<A> {
     /// version 0.
     ///
     /// # Errors
-    /// Returns the client's error, or [`Error::UndecodableEvent`].
+    /// Returns the client's error, [`Error::UndecodableEvent`] or [`Error::IncompleteHistory`].
     pub async fn load(&self, id: &str) -> Result<Entity<A>, Error> {
+        for _ in 1..LOADS_MAX {
+            match Box::pin(self.load_once(id)).await {
+                Err(Error::IncompleteHistory { .. }) => {}
+                loaded => return loaded,
+            }
+        }
+        Box::pin(self.load_once(id)).await
+    }
+
+    async fn load_once(&self, id: &str) -> Result<Entity<A>, Error> {
         let mut entity = Entity::new(id);
-        if let Some(Snapshot { version, state }) = self.read_snapshot(&entity.stream).await? {
+        if let Some((snapshot, is_verified)) = self.read_snapshot(&entity.stream).await? {
+            if !is_verified {
+                // The snapshot may differ from the events, so it counts only if they are unusable.
+                match self.load_as_of(id, i64::MAX).await {
+                    Err(Error::IncompleteHistory { .. } | Error::UndecodableEvent(_)) => {}
+                    loaded => return loaded,
+                }
+            }
+            let Snapshot { version, state } = snapshot;
             (entity.state, entity.version, entity.snapshot_version) = (state, version, version);
+            if self.replay(&mut entity, i64::MAX).await? {
+                return Ok(entity);
+            }
         }
-        let mut stream = self.replay(&mut entity, i64::MAX).await?;
-        if entity.snapshot_version > 0 && !self.continues_snapshot(&entity, &stream).await? {
-            entity = Entity::new(id);
-            stream = self.replay(&mut entity, i64::MAX).await?;
-        }
-        if entity.version == entity.snapshot_version {
-            // No event is visible, but deleted and expired events count towards the version.
-            entity.version = stream.count;
-        }
-        Ok(entity)
+        self.load_as_of(id, i64::MAX).await
     }
 
     /// Loads the state at a time, in milliseconds since the Unix epoch. It uses no snapshot.
@@ -163,25 +182,45 @@ impl<A: Aggregate> Repository<A> {
         Ok(outcome)
     }
 
-    /// Applies the events after the entity's version, and returns the stream's description.
-    async fn replay(
-        &self,
-        entity: &mut Entity<A>,
-        as_of_ms: i64,
-    ) -> Result<v1::StreamDescription, Error> {
-        let read = Read::new(Selection::stream(entity.stream.clone())).start(entity.version);
-        let read = if as_of_ms == i64::MAX { read } else { read.as_of_ms(as_of_ms) };
-        let (mut pages, mut stream) = (self.store.pages(read), None);
-        while let Some(page) = pages.next().await? {
+    /// Applies the events after the entity's version. Returns false, and applies none, if the
+    /// entity is from a snapshot of a stream that was deleted since.
+    async fn replay(&self, entity: &mut Entity<A>, as_of_ms: i64) -> Result<bool, Error> {
+        let all = Read::new(Selection::stream(entity.stream.clone())).start(entity.version);
+        let is_current = as_of_ms == i64::MAX;
+        let read = if is_current { all.clone() } else { all.clone().as_of_ms(as_of_ms) };
+        let mut pages = self.store.pages(read);
+        let mut page = pages.next().await?.unwrap_or_default();
+        let deleted = Box::pin(self.deleted_before(entity, &page)).await?;
+        let count = |page: &v1::ReadEventsResponse| page.stream.unwrap_or_default().count;
+        if entity.version > 0 && (entity.version <= deleted || entity.version > count(&page)) {
+            return Ok(false);
+        }
+        let mut next = entity.version.max(deleted);
+        loop {
             for event in &page.events {
+                if event.revision != next {
+                    return Err(incomplete(entity, next));
+                }
                 let decoded = json::decode_event::<A::Event>(event)
                     .map_err(|error| Error::UndecodableEvent(error.to_string()))?;
                 entity.state.apply(&decoded);
-                entity.version = event.revision + 1;
+                next += 1;
+                entity.version = next;
             }
-            stream = page.stream;
+            let Some(following) = pages.next().await? else { break };
+            page = following;
         }
-        Ok(stream.unwrap_or_default())
+        // The remaining events must be later than `as_of_ms`, and not missing.
+        if next < count(&page)
+            && (is_current || self.store.read(all.start(next).end(next)).await?.events.is_empty())
+        {
+            return Err(incomplete(entity, next));
+        }
+        if is_current {
+            // Deleted events count towards the version.
+            entity.version = next;
+        }
+        Ok(true)
     }
 
     /// Marks the recorded events as saved, and stores a snapshot if one is due.
@@ -194,30 +233,39 @@ impl<A: Aggregate> Repository<A> {
         }
     }
 
-    /// Whether the stream has all events after the entity's snapshot, and was not deleted since.
-    async fn continues_snapshot(
+    /// Returns the revision at which a soft-deleted stream starts again, as of `page`. It may be 0
+    /// for a deletion before the entity's version.
+    async fn deleted_before(
         &self,
         entity: &Entity<A>,
-        stream: &v1::StreamDescription,
-    ) -> Result<bool, Error> {
-        let version = entity.snapshot_version;
-        let is_complete = stream.status() == v1::StreamStatus::Exists
-            && (stream.truncate_before..=stream.count).contains(&version);
-        if !is_complete || stream.truncate_before < version {
-            return Ok(is_complete);
+        page: &v1::ReadEventsResponse,
+    ) -> Result<u64, Error> {
+        let stream = page.stream.unwrap_or_default();
+        if stream.status() != v1::StreamStatus::Exists {
+            return Ok(stream.count);
         }
-        // Only the metadata tells a truncation up to the snapshot from a deletion and a new start.
+        if stream.truncate_before < entity.version.max(1) {
+            return Ok(0);
+        }
+        // Only the metadata tells a truncation from a deletion and a new start.
         let metadata = Selection::stream(format!("$${}", entity.stream));
         let newest = self.store.read(Read::new(metadata).backward().limit(1)).await?.events.pop();
-        let limits = newest.and_then(|it| serde_json::from_slice::<Value>(&it.data).ok());
-        Ok(limits.is_none_or(|limits| limits["$tb"] != i64::MAX))
+        let Some(newest) = newest.filter(|event| event.position <= page.head) else {
+            return Err(incomplete(entity, entity.version));
+        };
+        let limits: Value = serde_json::from_slice(&newest.data).unwrap_or_default();
+        if limits["$tb"].as_u64() >= Some(i64::MAX.cast_unsigned()) {
+            return Ok(stream.truncate_before);
+        }
+        Ok(limits["kontiki.deleted-before"].as_u64().unwrap_or(0))
     }
 
-    async fn read_snapshot(&self, stream: &str) -> Result<Option<Snapshot<A>>, Error> {
+    /// Returns the newest snapshot if it is usable, and whether its writer has verified it.
+    async fn read_snapshot(&self, stream: &str) -> Result<Option<(Snapshot<A>, bool)>, Error> {
         let Some(snapshots) = &self.snapshots else { return Ok(None) };
         let newest = Read::new(Selection::stream(snapshot_stream(stream))).backward().limit(1);
         let Some(event) = self.store.read(newest).await?.events.pop() else { return Ok(None) };
-        let snapshot = (snapshots.decode)(&event.data);
+        let snapshot = (snapshots.decode)(&event.data).map(|it| (it, event.metadata == VERIFIED));
         Ok(snapshot.inspect_err(|error| tracing::warn!(stream, %error, "ignoring a snapshot")).ok())
     }
 
@@ -233,11 +281,26 @@ impl<A: Aggregate> Repository<A> {
             limits.count_max = Some(1);
             self.store.alter_stream(&stream, limits).await?;
         }
-        let append = Append::new().event(new_event(stream, "Snapshot", data));
+        let mut event = new_event(stream, "Snapshot", data);
+        event.metadata = VERIFIED.into();
+        let append = Append::new().event(event);
         self.store.append(append).await.map_err(|failure| failure.error)?;
         entity.snapshot_version = entity.version;
         Ok(())
     }
+}
+
+fn incomplete<A>(entity: &Entity<A>, revision: u64) -> Error {
+    Error::IncompleteHistory { stream: entity.stream.clone(), revision }
+}
+
+fn encode_snapshot<A: Serialize + DeserializeOwned>(
+    version: u64,
+    state: &A,
+) -> Result<Bytes, Error> {
+    let data = json::encode(&Snapshot { version, state })?;
+    fingerprint::ensure_same(state, &decode_snapshot::<A>(&data)?.state)?;
+    Ok(data)
 }
 
 /// Decodes a snapshot. A field that was added since would have its default value, not the one that
@@ -282,6 +345,12 @@ mod tests {
     struct State {
         total: u64,
         last: Option<u64>,
+    }
+
+    #[test]
+    fn a_state_that_would_load_differently_has_no_snapshot() {
+        assert!(encode_snapshot(1, &Some(1.5)).is_ok());
+        assert!(encode_snapshot(1, &Some(f64::INFINITY)).is_err());
     }
 
     #[test]

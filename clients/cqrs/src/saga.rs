@@ -158,7 +158,7 @@ impl<S: Saga> SagaRunner<S> {
 
     /// Processes inputs until `stop` becomes true or its sender is dropped. A message is
     /// dead-lettered if it cannot be decoded, or if the cluster refuses its step permanently, as
-    /// for a tombstoned stream.
+    /// for a tombstoned stream. One with an unknown `type` header is released as failed.
     ///
     /// # Errors
     /// Same as [`Client::work`](kontiki_client::Client::work), for any of the queues.
@@ -191,6 +191,7 @@ impl<S: Saga> SagaRunner<S> {
     async fn handle(self: Arc<Self>, queue: String, message: v1::IncomingMessage) -> Verdict {
         let decoded = match decode::<S>(&queue, &message) {
             Ok(decoded) => decoded,
+            Err(error @ Error::UnknownType(_)) => return message::retry(&message, &error),
             Err(error) => return reject(&queue, &error),
         };
         let mut retries = Retries::default();

@@ -153,6 +153,11 @@ impl Drop for BatchPromise {
     fn drop(&mut self) {
         self.buffer.add_permits(self.reserved_bytes);
         if !self.state.is_complete() {
+            // When the runtime shuts down, no task is left to read the error.
+            tracing::warn!(
+                partition = self.state.partition,
+                "records may be lost: await Producer::close before the runtime shuts down"
+            );
             let message = "producer stopped before the record was acknowledged";
             self.state.complete(Err(Error::new(v1::ErrorKind::Unknown, message)));
         }

@@ -106,6 +106,25 @@ async fn a_command_is_kept_until_its_aggregate_loads_and_its_reply_is_stored() {
     wait_for_acknowledged(client, "commands", 1).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_of_an_unknown_type_stays_in_its_queue() {
+    let cluster = Cluster::start_stable("cqrs-unknown-command").await;
+    let store = &create_store(&cluster, &["commands", "replies"]).await;
+    let (client, _handler) = (store.client(), spawn_handler(store));
+    for reply_to in ["", "queue:replies"] {
+        let headers = vec![header("type", "Close"), header("reply-to", reply_to)];
+        let message = v1::OutgoingMessage { body: "{}".into(), headers, ..Default::default() };
+        client.unit().send("commands", message).commit().await.unwrap();
+    }
+    wait::until("two failed deliveries", || async move {
+        let request = v1::PeekRequest { queue: "commands".to_owned(), from: 0, max_messages: 10 };
+        let messages = client.admin().peek(request).await.unwrap().messages;
+        let failed = messages.into_iter().filter_map(|it| it.message).filter(|it| it.failures > 0);
+        if failed.count() == 2 { Ok(()) } else { Err("fewer") }
+    })
+    .await;
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 enum Query {
     Half { of: u64 },

@@ -1,7 +1,7 @@
 //! Tests the repository's versions, retries, snapshots and temporal loads.
 
 use futures_util::future::join_all;
-use kontiki_client::events::{Expected, Selection};
+use kontiki_client::events::{Expected, Selection, StreamLimits, new_event};
 use kontiki_cqrs::{Entity, Error, Repository};
 use kontiki_it::{Cluster, wait};
 
@@ -74,4 +74,38 @@ async fn a_snapshot_does_not_restore_the_state_of_a_deleted_stream() {
     store.delete_stream("account-1", Expected::Any, false).await.unwrap();
     append(store, changed("account-1", 1)).await;
     assert_eq!(accounts.load("1").await.unwrap().state().balance, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_aggregate_is_never_built_from_a_partial_history() {
+    let cluster = Cluster::start_stable("cqrs-partial-history").await;
+    let store = &create_store(&cluster, &[]).await;
+    let plain = Repository::<Account>::new(store);
+    let accounts = plain.clone().with_snapshots(3);
+    let balance = |loaded: Result<Entity<Account>, Error>| loaded.map(|it| it.state().balance);
+    let missing = |revision| Err(Error::IncompleteHistory { stream: "account-1".into(), revision });
+    let limit = |count_max, truncate_before| {
+        let mut limits = StreamLimits::default();
+        (limits.count_max, limits.truncate_before) = (count_max, truncate_before);
+        store.alter_stream("account-1", limits)
+    };
+    for _ in 0..5 {
+        accounts.update("1", deposit).await.unwrap();
+    }
+    // A snapshot that its writer did not verify counts only once the events are gone.
+    let unverified = r#"{"version":3,"state":{"balance":31}}"#;
+    append(store, new_event("snapshot-account-1", "Snapshot", unverified)).await;
+    assert_eq!(balance(accounts.load("1").await), Ok(50));
+    limit(None, Some(3)).await.unwrap();
+    assert_eq!(balance(accounts.load("1").await), Ok(51));
+    assert_eq!(balance(plain.load("1").await), missing(0));
+    assert_eq!(balance(plain.load_as_of("1", 1).await), missing(0));
+    for (count_max, truncate_before) in [(Some(1), None), (None, Some(5))] {
+        limit(count_max, truncate_before).await.unwrap();
+        assert_eq!(balance(accounts.load("1").await), missing(3));
+    }
+    store.delete_stream("account-1", Expected::Any, false).await.unwrap();
+    plain.update("1", deposit).await.unwrap();
+    limit(Some(100), None).await.unwrap();
+    assert_eq!(balance(accounts.load("1").await), Ok(10));
 }
