@@ -17,6 +17,7 @@ use super::node::{TestNode, eventually, node, record, records};
 use crate::backup::{BackupContents, BackupInfo, BackupPart};
 use crate::groups::coordinator::Committer;
 use crate::groups::offsets::Offset;
+use crate::offsets::{OffsetSpec, Query};
 use crate::queues::{NewMessage, Redrive};
 use crate::{Code, Kind, Listener, Options, Protocol, Routing, Session};
 
@@ -113,7 +114,7 @@ async fn bodies(node: &TestNode, queue: &str, count: usize) -> Vec<Bytes> {
 async fn a_restore_recovers_records_offsets_and_leases() {
     let old = three_nodes(Options::default()).await;
     let node = &old.nodes[&1];
-    node.create("letters", 3, Overrides::default()).await;
+    node.create("letters", 4, Overrides::default()).await;
     node.create_queue("jobs", &[]).await;
     for (partition, size) in [(0, 10), (0, 9_000), (1, 20), (2, 5)] {
         node.produce("letters", partition, vec![record(&vec![7; size])]).await.expect("written");
@@ -144,6 +145,14 @@ async fn a_restore_recovers_records_offsets_and_leases() {
     let node = &new.nodes[&1];
     let written = node.produce("letters", 0, vec![record(b"new")]).await.expect("produce succeeds");
     assert_eq!(written.base_offset, Some(2));
+    node.produce("letters", 3, vec![record(b"new")]).await.expect("produce succeeds");
+    for (partition, epoch, end) in [(0, 0, 2), (0, 1_000, 2), (1, 0, 1), (3, 1_000, 0)] {
+        let query =
+            Query { topic: "letters".to_owned(), partition, at: OffsetSpec::EpochEnd(epoch) };
+        let found = node.session.list_offsets(vec![query], Routing::Forward).await;
+        let found = found.expect("permitted").remove(0).expect("the partition exists");
+        assert_eq!(found.offset, Some((end, None)), "an old epoch ends with the backup");
+    }
     let (lag, _) = node.session.group_lag("billing", None).await.expect("the group exists");
     assert_eq!(lag[0].records(), Some(2), "the group has read one of three records");
     let epoch = lag[0].position.committed.as_ref().map(|committed| committed.leader_epoch);

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Routing, wire};
-use kontiki_storage::id::{PartitionId, ShardId};
+use kontiki_state::partition::read;
+use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use tokio::time::Instant;
 
 use crate::Log;
@@ -23,8 +24,8 @@ pub enum OffsetSpec {
     Timestamp(i64),
     /// The record with the highest timestamp.
     Newest,
-    /// The end offset of this leader epoch. If the epoch has no records, an earlier epoch is used;
-    /// [`FoundOffset::leader_epoch`] says which.
+    /// The highest valid position for a client that has read in this leader epoch: the high
+    /// watermark, or the end of the backup if the epoch is from before a restore.
     EpochEnd(u64),
     /// The first offset at or after this one that is within a retained batch, with the batch's
     /// append time. Compaction may have removed the record at that offset.
@@ -90,6 +91,17 @@ impl Log {
         routing: Routing,
     ) -> Result<Vec<Result<FoundOffset, Error>>, Error> {
         self.list_offsets_until(queries, routing, self.node.default_deadline()).await
+    }
+
+    /// Whether this node's replica confirms that a position has this leader epoch. The leader is
+    /// not asked, so that reading a group's offsets does not depend on its partitions.
+    #[must_use]
+    pub fn has_epoch_at(&self, topic: &str, partition: u32, position: u64, epoch: u32) -> bool {
+        let state = self.node.catalog.locate(topic, partition).ok().and_then(|location| {
+            let (view, space) = self.node.raft.shard(location.shard)?.view();
+            read::partition(view.as_ref(), space, location.partition).ok()?
+        });
+        state.is_some_and(|state| state.has_epoch_at(Offset(position), epoch.into()))
     }
 
     pub(crate) async fn list_offsets_until(

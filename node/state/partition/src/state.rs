@@ -59,13 +59,13 @@ pub struct EpochStart {
     pub start: Offset,
 }
 
-/// The end offset of a leader epoch.
+/// The result of validating a position with a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
     /// The requested leader epoch or, if the partition has no records from it, the newest earlier
     /// one.
     pub term: u64,
-    /// The offset after the last record of the epoch.
+    /// The highest valid position. A client that is beyond it has read records that were lost.
     pub end_offset: Offset,
 }
 
@@ -202,20 +202,39 @@ impl PartitionState {
         self.epochs.last().map(|epoch| epoch.term)
     }
 
-    /// Returns the end offset of leader epoch `term`, or of the newest earlier epoch if nothing was
-    /// written in `term`. Returns `None` if the partition was never written.
+    /// Returns the offset up to which a position with leader epoch `term` is valid; `None` if the
+    /// partition was never written. `is_restored`: the partition is known to come from a backup.
     ///
-    /// If `term` is older than all stored epochs, returns the first offset of the oldest stored
-    /// epoch.
-    pub fn end_offset_for_epoch(&self, term: u64) -> Option<EpochEnd> {
-        let after = self.epochs.partition_point(|epoch| epoch.term <= term);
-        let end_offset = self.epochs.get(after).map_or(self.log_end_offset, |next| next.start);
-        let known = after.checked_sub(1).and_then(|at| self.epochs.get(at));
-        match (known, self.epochs.is_empty()) {
-            (_, true) => None,
-            (Some(epoch), false) => Some(EpochEnd { term: epoch.term, end_offset }),
-            (None, false) => Some(EpochEnd { term, end_offset }),
+    /// Clients read only committed records, so a leader change invalidates no position, whatever
+    /// its epoch. Only a restore loses records. An epoch that is older than the first write after
+    /// the restore, or newer than `current_term`, therefore ends with the backup.
+    pub fn end_offset_for_epoch(
+        &self,
+        term: u64,
+        current_term: u64,
+        is_restored: bool,
+    ) -> Option<EpochEnd> {
+        let first_after_restore = match self.epochs.as_slice() {
+            [] => return None,
+            [restored, later @ ..] if restored.term == 0 => later.first(),
+            // A partition that was empty in the backup has no epoch 0.
+            [first, ..] => (is_restored && first.start == Offset(0)).then_some(first),
+        };
+        if let Some(first) = first_after_restore
+            && !(first.term..=current_term).contains(&term)
+        {
+            return Some(EpochEnd { term: 0, end_offset: first.start });
         }
+        let known = self.epochs.iter().rfind(|epoch| epoch.term <= term);
+        let term = known.map_or(term, |epoch| epoch.term);
+        Some(EpochEnd { term, end_offset: self.log_end_offset })
+    }
+
+    /// Whether this cluster wrote the record at or just before `position` in leader epoch `term`.
+    pub fn has_epoch_at(&self, position: Offset, term: u64) -> bool {
+        let ends = self.epochs.iter().skip(1).map(|next| next.start).chain([self.log_end_offset]);
+        let mut ranges = self.epochs.iter().zip(ends);
+        term > 0 && ranges.any(|(it, end)| it.term == term && (it.start..=end).contains(&position))
     }
 
     /// Checks that an offset lies between the log start and the log end, inclusive.
@@ -281,5 +300,44 @@ impl PartitionState {
 
     fn assert_consistent(&self) {
         assert!(self.is_consistent(), "inconsistent partition state: {self:?}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns a partition of 100 records with these terms and their first offsets.
+    fn written(epochs: &[(u64, u64)]) -> PartitionState {
+        let epoch = |&(term, start): &(u64, u64)| EpochStart { term, start: Offset(start) };
+        PartitionState {
+            epochs: epochs.iter().map(epoch).collect(),
+            log_end_offset: Offset(100),
+            ..PartitionState::new(TopicId(1), Settings::default(), 1, 0)
+        }
+    }
+
+    #[test]
+    fn only_a_restore_ends_an_epoch_before_the_log_end() {
+        let ends = |epochs: &[(u64, u64)], is_restored| {
+            let end = |term| written(epochs).end_offset_for_epoch(term, 5, is_restored);
+            [0, 1, 2, 3, 5, 6].map(|term| end(term).unwrap().end_offset.0)
+        };
+        assert_eq!(ends(&[(2, 0), (4, 70)], false), [100; 6]);
+        assert_eq!(ends(&[(0, 0)], true), [100; 6]);
+        // Restores below feature level 8 are recognized only by their epoch 0.
+        for is_restored in [false, true] {
+            assert_eq!(ends(&[(0, 0), (2, 40), (4, 70)], is_restored), [40, 40, 100, 100, 100, 40]);
+        }
+        assert_eq!(ends(&[(2, 0)], true), [0, 0, 100, 100, 100, 0], "empty in the backup");
+        assert_eq!(ends(&[(4, 70)], true), [100; 6], "the older epochs were evicted");
+    }
+
+    #[test]
+    fn an_epoch_matches_only_the_positions_of_its_records() {
+        let state = written(&[(0, 0), (2, 40), (4, 70)]);
+        let terms = |at| (0..6).filter(|term| state.has_epoch_at(Offset(at), *term)).collect();
+        let found: [Vec<u64>; 5] = [39, 41, 70, 100, 101].map(terms);
+        assert_eq!(found, [vec![], vec![2], vec![2, 4], vec![4], vec![]]);
     }
 }

@@ -166,7 +166,9 @@ fn read(shard: &mut Shard, line: &ScriptLine<'_>) -> Vec<String> {
         "newest" => read::batch_of_max_timestamp(view, space, id, &state, rows_max)
             .unwrap()
             .map_or("none".to_owned(), |batch| format_range(&batch)),
-        "epoch" => format!("{:?}", state.end_offset_for_epoch(line.arg(1))),
+        "epoch" => {
+            format!("{:?}", state.end_offset_for_epoch(line.arg(1), shard.stamp.term, false))
+        }
         "due" => {
             let now = shard.stamp.time_ms;
             let retention = read::retention_due(view, space, id, &state, now).unwrap();

@@ -28,11 +28,11 @@ pub(crate) const APIS: &[ApiEntry] = &[
 const READ_COMMITTED: i8 = 1;
 
 /// Checks the client's leader epoch against the current Raft term. A negative epoch skips the
-/// check.
+/// check. So does 0: no leader has that term, so the client has left the field unset.
 fn check_epoch(client_epoch: i32, term: u64) -> Result<(), ResponseError> {
     let current = i32::try_from(term).unwrap_or(i32::MAX);
     match client_epoch {
-        ..0 => Ok(()),
+        ..=0 => Ok(()),
         client_epoch if client_epoch < current => Err(ResponseError::FencedLeaderEpoch),
         client_epoch if client_epoch > current => Err(ResponseError::UnknownLeaderEpoch),
         _ => Ok(()),
@@ -46,6 +46,7 @@ mod tests {
     #[test]
     fn a_mismatched_leader_epoch_is_rejected() {
         assert_eq!(check_epoch(-1, 5), Ok(()));
+        assert_eq!(check_epoch(0, 5), Ok(()));
         assert_eq!(check_epoch(5, 5), Ok(()));
         assert_eq!(check_epoch(4, 5), Err(ResponseError::FencedLeaderEpoch));
         assert_eq!(check_epoch(6, 5), Err(ResponseError::UnknownLeaderEpoch));

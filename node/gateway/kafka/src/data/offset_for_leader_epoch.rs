@@ -1,5 +1,6 @@
 //! `OffsetForLeaderEpoch`: returns the end offset of a leader epoch. Clients use it to detect log
-//! truncation after a leader change. Kontiki never truncates records that a client has read.
+//! truncation. Only a restore loses records that a client has read, so all other epochs end at the
+//! high watermark.
 
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use kafka_protocol::messages::offset_for_leader_epoch_response::{
@@ -12,7 +13,6 @@ use kontiki_broker::offsets::{FoundOffset, OffsetSpec, Query};
 
 use super::check_epoch;
 use super::list_offsets::{missing_outcome, query_offsets, retryable_code};
-use super::metadata::epoch_of_leader;
 use crate::api::{Api, RequestContext};
 use crate::error::code;
 
@@ -38,8 +38,9 @@ impl Api for OffsetForLeaderEpoch {
                 };
                 // Also query the latest offset, because its result includes the current leader
                 // epoch.
-                let requested_epoch = u64::try_from(requested.leader_epoch).unwrap_or(0);
-                queries.extend([of(OffsetSpec::Latest), of(OffsetSpec::EpochEnd(requested_epoch))]);
+                let epoch = u64::try_from(requested.leader_epoch);
+                let end = epoch.map_or(OffsetSpec::Latest, OffsetSpec::EpochEnd);
+                queries.extend([of(OffsetSpec::Latest), of(end)]);
             }
         }
         let mut outcomes = query_offsets(&call.session, queries).await.into_iter();
@@ -69,12 +70,15 @@ fn response(
     let found = found.and_then(|(latest, end)| {
         // An empty partition has no epochs, so use its latest offset. Without an end offset,
         // clients would assume log truncation and reset their position.
-        let end = FoundOffset { offset: end.offset.or(latest.offset), ..end };
+        let offset = end.offset.or(latest.offset);
+        let leader_epoch = end.leader_epoch.min(latest.leader_epoch);
+        let end = FoundOffset { offset, leader_epoch, ..end };
         check_epoch(requested.current_leader_epoch, latest.leader_epoch).map(|()| end)
     });
     match found {
+        // Epoch 0, that of restored records, is valid here. On -1, clients reset their position.
         Ok(FoundOffset { offset: Some((end, _)), leader_epoch, .. }) => response
-            .with_leader_epoch(epoch_of_leader(leader_epoch))
+            .with_leader_epoch(i32::try_from(leader_epoch).unwrap_or(i32::MAX))
             .with_end_offset(i64::try_from(end).unwrap_or(i64::MAX)),
         Ok(_) => response,
         Err(error) => response.with_error_code(error.code()),

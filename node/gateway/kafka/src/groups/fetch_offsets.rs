@@ -10,9 +10,9 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{ApiKey, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use kontiki_broker::Error;
 use kontiki_broker::groups::coordinator::{Committer, CoordinatorRequest, Partitions};
 use kontiki_broker::groups::offsets::Position;
+use kontiki_broker::{Error, Session};
 
 use super::error::code;
 use super::{optional_string, text};
@@ -124,12 +124,16 @@ async fn read(
         each.collect()
     });
     let (session, routing) = (&call.session, call.session.routing());
-    let found: Vec<Fetched> = if require_stable {
+    let mut found: Vec<Fetched> = if require_stable {
         session.fetch_stable_offsets(group, named, routing).await?
     } else {
         let committed = session.committed_offsets(group, named, routing).await?;
         committed.into_iter().map(|position| (position, false)).collect()
     };
+    for (position, _) in &mut found {
+        remove_foreign_epoch(session, position);
+        tokio::task::consume_budget().await;
+    }
     let mut found = found.into_iter();
     if let Some(topics) = requested {
         let each = topics
@@ -142,6 +146,15 @@ async fn read(
         topics.entry(position.topic.clone()).or_default().push((position, is_pending));
     }
     Ok(topics.into_iter().map(|(name, positions)| (text(name).into(), positions)).collect())
+}
+
+/// Removes a committed leader epoch unless the log confirms it. It may be unset, or copied from
+/// another cluster. Clients that trusted it would ignore metadata with lower epochs, take later
+/// offsets for older ones, or assume a truncation.
+fn remove_foreign_epoch(session: &Session, position: &mut Position) {
+    let Position { topic, partition, committed: Some(committed), .. } = position else { return };
+    let is_valid = |epoch: &u32| session.has_epoch_at(topic, *partition, committed.offset, *epoch);
+    committed.leader_epoch = committed.leader_epoch.filter(is_valid);
 }
 
 /// Returns partition, offset, leader epoch and metadata; -1 if nothing is committed, or the offset

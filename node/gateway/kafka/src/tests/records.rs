@@ -25,6 +25,7 @@ use uuid::Uuid;
 use super::node::{Client, TestNode};
 use crate::Options;
 
+mod epochs;
 mod isolation;
 mod limits;
 mod order;
@@ -266,7 +267,7 @@ async fn invalid_fetches_get_specific_error_codes() {
         request.topics[0].partitions[0].current_leader_epoch = epoch;
         request
     };
-    assert_eq!(read(&mut client, 12, &at_epoch(0)).await.error_code, 74);
+    assert_eq!(read(&mut client, 12, &at_epoch(0)).await.error_code, 0);
     assert_eq!(read(&mut client, 12, &at_epoch(99)).await.error_code, 75);
     let mut unknown = fetch(0);
     unknown.topics[0].partitions[0].partition = 5;

@@ -44,7 +44,8 @@ pub(super) async fn find(
                         Found { offset, timestamp_ms, ..none }
                     }
                     OffsetSpec::EpochEnd(epoch) => {
-                        let end = state.end_offset_for_epoch(epoch);
+                        let is_restored = is_restored(reading, query.partition);
+                        let end = state.end_offset_for_epoch(epoch, leader_epoch, is_restored);
                         let offset = end.map(|end| end.end_offset.0);
                         let leader_epoch = end.map_or(epoch, |end| end.term);
                         Found { offset, leader_epoch, ..none }
@@ -67,6 +68,12 @@ pub(super) async fn find(
         parts.push(found.into());
     }
     Ok(Response::Offsets(parts).into())
+}
+
+/// Whether a partition's id was issued before the cluster's last restore.
+fn is_restored(reading: &ReadContext<'_>, partition: u64) -> bool {
+    let era = reading.node.catalog.read(|it| Some(it.cluster()?.lineage.as_ref()?.era));
+    era.is_some_and(|era| partition < era.first_id())
 }
 
 /// Returns the offset of the first record at or after `offset`, and its batch's append time.
