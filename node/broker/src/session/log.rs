@@ -39,6 +39,13 @@ impl Session {
         self.services.log.resumption(topic, partition)
     }
 
+    /// Whether this node can confirm that a position has this leader epoch. Call it only for a
+    /// committed offset that the client may read.
+    #[must_use]
+    pub fn has_epoch_at(&self, topic: &str, partition: u32, position: u64, epoch: u32) -> bool {
+        self.services.log.has_epoch_at(topic, partition, position, epoch)
+    }
+
     /// Like [`Session::produce`], but with the given semantics.
     ///
     /// # Errors
