@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kontiki_records::{Batch, BatchBuilder, Compression, Header, Limits, TimestampType};
 use kontiki_state::partition::{Attributes, BatchHeader, ProducerEpoch, ProducerStamp, Sequence};
-use kontiki_state::settings::{self, Settings};
+use kontiki_state::settings::{self, CompressionPolicy, Settings};
 use kontiki_storage::id::ProducerId;
 
 use crate::error::{Code, Error};
@@ -48,7 +48,7 @@ pub fn limits(options: &ProduceOptions, settings: &Settings) -> Limits {
     }
 }
 
-/// Builds a batch within the limits of its topic. Reserved header names are allowed.
+/// Builds a batch with the limits and codec of its topic. Reserved header names are allowed.
 ///
 /// # Errors
 /// The batch exceeds the topic's limits.
@@ -57,7 +57,8 @@ pub fn build_for_topic<'a>(
     options: &ProduceOptions,
     settings: &Settings,
 ) -> Result<(BatchHeader, Bytes), Error> {
-    build(records, limits(options, settings)).map_err(|error| explain_too_large(error, settings))
+    build(records, limits(options, settings), settings.compression)
+        .map_err(|error| explain_too_large(error, settings))
 }
 
 /// Builds a batch of messages that are moved to another queue, such as dead letters. The size
@@ -68,12 +69,14 @@ pub fn build_for_topic<'a>(
 pub fn build_for_transfer<'a>(
     records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
 ) -> Result<(BatchHeader, Bytes), Error> {
-    build(records, Limits { batch_bytes_max: settings::TRANSFER_BYTES_MAX, ..STORED_LIMITS })
+    let limits = Limits { batch_bytes_max: settings::TRANSFER_BYTES_MAX, ..STORED_LIMITS };
+    build(records, limits, CompressionPolicy::Producer)
 }
 
 fn build<'a>(
     records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
     limits: Limits,
+    policy: CompressionPolicy,
 ) -> Result<(BatchHeader, Bytes), Error> {
     let (records, mut builder) = (records.into_iter(), BatchBuilder::new(limits));
     let bytes = |Record { key, value, headers, .. }: &Record| {
@@ -84,8 +87,30 @@ fn build<'a>(
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         builder.push(record.timestamp_ms, key, value, &record.headers)?;
     }
-    let batch = builder.finish(Compression::None, None)?;
+    let batch = finish(builder, policy, Compression::None, |it, codec| it.finish(codec, None))?;
     Ok((header(&batch), batch.into_bytes()))
+}
+
+/// Finishes a batch by calling `encode` with the topic's codec. If the batch would then exceed its
+/// size limit, it stays uncompressed or gets the codec that its producer has `sent`, so that the
+/// topic's codec never causes a refusal.
+///
+/// # Errors
+/// The batch is empty, or too large with both codecs.
+pub fn finish(
+    mut builder: BatchBuilder,
+    policy: CompressionPolicy,
+    sent: Compression,
+    encode: impl Fn(&mut BatchBuilder, Compression) -> Result<Batch, kontiki_records::Error>,
+) -> Result<Batch, Error> {
+    if let CompressionPolicy::Only(required) = policy {
+        builder.force_compression();
+        match encode(&mut builder, codec(required)) {
+            Err(kontiki_records::Error::TooLarge { .. }) if sent != codec(required) => {}
+            result => return Ok(result?),
+        }
+    }
+    Ok(encode(&mut builder, sent)?)
 }
 
 /// Adds the topic's `message_bytes_max` setting to a "batch too large" error.

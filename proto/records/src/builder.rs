@@ -34,6 +34,7 @@ pub struct BatchBuilder {
     max_timestamp: i64,
     /// Capacity to reserve for the next batch; by default the size of the previous one.
     reserve_bytes: usize,
+    forces_compression: bool,
     compressor: Compressor,
     scratch: Vec<u8>,
 }
@@ -50,6 +51,7 @@ impl BatchBuilder {
             base_timestamp: 0,
             max_timestamp: 0,
             reserve_bytes: HEADER_BYTES,
+            forces_compression: false,
             compressor: Compressor::default(),
             scratch: Vec::new(),
         }
@@ -59,6 +61,12 @@ impl BatchBuilder {
     /// never copied to grow.
     pub fn reserve(&mut self, record_bytes: usize) {
         self.reserve_bytes = record_bytes.saturating_add(HEADER_BYTES);
+    }
+
+    /// Makes the builder use the requested codec even if that enlarges a batch, as long as the
+    /// batch stays within `batch_bytes_max`.
+    pub fn force_compression(&mut self) {
+        self.forces_compression = true;
     }
 
     /// Returns an upper bound on the encoded size of a record, before compression.
@@ -179,7 +187,8 @@ impl BatchBuilder {
     }
 
     /// Builds a batch with base offset 0 and unknown leader epoch, and empties the builder. Stores
-    /// the records uncompressed if compression would not make them smaller.
+    /// the records uncompressed if compression would not make them smaller, unless it is
+    /// [forced](Self::force_compression).
     ///
     /// # Errors
     /// [`Error::Invalid`] if there are no records; [`Error::TooLarge`] above `batch_bytes_max`;
@@ -253,15 +262,16 @@ impl BatchBuilder {
         Ok(Batch::seal(header, buffer))
     }
 
-    /// Compresses the records if that makes them smaller. Returns the codec used, and a buffer with
-    /// space for the batch header followed by the records.
+    /// Compresses the records if that makes them smaller or is forced. Returns the codec used, and
+    /// a buffer with space for the batch header followed by the records.
     fn take_buffer(&mut self, compression: Compression) -> Result<(Compression, BytesMut), Error> {
         self.reserve_bytes = self.buffer.len();
         if compression != Compression::None {
             let records = self.buffer.get(HEADER_BYTES..).unwrap_or_default();
             self.compressor.run(compression, records, &mut self.scratch)?;
-            if self.scratch.len() < records.len() {
-                let bytes = self.scratch.len().saturating_add(HEADER_BYTES);
+            let bytes = self.scratch.len().saturating_add(HEADER_BYTES);
+            let is_forced = self.forces_compression && self.check_batch_size(bytes).is_ok();
+            if is_forced || self.scratch.len() < records.len() {
                 self.check_batch_size(bytes)?;
                 let mut buffer = BytesMut::with_capacity(bytes);
                 buffer.put_bytes(0, HEADER_BYTES);

@@ -25,6 +25,7 @@ use uuid::Uuid;
 use super::node::{Client, TestNode};
 use crate::Options;
 
+mod compression;
 mod epochs;
 mod isolation;
 mod limits;

@@ -12,6 +12,7 @@ use kontiki_shards::options::{ProduceOptions, bounds};
 use kontiki_shards::validation::Validation;
 use kontiki_shards::validator::EXEMPT_HEADER;
 use kontiki_shards::{Code, Error, Kind, batch};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition;
 use kontiki_state::rejection::{Rejection, StoreOperation};
 use kontiki_state::settings::{self, CompressionPolicy, Settings, UNLIMITED};
@@ -63,6 +64,7 @@ impl Log {
                 self.encode_records(set, settings, limits, requires_keys)
             }
         };
+        let batch = batch.and_then(|batch| self.check_codec(&batch, settings).map(|()| batch));
         let batch = batch.map_err(|error| batch::explain_too_large(error, settings))?;
         let batch = match settings.timestamp_type {
             settings::TimestampType::Create => batch,
@@ -74,6 +76,19 @@ impl Log {
             oldest.apply(&mut header, settings);
         }
         Ok((header, batch))
+    }
+
+    /// Refuses a batch that is too large for its topic's codec, while shards accept no other codec.
+    fn check_codec(&self, batch: &Batch, settings: &Settings) -> Result<(), Error> {
+        if let CompressionPolicy::Only(required) = settings.compression
+            && batch.header().compression != batch::codec(required)
+            && !self.node.supports(FeatureLevel::KAFKA_TOPIC_SETTINGS)
+        {
+            let detail =
+                format!("record batch is too large with the topic's compression ({required})");
+            return Err(Error::new(Kind::Invalid, Code::BATCH_TOO_LARGE, detail));
+        }
+        Ok(())
     }
 
     /// Checks values against the schema of the topic `validated`, if any. Tombstones are exempt.
@@ -103,10 +118,6 @@ impl Log {
         if records.is_empty() {
             return Err(Error::invalid("the number of records", 0, "1 or more"));
         }
-        let compression = match settings.compression {
-            CompressionPolicy::Producer => compression,
-            CompressionPolicy::Only(required) => batch::codec(required),
-        };
         let now = self.node.timestamp_ms();
         let mut builder = BatchBuilder::new(limits);
         for record in &records {
@@ -118,7 +129,9 @@ impl Log {
             let (key, value) = (record.key.as_deref(), record.value.as_deref());
             builder.push(timestamp, key, value, &record.headers)?;
         }
-        Ok(builder.finish(compression, producer)?)
+        batch::finish(builder, settings.compression, compression, |it, codec| {
+            it.finish(codec, producer)
+        })
     }
 }
 
@@ -261,15 +274,13 @@ fn reencoded(
     limits: &Limits,
     has_reserved: bool,
 ) -> Result<Batch, Error> {
-    let required = match settings.compression {
-        CompressionPolicy::Producer => batch.header().compression,
-        CompressionPolicy::Only(required) => batch::codec(required),
-    };
-    let mut has_changes = required != batch.header().compression;
-    if !has_changes && !has_reserved {
+    let BatchHeader { compression: sent, producer, transactional, .. } = *batch.header();
+    let has_other_codec =
+        matches!(settings.compression, CompressionPolicy::Only(it) if batch::codec(it) != sent);
+    if !has_other_codec && !has_reserved {
         return Ok(batch);
     }
-    let mut builder = BatchBuilder::new(*limits);
+    let (mut builder, mut has_changes) = (BatchBuilder::new(*limits), false);
     for record in batch.records(limits)? {
         let record = record?;
         let mut headers: Vec<_> = record.headers.iter().collect();
@@ -277,14 +288,18 @@ fn reencoded(
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         builder.push(record.timestamp, key, value, &headers)?;
     }
-    if !has_changes {
+    if !has_other_codec && !has_changes {
         return Ok(batch);
     }
-    let producer = batch.header().producer;
-    Ok(match producer.filter(|_| batch.header().transactional) {
-        Some(producer) => builder.finish_transactional(required, producer)?,
-        None => builder.finish(required, producer)?,
-    })
+    let encode = |builder: &mut BatchBuilder, codec| match producer.filter(|_| transactional) {
+        Some(producer) => builder.finish_transactional(codec, producer),
+        None => builder.finish(codec, producer),
+    };
+    match batch::finish(builder, settings.compression, sent, encode) {
+        // The producer has compressed its batch better than this node does.
+        Err(error) if error.code == Code::BATCH_TOO_LARGE && !has_changes => Ok(batch),
+        result => result,
+    }
 }
 
 /// Estimates the memory that a buffered record uses, in bytes.

@@ -113,3 +113,11 @@ fn a_control_batch_is_rejected() {
     let error = result.expect_err("only the broker writes markers");
     assert!(error.detail.contains("cannot produce control batches"), "{error}");
 }
+
+#[test]
+fn a_message_that_is_routed_to_a_topic_gets_its_codec() {
+    let compression = CompressionPolicy::Only(settings::Compression::Gzip);
+    let settings = Settings { compression, ..Settings::default() };
+    let built = batch::build_for_topic(&[Record::default()], &ProduceOptions::default(), &settings);
+    assert_eq!(built.expect("valid").0.attributes.compression, settings::Compression::Gzip);
+}

@@ -49,8 +49,8 @@ pub enum CompressionPolicy {
     /// Keep the producer's codec.
     #[n(0)]
     Producer,
-    /// Require this codec. The broker recompresses batches before proposing them; the state machine
-    /// rejects batches with any other codec.
+    /// Use this codec. The broker recompresses batches before proposing them, unless they would
+    /// then exceed `message_bytes_max`.
     #[n(1)]
     Only(#[n(0)] Compression),
 }

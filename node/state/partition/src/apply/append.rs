@@ -148,7 +148,7 @@ pub fn check<'a>(
     };
     match source {
         AppendSource::Producer | AppendSource::ProducerAt(_) | AppendSource::Resuming(_) => {
-            check_settings(partition, state, header, stamp, wall_ms)?;
+            check_settings(partition, state, header, stamp, wall_ms, machine.level)?;
         }
         AppendSource::Queue => check_size(partition, header, TRANSFER_BYTES_MAX)?,
     }
@@ -251,13 +251,18 @@ fn check_settings(
     header: &BatchHeader,
     stamp: Stamp,
     wall_ms: i64,
+    level: FeatureLevel,
 ) -> Result<(), Rejection> {
     let settings = &state.settings;
     check_size(partition, header, settings.message_bytes_max)?;
     let violation = |policy| Err(Rejection::PolicyViolation { partition, policy });
     let got = header.attributes.compression;
     match settings.compression {
-        CompressionPolicy::Only(wanted) if wanted != got => {
+        // From that level on, the proposing node chooses the codec: a batch may fit only with
+        // another one, or may have been encoded just before the setting changed.
+        CompressionPolicy::Only(wanted)
+            if wanted != got && level < FeatureLevel::KAFKA_TOPIC_SETTINGS =>
+        {
             return violation(Policy::Compression { required: wanted, got });
         }
         CompressionPolicy::Only(_) | CompressionPolicy::Producer => {}
