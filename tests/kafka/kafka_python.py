@@ -44,7 +44,7 @@ assert settings("letters")["min.insync.replicas"] == "2"
 for name, value, outcome in [
     ("retention.ms", "3600000", "OK"),
     ("segment.bytes", "104857600", "OK"),
-    ("unclean.leader.election.enable", "true", "never elected leader"),
+    ("remote.storage.enable", "true", "tiered storage"),
 ]:
     changed = ConfigResource("TOPIC", "orders", {name: value})
     told = admin.alter_configs([changed])["topic"]["orders"]

@@ -17,6 +17,7 @@ Settings (durations in milliseconds or with a unit: 12h, 7d; sizes in bytes or w
   durability          quorum-fsync (default) | quorum-memory | leader
   timestamp_type      create-time (default) | log-append-time
   cleanup_policy      delete (default) | compact (keep the newest record per key) | compact,delete
+                      | none (keep all records)
   producer_expiry_ms  expire an idempotent producer after this idle time (default 604800000)
   event_store         true: an event store, see `kontiki event`; only at creation (default false)
   schema_subject      refuse values that do not match this subject, see `kontiki schema`

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 
 use kontiki_shards::Error;
 use kontiki_shards::options::bounds;
-pub use kontiki_state::settings::KafkaConfigs;
 use kontiki_state::settings::{
     CleanupPolicy, Compression, CompressionPolicy, Durability, Overrides, Ratio, SettingName,
     Settings, TimestampType, UNLIMITED, Unit,
+};
+pub use kontiki_state::settings::{
+    KafkaConfigs, MESSAGE_BYTES_MAX_MAX, MESSAGE_BYTES_MAX_MIN, kafka_config_bytes_max,
 };
 
 /// Maximum characters of a value or name quoted in an error.
@@ -32,10 +34,11 @@ const COMPRESSION: [(&str, CompressionPolicy); 6] = [
 const TIMESTAMP_TYPE: [(&str, TimestampType); 2] =
     [("create-time", TimestampType::Create), ("log-append-time", TimestampType::Append)];
 
-const CLEANUP_POLICY: [(&str, CleanupPolicy); 3] = [
+const CLEANUP_POLICY: [(&str, CleanupPolicy); 4] = [
     ("delete", CleanupPolicy::Delete),
     ("compact", CleanupPolicy::Compact),
     ("compact,delete", CleanupPolicy::CompactAndDelete),
+    ("none", CleanupPolicy::None),
 ];
 
 const BOOLEAN: [(&str, bool); 2] = [("true", true), ("false", false)];

@@ -48,9 +48,9 @@ const TABLE: [(&str, &[&str], &[&str], &str); 18] = [
     ),
     (
         "cleanup_policy",
-        &["delete", "compact", "compact,delete"],
+        &["delete", "compact", "compact,delete", "none"],
         &["", "Compact", "compact,"],
-        "delete or compact or compact,delete",
+        "delete or compact or compact,delete or none",
     ),
     ("delete_retention_ms", &["0", "9223372036854775807"], &["-1"], "an integer of at least 0"),
     ("compaction_lag_ms_min", &["0", "9223372036854775807"], &["-1"], "an integer of at least 0"),

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use minicbor::{Decode, Encode};
 
-pub use self::bounds::TRANSFER_BYTES_MAX;
+pub use self::bounds::{MESSAGE_BYTES_MAX_MAX, MESSAGE_BYTES_MAX_MIN, TRANSFER_BYTES_MAX};
 pub use self::choices::{
     CleanupPolicy, Compression, CompressionPolicy, Durability, SettingName, TimestampType,
 };
@@ -34,8 +34,13 @@ pub type KafkaConfigs = BTreeMap<String, Option<String>>;
 
 /// Maximum number of [`KafkaConfigs`] of a topic.
 const KAFKA_CONFIGS_MAX: usize = 64;
-/// Maximum size of the name and value of one of the [`KafkaConfigs`] together, in bytes.
-const KAFKA_CONFIG_BYTES_MAX: usize = 128;
+
+/// Returns the maximum size of the name and value of one of the [`KafkaConfigs`] together, in
+/// bytes. Only the two lists of throttled replicas have long values.
+pub fn kafka_config_bytes_max(name: &str, level: FeatureLevel) -> usize {
+    let is_list = name.ends_with(".throttled.replicas");
+    if is_list && level >= FeatureLevel::KAFKA_TOPIC_SETTINGS { 4_096 } else { 128 }
+}
 
 /// The effective settings of a topic and its partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -197,7 +202,8 @@ pub struct Overrides {
     #[n(17)]
     pub schema_subject: Option<String>,
     /// The configs that the settings above cannot reproduce: those without an equivalent, and those
-    /// in another spelling. They have no effect, and are only shown to Kafka clients.
+    /// in another spelling. They are shown to Kafka clients, and the size limits among them apply
+    /// to Kafka producers.
     #[cbor(n(22), with = "crate::codec::unset", has_nil)]
     pub kafka_configs: KafkaConfigs,
 }
@@ -309,7 +315,7 @@ impl Overrides {
     ///
     /// # Errors
     /// [`Rejection::InvalidArgument`] if a limit is exceeded.
-    pub fn check_kafka_configs(&self) -> Result<(), Rejection> {
+    pub fn check_kafka_configs(&self, level: FeatureLevel) -> Result<(), Rejection> {
         let count = self.kafka_configs.len();
         if count > KAFKA_CONFIGS_MAX {
             let expected = format!("at most {KAFKA_CONFIGS_MAX}");
@@ -317,8 +323,9 @@ impl Overrides {
         }
         for (name, value) in &self.kafka_configs {
             let bytes = name.len() + value.as_ref().map_or(0, String::len);
-            if bytes > KAFKA_CONFIG_BYTES_MAX {
-                let expected = format!("at most {KAFKA_CONFIG_BYTES_MAX} bytes");
+            let bytes_max = kafka_config_bytes_max(name, level);
+            if bytes > bytes_max {
+                let expected = format!("at most {bytes_max} bytes");
                 return Err(Rejection::invalid(
                     &format!("size of config {name}"),
                     bytes,
@@ -342,8 +349,7 @@ impl Overrides {
             );
             return Err(Rejection::invalid("the cluster's feature level", level, &expected));
         }
-        let compacts = self.cleanup_policy.is_some_and(CleanupPolicy::compacts);
-        let policy = compacts.then_some((SettingName::CleanupPolicy, FeatureLevel::COMPACTION));
+        let policy = self.cleanup_policy.map(|it| (SettingName::CleanupPolicy, it.level()));
         let set = SettingName::ALL.into_iter().filter(|name| self.is_set(*name));
         let mut all = policy.into_iter().chain(set.map(|name| (name, name.level())));
         let Some((name, needed)) = all.find(|(_, needed)| level < *needed) else { return Ok(()) };

@@ -129,7 +129,7 @@ fn validate(
         })?;
         requested.push((config.name.as_str(), ConfigChange::Set(value)));
     }
-    let mut changes = SettingChanges::of_topic(requested, "", placement.quorum())?;
+    let mut changes = SettingChanges::of_topic(requested, &[], placement.quorum())?;
     changes.fit_level(&call.session)?;
     let settings =
         settings::resolve(&changes.set).map_err(|error| changes.to_admin_error(&error))?;

@@ -226,7 +226,9 @@ async fn records_are_deleted_up_to_an_offset() {
 async fn records_are_deleted_only_if_the_cleanup_policy_includes_delete() {
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
-    for (name, policy, code) in [("prices", "compact", 44), ("windows", "compact,delete", 0)] {
+    for (name, policy, code) in
+        [("prices", "compact", 44), ("windows", "compact,delete", 0), ("archive", "", 0)]
+    {
         let requested = new_topic(name).with_configs(vec![config("cleanup.policy", policy)]);
         assert_eq!(create(&mut client, 7, vec![requested]).await[0].error_code, 0);
         let partition =

@@ -143,7 +143,7 @@ async fn compacted_topics_are_created_altered_and_copied() {
     for (operation, item, code, policy) in [
         (2, "compact", 0, "compact,delete"),
         (3, "delete", 0, "compact"),
-        (3, "compact", 40, "compact"),
+        (3, "compact", 0, ""),
         (1, "", 0, "delete"),
         (2, "compact", 0, "compact,delete"),
     ] {
@@ -295,4 +295,51 @@ async fn a_schema_subject_changes_only_if_a_request_names_it() {
 
     assert_eq!(set(&mut client, 1, NAME, 1, "").await, 0);
     assert!(describe(&mut client, 4, TOPIC, "orders").await.iter().all(|one| *one.name != *NAME));
+}
+
+#[tokio::test]
+async fn configs_of_kafka_4_4_are_accepted_by_all_three_calls() {
+    const THROTTLED: &str = "leader.replication.throttled.replicas";
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    let replicas = |count| (0..count).map(|it| format!("{it}:1")).collect::<Vec<_>>().join(",");
+    let long_list = replicas(300);
+    let given = [
+        ("cleanup.policy", ""),
+        ("errors.deadletterqueue.group.enable", "true"),
+        ("follower.replication.throttled.replicas", "*"),
+        ("internal.segment.bytes", "100"),
+        (THROTTLED, &long_list),
+        ("max.decompressed.message.bytes", "2147483639"),
+        ("max.message.bytes", "2147483647"),
+        ("min.cleanable.dirty.ratio", "0.25d"),
+        ("remote.copy.lag.bytes", "1"),
+        ("remote.copy.lag.ms", "-1"),
+        ("retention.bytes", "-2"),
+        ("retention.ms", "+9223372036854775807"),
+        ("unclean.leader.election.enable", "true"),
+    ];
+    let configs = given.map(|(name, value)| config(name, value)).to_vec();
+    let created = new_topic("created").with_configs(configs);
+    create(&mut client, 7, vec![created, new_topic("orders"), new_topic("altered")]).await;
+    let mut resource = alter_configs_request::AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text("altered"));
+    for (name, value) in given {
+        assert_eq!(set(&mut client, 1, name, 0, value).await, 0, "{name}");
+        let config = alter_configs_request::AlterableConfig::default().with_name(text(name));
+        resource.configs.push(config.with_value(Some(text(value))));
+    }
+    client.call(2, &AlterConfigsRequest::default().with_resources(vec![resource])).await;
+    for topic in ["created", "orders", "altered"] {
+        let configs = describe(&mut client, 4, TOPIC, topic).await;
+        assert_eq!(given.map(|(name, _)| (name, value(&configs, name).0)), given, "{topic}");
+    }
+    let too_long = replicas(2_000);
+    for (operation, items, list) in
+        [(0, &*too_long, ""), (2, "0:1", "0:1"), (2, "0:1,0:2", "0:1,0:2"), (3, "0:1", "0:2")]
+    {
+        assert_eq!(set(&mut client, 1, THROTTLED, operation, items).await, 0);
+        assert_eq!(value(&describe(&mut client, 4, TOPIC, "orders").await, THROTTLED).0, list);
+    }
 }

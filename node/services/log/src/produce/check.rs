@@ -18,7 +18,7 @@ use kontiki_state::rejection::{Rejection, StoreOperation};
 use kontiki_state::settings::{self, CompressionPolicy, Settings, UNLIMITED};
 use kontiki_storage::id::TopicId;
 
-use super::semantics::Semantics;
+use super::semantics::{KafkaLimits, Semantics};
 use super::{Data, Record, RecordSet};
 use crate::Log;
 
@@ -28,6 +28,7 @@ impl Log {
     /// that do not match that topic's schema.
     pub(super) fn checked_batch(
         &self,
+        topic: TopicId,
         data: Data,
         settings: &Settings,
         requires_keys: bool,
@@ -39,9 +40,22 @@ impl Log {
         }
         let limits = semantics.limits(&self.node.options.produce, settings);
         let mut oldest = OldestTimestamp::default();
+        let kafka = match &data {
+            Data::Batch(bytes) if semantics != Semantics::Native => {
+                self.kafka_limits(topic).check_batch(bytes)?
+            }
+            Data::Batch(_) | Data::Records(_) => KafkaLimits::default(),
+        };
+        let mut oversized = None;
+        let mut inspect = |record: &RecordRef<'_>| {
+            oldest.add(record);
+            if let Err(error) = kafka.check_record(record) {
+                oversized.get_or_insert(error);
+            }
+        };
         let batch = match (data, validated) {
             (Data::Batch(bytes), None) => {
-                validate_batch(bytes, settings, &limits, requires_keys, |record| oldest.add(record))
+                validate_batch(bytes, settings, &limits, requires_keys, inspect)
             }
             (Data::Batch(bytes), Some(topic)) => {
                 let (mut validation, mut index) = (Validation::new(&self.node), 0);
@@ -54,7 +68,7 @@ impl Log {
                         let headers = headers.filter(|(name, _)| *name != EXEMPT_HEADER.as_bytes());
                         checked = validation.check_borrowed(&[topic], index, value, headers);
                     }
-                    oldest.add(record);
+                    inspect(record);
                     index += 1;
                 });
                 batch.and_then(|batch| checked.map(|()| batch))
@@ -64,6 +78,7 @@ impl Log {
                 self.encode_records(set, settings, limits, requires_keys)
             }
         };
+        let batch = oversized.map_or(batch, Err);
         let batch = batch.and_then(|batch| self.check_codec(&batch, settings).map(|()| batch));
         let batch = batch.map_err(|error| batch::explain_too_large(error, settings))?;
         let batch = match settings.timestamp_type {

@@ -164,8 +164,14 @@ impl Log {
         let validated = settings.schema_subject.as_ref().map(|_| location.topic);
         let requires_keys = settings.cleanup_policy.compacts();
         data.sanitize_records()?;
-        let (header, built) =
-            self.checked_batch(data, &settings, requires_keys, validated, Semantics::Native)?;
+        let (header, built) = self.checked_batch(
+            location.topic,
+            data,
+            &settings,
+            requires_keys,
+            validated,
+            Semantics::Native,
+        )?;
         Ok((location, header, built.into_bytes()))
     }
 
@@ -231,7 +237,14 @@ impl Log {
         }
         self.flush(location.partition);
         let requires_keys = settings.cleanup_policy.compacts();
-        let batch = self.checked_batch(data, &settings, requires_keys, validated, semantics);
+        let batch = self.checked_batch(
+            location.topic,
+            data,
+            &settings,
+            requires_keys,
+            validated,
+            semantics,
+        );
         let batch = batch.map_err(with_partition)?;
         let ack = match acks {
             Acks::None => Ack::Accepted,
@@ -261,7 +274,14 @@ impl Log {
         // Each write's keys and values were checked before it was buffered. A second check could
         // fail all the coalesced writes if the settings have changed since.
         let semantics = Semantics::Native;
-        let batch = self.checked_batch(Data::Records(set), settings, false, None, semantics)?;
+        let batch = self.checked_batch(
+            location.topic,
+            Data::Records(set),
+            settings,
+            false,
+            None,
+            semantics,
+        )?;
         let options = ProposeOptions::applied_by(deadline);
         let proposed = self.propose_batch(location, &name.topic, batch, options, semantics);
         Ok(PartitionWrite::InFlight {

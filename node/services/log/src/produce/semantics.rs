@@ -1,11 +1,12 @@
 //! The rules in which Kafka's produce requests differ from the native ones.
 
-use kontiki_records::Limits;
+use kontiki_records::{BatchHeader, Compression, Limits, RecordRef};
 use kontiki_shards::options::ProduceOptions;
-use kontiki_shards::{Code, Error, batch};
+use kontiki_shards::{Code, Error, Kind, batch};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::rejection::{Policy, Rejection};
-use kontiki_state::settings::Settings;
+use kontiki_state::settings::{MESSAGE_BYTES_MAX_MIN, Settings};
+use kontiki_storage::id::TopicId;
 
 use crate::Log;
 
@@ -65,7 +66,66 @@ impl Semantics {
     }
 }
 
+/// The limits of a topic's Kafka configs that its settings cannot express.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct KafkaLimits {
+    /// `max.message.bytes`, if it is below the range of `message_bytes_max`.
+    batch_bytes_max: Option<usize>,
+    /// `max.decompressed.message.bytes`.
+    record_bytes_max: Option<usize>,
+}
+
+impl KafkaLimits {
+    /// Checks the size of a batch as it was sent. Returns the limits for its records.
+    pub(super) fn check_batch(self, batch: &[u8]) -> Result<Self, Error> {
+        if let Some(limit) = self.batch_bytes_max.filter(|limit| batch.len() > *limit) {
+            let detail = format!(
+                "record batch of {} bytes exceeds the topic's limit of {limit} bytes \
+                 (max.message.bytes): send smaller batches, or raise the limit",
+                batch.len()
+            );
+            return Err(Error::new(Kind::Invalid, Code::BATCH_TOO_LARGE, detail));
+        }
+        let is_compressed =
+            || BatchHeader::peek(batch).is_ok_and(|it| it.compression != Compression::None);
+        Ok(Self { record_bytes_max: self.record_bytes_max.filter(|_| is_compressed()), ..self })
+    }
+
+    /// Checks the total size of a record's key, value and headers.
+    #[inline]
+    pub(super) fn check_record(&self, record: &RecordRef<'_>) -> Result<(), Error> {
+        let Some(limit) = self.record_bytes_max else { return Ok(()) };
+        let headers = record.headers.iter().flat_map(|(name, value)| [Some(name), value]);
+        let bytes: usize =
+            headers.chain([record.key, record.value]).flatten().map(<[u8]>::len).sum();
+        if bytes <= limit {
+            return Ok(());
+        }
+        let detail = format!(
+            "record of {bytes} bytes exceeds the topic's limit of {limit} bytes \
+             (max.decompressed.message.bytes): send smaller records, or raise the limit"
+        );
+        Err(Error::new(Kind::Invalid, Code::INVALID_BATCH, detail))
+    }
+}
+
 impl Log {
+    /// Returns the additional limits for Kafka producers of a topic.
+    pub(super) fn kafka_limits(&self, topic: TopicId) -> KafkaLimits {
+        let limits = self.node.catalog.read(|catalog| {
+            let overrides = &catalog.topic(topic)?.overrides;
+            let given = |name: &str| overrides.kafka_configs.get(name)?.as_ref()?.parse().ok();
+            // Otherwise the setting is exact, or was changed over another protocol since.
+            let is_lowest =
+                overrides.message_bytes_max.map(i64::from) == Some(MESSAGE_BYTES_MAX_MIN);
+            Some(KafkaLimits {
+                batch_bytes_max: given("max.message.bytes").filter(|_| is_lowest),
+                record_bytes_max: given("max.decompressed.message.bytes"),
+            })
+        });
+        limits.unwrap_or_default()
+    }
+
     /// Returns whether a partition can accept [`Semantics::KafkaResuming`] batches. If this node
     /// does not know the partition's history, it reports a leader change.
     #[must_use]

@@ -118,7 +118,7 @@ pub(super) fn check_overrides(
         return Err(Rejection::invalid("the topic setting schema_subject", "set", expected));
     }
     overrides.check_level(level)?;
-    overrides.check_kafka_configs()?;
+    overrides.check_kafka_configs(level)?;
     settings.validate()
 }
 

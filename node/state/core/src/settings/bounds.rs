@@ -8,9 +8,9 @@ use crate::name::check_long_name;
 use crate::rejection::Rejection;
 
 /// Lower bound of `message_bytes_max`: a batch header plus a reasonably sized record.
-const MESSAGE_BYTES_MAX_MIN: i64 = 1_024;
+pub const MESSAGE_BYTES_MAX_MIN: i64 = 1_024;
 /// Upper bound of `message_bytes_max`: a record batch must fit in one Raft message.
-const MESSAGE_BYTES_MAX_MAX: i64 = 64 << 20;
+pub const MESSAGE_BYTES_MAX_MAX: i64 = 64 << 20;
 /// Maximum size of a record batch that is moved between queues, for example by dead-lettering. The
 /// destination's `message_bytes_max` does not apply, because the messages were already accepted
 /// once.

@@ -80,9 +80,21 @@ pub enum CleanupPolicy {
     /// Delete by age and size, and compact by key.
     #[n(2)]
     CompactAndDelete,
+    /// Keep all records, like an empty `cleanup.policy` in Kafka.
+    #[n(3)]
+    None,
 }
 
 impl CleanupPolicy {
+    /// Returns the feature level that introduces the policy.
+    pub fn level(self) -> FeatureLevel {
+        match self {
+            Self::Delete => FeatureLevel::OLDEST,
+            Self::Compact | Self::CompactAndDelete => FeatureLevel::COMPACTION,
+            Self::None => FeatureLevel::KAFKA_TOPIC_SETTINGS,
+        }
+    }
+
     /// Whether records are removed once a newer record has the same key.
     pub fn compacts(self) -> bool {
         matches!(self, Self::Compact | Self::CompactAndDelete)
@@ -240,6 +252,7 @@ impl fmt::Display for CleanupPolicy {
             Self::Delete => "delete",
             Self::Compact => "compact",
             Self::CompactAndDelete => "compact,delete",
+            Self::None => "none",
         })
     }
 }

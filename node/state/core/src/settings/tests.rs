@@ -138,6 +138,19 @@ fn kafka_configs_are_merged_bounded_and_need_their_feature_level() {
     assert_eq!(overrides.effective(), Settings::default());
     assert!(overrides.check_level(FeatureLevel(7)).is_err());
     assert_eq!(overrides.check_level(FeatureLevel::KAFKA_ADMIN), Ok(()));
-    assert_eq!(overrides.check_kafka_configs(), Ok(()));
-    assert!(with("flush.ms", Some(&"0".repeat(128))).check_kafka_configs().is_err());
+    assert_eq!(overrides.check_kafka_configs(FeatureLevel::NEWEST), Ok(()));
+    assert!(
+        with("flush.ms", Some(&"0".repeat(128))).check_kafka_configs(FeatureLevel::NEWEST).is_err()
+    );
+}
+
+#[test]
+fn no_cleanup_and_long_replica_lists_need_feature_level_9() {
+    let list = ("leader.replication.throttled.replicas".to_owned(), Some("0:1,".repeat(99)));
+    let (cleanup_policy, kafka_configs) = (Some(CleanupPolicy::None), [list].into());
+    let overrides = Overrides { cleanup_policy, kafka_configs, ..Overrides::default() };
+    for (level, is_valid) in [(FeatureLevel(8), false), (FeatureLevel(9), true)] {
+        assert_eq!(overrides.check_level(level).is_ok(), is_valid);
+        assert_eq!(overrides.check_kafka_configs(level).is_ok(), is_valid);
+    }
 }

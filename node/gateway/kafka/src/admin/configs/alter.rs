@@ -9,8 +9,7 @@ use kontiki_broker::Kind as ErrorKind;
 use kontiki_broker::access::{Kind, Right};
 
 use super::changes::{ConfigChange, SettingChanges};
-use super::table::CLEANUP_POLICY;
-use super::{node, resource};
+use super::{entry, node, resource};
 use crate::admin::placement::Placement;
 use crate::admin::{AdminError, error_fields};
 use crate::api::{Api, RequestContext};
@@ -93,18 +92,18 @@ impl ConfigAlteration<'_> {
         call: &RequestContext,
         requested: BTreeMap<&str, ConfigChange<'_>>,
     ) -> Result<(), AdminError> {
-        let mut policy = String::new();
-        if matches!(
-            requested.get("cleanup.policy"),
-            Some(ConfigChange::Append(_) | ConfigChange::Subtract(_))
-        ) {
-            // Not atomic: a concurrent change of the policy may be overwritten.
-            let (all, _) =
-                call.session.topic_settings(self.name).await.map_err(AdminError::of_topic)?;
-            policy.extend(all.into_iter().find(|it| it.name == CLEANUP_POLICY).map(|it| it.value));
-        }
         let quorum = Placement::of(&call.session)?.quorum();
-        let mut changes = SettingChanges::of_topic(requested, &policy, quorum)?;
+        let mut current = Vec::new();
+        if requested
+            .values()
+            .any(|it| matches!(it, ConfigChange::Append(_) | ConfigChange::Subtract(_)))
+        {
+            // Not atomic: a concurrent change of the list may be overwritten.
+            let (all, given) =
+                call.session.topic_settings(self.name).await.map_err(AdminError::of_topic)?;
+            current = entry::of_topic(&all, &given, quorum);
+        }
+        let mut changes = SettingChanges::of_topic(requested, &current, quorum)?;
         if self.unlisted == UnlistedConfigs::Reset {
             changes.reset_unlisted();
         }

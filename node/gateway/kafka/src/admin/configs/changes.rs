@@ -1,13 +1,16 @@
 //! Translates changes of Kafka topic configs into changes of Kontiki topic settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::ResponseError;
-use kontiki_broker::topics::settings::{self, KafkaConfigs};
+use kontiki_broker::topics::settings::{
+    self, KafkaConfigs, MESSAGE_BYTES_MAX_MAX, MESSAGE_BYTES_MAX_MIN,
+};
 use kontiki_broker::{Code, Error, FeatureLevel, Kind, Session};
 
+use super::entry::ConfigEntry;
 use super::table::{
-    self, CLEANUP_POLICY, ConfigDefinition, ConfigMapping, ConfigType, ROLE_SETTINGS,
+    self, CLEANUP_POLICY, ConfigDefinition, ConfigMapping, ConfigType, NO_CLEANUP, ROLE_SETTINGS,
 };
 use crate::admin::AdminError;
 
@@ -40,11 +43,11 @@ pub(in crate::admin) struct SettingChanges {
 }
 
 impl SettingChanges {
-    /// Translates changes that use Kafka's config names. Unsupported values are rejected. `policy`
-    /// is the current cleanup policy, which only `Append` and `Subtract` use.
+    /// Translates changes that use Kafka's config names. Unsupported values are rejected. `current`
+    /// has the topic's configs, which only `Append` and `Subtract` use.
     pub(in crate::admin) fn of_topic<'a>(
         requested: impl IntoIterator<Item = (&'a str, ConfigChange<'a>)>,
-        policy: &str,
+        current: &[ConfigEntry],
         quorum: u32,
     ) -> Result<Self, AdminError> {
         let mut changes = Self::default();
@@ -54,17 +57,17 @@ impl SettingChanges {
                     "unknown topic config {name}: DescribeConfigs lists the valid names"
                 ))
             })?;
-            if matches!(row.mapping, ConfigMapping::Native(CLEANUP_POLICY, _)) {
-                changes.add_policy(policy, change)?;
-            } else {
-                changes.add(row, change, quorum)?;
+            let value = new_value(row, change, current)?;
+            if let Some(value) = &value {
+                changes.add(row, value, quorum)?;
+            } else if let ConfigMapping::Native(name, _) = row.mapping {
+                changes.reset.push(name.to_owned());
             }
-            let given = match change {
-                ConfigChange::Set(value) => Some(value.trim()),
-                ConfigChange::Reset | ConfigChange::Append(_) | ConfigChange::Subtract(_) => None,
-            };
-            let given = given.filter(|given| changes.described(row).as_deref() != Some(*given));
-            changes.given.insert(row.name.to_owned(), given.map(str::to_owned));
+            let is_verbatim = matches!(change, ConfigChange::Set(_));
+            let given = value.filter(|value| {
+                changes.described(row).is_none_or(|described| is_verbatim && described != *value)
+            });
+            changes.given.insert(row.name.to_owned(), given);
         }
         Ok(changes)
     }
@@ -84,13 +87,23 @@ impl SettingChanges {
         if !session.has_feature_level(FeatureLevel::COMPACTION) {
             self.exclude_compaction()?;
         }
+        // A list of throttled replicas has no effect, so its length is no reason to refuse a topic.
+        let level =
+            Some(FeatureLevel::KAFKA_TOPIC_SETTINGS).filter(|it| session.has_feature_level(*it));
+        let level = level.unwrap_or(FeatureLevel::KAFKA_ADMIN);
+        for (name, value) in &mut self.given {
+            if table::find(name).is_some_and(|row| row.kind == ConfigType::List) {
+                let bytes_max = settings::kafka_config_bytes_max(name, level);
+                value.take_if(|list| name.len() + list.len() > bytes_max);
+            }
+        }
         Ok(())
     }
 
     /// Adapts the changes to a cluster whose feature level is too low for compaction: rejects a
     /// compacting policy, and ignores the compaction settings, as the older nodes do.
     fn exclude_compaction(&mut self) -> Result<(), AdminError> {
-        if let Some(policy) = self.set.get(CLEANUP_POLICY).filter(|policy| *policy != "delete") {
+        if let Some(policy) = self.set.get(CLEANUP_POLICY).filter(|it| it.contains("compact")) {
             return Err(invalid_config(format!(
                 "cleanup.policy={policy} requires feature level {}: upgrade all nodes and raise \
                  the feature level",
@@ -108,7 +121,10 @@ impl SettingChanges {
             ConfigMapping::Native(name, _) => {
                 (!ROLE_SETTINGS.contains(&name)).then(|| name.to_owned())
             }
-            ConfigMapping::Fixed(..) | ConfigMapping::Ignored(_) | ConfigMapping::Quorum => None,
+            ConfigMapping::Fixed(..)
+            | ConfigMapping::Ignored(_)
+            | ConfigMapping::Limit(_)
+            | ConfigMapping::Quorum => None,
         });
         self.reset = native_name.filter(|name| !self.set.contains_key(name)).collect();
         for row in table::TOPIC {
@@ -116,64 +132,24 @@ impl SettingChanges {
         }
     }
 
-    /// Adds a change of `cleanup.policy`, whose items may be repeated and in any order.
-    fn add_policy(&mut self, current: &str, change: ConfigChange<'_>) -> Result<(), AdminError> {
-        let list: Vec<&str> = match change {
-            ConfigChange::Reset => {
-                self.reset.push(CLEANUP_POLICY.to_owned());
-                return Ok(());
-            }
-            ConfigChange::Set(value) => items(value).collect(),
-            ConfigChange::Append(value) => items(current).chain(items(value)).collect(),
-            ConfigChange::Subtract(value) => {
-                items(current).filter(|item| items(value).all(|other| other != *item)).collect()
-            }
-        };
+    /// Sets `cleanup.policy`, whose items may be repeated and in any order.
+    fn add_policy(&mut self, value: &str) -> Result<(), AdminError> {
+        let list: Vec<&str> = items(value).collect();
         if let Some(item) = list.iter().find(|item| !POLICIES.contains(item)) {
             return Err(invalid_config(format!(
                 "cleanup.policy={item} is not supported (supported values: compact, delete)"
             )));
         }
-        if list.is_empty() {
-            return Err(invalid_config("config cleanup.policy must not be empty".to_owned()));
-        }
         let sorted: Vec<&str> = POLICIES.into_iter().filter(|item| list.contains(item)).collect();
-        self.set.insert(CLEANUP_POLICY.to_owned(), sorted.join(","));
+        let policy = if sorted.is_empty() { NO_CLEANUP.to_owned() } else { sorted.join(",") };
+        self.set.insert(CLEANUP_POLICY.to_owned(), policy);
         Ok(())
     }
 
-    fn add(
-        &mut self,
-        row: &ConfigDefinition,
-        change: ConfigChange<'_>,
-        quorum: u32,
-    ) -> Result<(), AdminError> {
-        let value = match change {
-            ConfigChange::Set(value) => value.trim(),
-            ConfigChange::Reset => {
-                if let ConfigMapping::Native(name, _) = row.mapping {
-                    self.reset.push(name.to_owned());
-                }
-                return Ok(());
-            }
-            ConfigChange::Append(_) | ConfigChange::Subtract(_) if row.kind != ConfigType::List => {
-                return Err(invalid_config(format!(
-                    "config {} is not a list: use the SET operation",
-                    row.name
-                )));
-            }
-            // Lists other than `cleanup.policy` accept only one value, so appending can change
-            // nothing. Just check the value.
-            ConfigChange::Append(value) => return check_item(row, value),
-            ConfigChange::Subtract(value)
-                if check_item(row, value).is_err() || value.is_empty() =>
-            {
-                return Ok(());
-            }
-            ConfigChange::Subtract(_) => {
-                return Err(invalid_config(format!("config {} must not be empty", row.name)));
-            }
-        };
+    fn add(&mut self, row: &ConfigDefinition, value: &str, quorum: u32) -> Result<(), AdminError> {
+        // Java allows a type suffix on floating-point numbers.
+        let number = value.strip_suffix(['d', 'D', 'f', 'F']);
+        let value = number.filter(|_| row.kind == ConfigType::Double).unwrap_or(value);
         if !row.kind.accepts(value) {
             return Err(invalid_config(format!(
                 "invalid value for config {}={value}: expected type {:?}",
@@ -181,11 +157,21 @@ impl SettingChanges {
             )));
         }
         match row.mapping {
+            ConfigMapping::Native(CLEANUP_POLICY, _) => self.add_policy(value),
             ConfigMapping::Native(name, value_map) => {
                 self.set.insert(name.to_owned(), translate_value(row, value_map, value)?);
                 Ok(())
             }
-            ConfigMapping::Fixed(..) => check_item(row, value),
+            ConfigMapping::Fixed(only, _) if only.eq_ignore_ascii_case(value) => Ok(()),
+            ConfigMapping::Fixed(_, reason) => {
+                Err(invalid_config(format!("{}={value} is not supported: {reason}", row.name)))
+            }
+            ConfigMapping::Limit(_) if value.parse().is_ok_and(|limit: i32| limit > 0) => Ok(()),
+            ConfigMapping::Limit(_) => Err(invalid_config(format!(
+                "invalid value for config {}={value}: expected at least 1",
+                row.name
+            ))),
+            ConfigMapping::Ignored(_) if row.kind == ConfigType::List => check_replicas(row, value),
             ConfigMapping::Ignored(_) => Ok(()),
             ConfigMapping::Quorum if (1..=quorum).contains(&value.parse().unwrap_or(0)) => Ok(()),
             ConfigMapping::Quorum => Err(invalid_config(format!(
@@ -213,6 +199,38 @@ impl SettingChanges {
     }
 }
 
+/// Returns the value of a config after a change; `None` if it is reset.
+fn new_value(
+    row: &ConfigDefinition,
+    change: ConfigChange<'_>,
+    current: &[ConfigEntry],
+) -> Result<Option<String>, AdminError> {
+    let (added, removed) = match change {
+        ConfigChange::Set(value) => return Ok(Some(value.trim().to_owned())),
+        ConfigChange::Reset => return Ok(None),
+        ConfigChange::Append(value) => (value, ""),
+        ConfigChange::Subtract(value) => ("", value),
+    };
+    if row.kind != ConfigType::List {
+        let reason = format!("config {} is not a list: use the SET operation", row.name);
+        return Err(invalid_config(reason));
+    }
+    let current = current.iter().find(|it| it.name == row.name).map_or("", |it| &it.value);
+    let mut skipped: BTreeSet<&str> = items(removed).collect();
+    let list = items(current).chain(items(added)).filter(|item| skipped.insert(item));
+    Ok(Some(list.collect::<Vec<_>>().join(",")))
+}
+
+/// Returns the value of a setting that is closest to a number that only Kafka allows. The number
+/// itself is stored as it was given, so a lower size limit still applies to Kafka producers.
+fn closest_supported(name: &str, number: i64) -> i64 {
+    match (name, number) {
+        ("max.message.bytes", 0..) => number.clamp(MESSAGE_BYTES_MAX_MIN, MESSAGE_BYTES_MAX_MAX),
+        ("retention.bytes", ..0) => -1,
+        _ => number,
+    }
+}
+
 /// Returns the items of a comma-separated list.
 fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
@@ -228,11 +246,11 @@ fn translate_value(
     match word {
         Some((_, word)) => Ok((*word).to_owned()),
         None if row.kind == ConfigType::Boolean => Ok(value.to_ascii_lowercase()),
-        None if value_map.is_empty()
-            || !matches!(row.kind, ConfigType::String | ConfigType::List) =>
-        {
-            Ok(value.to_owned())
+        None if matches!(row.kind, ConfigType::Int | ConfigType::Long) => {
+            let number = value.parse().expect("the value's type was checked");
+            Ok(closest_supported(row.name, number).to_string())
         }
+        None if value_map.is_empty() => Ok(value.to_owned()),
         None => {
             let supported: Vec<&str> = value_map.iter().map(|(word, _)| *word).collect();
             let supported = supported.join(", ");
@@ -244,16 +262,18 @@ fn translate_value(
     }
 }
 
-/// Checks that `value` is supported for this Kafka config, without changing any setting.
-fn check_item(row: &ConfigDefinition, value: &str) -> Result<(), AdminError> {
-    match row.mapping {
-        ConfigMapping::Fixed(only, _) if only.eq_ignore_ascii_case(value) => Ok(()),
-        ConfigMapping::Fixed(_, reason) => {
-            Err(invalid_config(format!("{}={value} is not supported: {reason}", row.name)))
-        }
-        ConfigMapping::Native(_, value_map) => translate_value(row, value_map, value).map(drop),
-        ConfigMapping::Ignored(_) | ConfigMapping::Quorum => Ok(()),
+/// Checks the syntax of a list of throttled replicas.
+fn check_replicas(row: &ConfigDefinition, list: &str) -> Result<(), AdminError> {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
+    let is_pair =
+        |item: &str| item.split_once(':').is_some_and(|it| is_number(it.0) && is_number(it.1));
+    if list == "*" || items(list).all(is_pair) {
+        return Ok(());
     }
+    Err(invalid_config(format!(
+        "invalid value for config {}: expected *, or a list of PARTITION:BROKER",
+        row.name
+    )))
 }
 
 fn invalid_config(reason: String) -> AdminError {
@@ -263,9 +283,10 @@ fn invalid_config(reason: String) -> AdminError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::configs::entry;
 
     fn read(name: &str, change: ConfigChange<'_>) -> Result<SettingChanges, String> {
-        SettingChanges::of_topic([(name, change)], "delete", 2).map_err(|rejection| {
+        SettingChanges::of_topic([(name, change)], &[], 2).map_err(|rejection| {
             assert_eq!(rejection.code, ResponseError::InvalidConfig);
             rejection.message
         })
@@ -284,6 +305,9 @@ mod tests {
                 "-1",
             ),
             ("message.timestamp.after.max.ms", "5", "timestamp_ahead_ms_max", "5"),
+            ("max.message.bytes", "104857600", "message_bytes_max", "67108864"),
+            ("retention.bytes", "-2", "retention_bytes", "-1"),
+            ("cleanup.policy", "", "cleanup_policy", "none"),
             ("kontiki.durability", "leader", "durability", "leader"),
             ("kontiki.lookups", "True", "lookups", "true"),
             ("cleanup.policy", "delete, compact", "cleanup_policy", "compact,delete"),
@@ -314,10 +338,6 @@ mod tests {
             let expected = SettingChanges { given, ..SettingChanges::default() };
             assert_eq!(read(name, ConfigChange::Set(value)), Ok(expected), "{name}={value}");
         }
-        let throttled = "leader.replication.throttled.replicas";
-        let given = [(throttled.to_owned(), None)].into();
-        let expected = SettingChanges { given, ..SettingChanges::default() };
-        assert_eq!(read(throttled, ConfigChange::Subtract("0:1")), Ok(expected));
     }
 
     #[test]
@@ -327,9 +347,13 @@ mod tests {
             ("delete", ConfigChange::Append("compact"), "compact,delete"),
             ("compact", ConfigChange::Append("delete,compact"), "compact,delete"),
             ("delete", ConfigChange::Subtract("compact"), "delete"),
+            ("delete", ConfigChange::Subtract("delete"), "none"),
+            ("none", ConfigChange::Append("compact"), "compact"),
             ("compact,delete", ConfigChange::Subtract("delete, archive"), "compact"),
         ] {
-            let changes = SettingChanges::of_topic([("cleanup.policy", change)], current, 2);
+            let all = settings::resolve(&[(CLEANUP_POLICY.to_owned(), current.to_owned())].into());
+            let configs = entry::of_topic(&all.unwrap(), &KafkaConfigs::new(), 2);
+            let changes = SettingChanges::of_topic([("cleanup.policy", change)], &configs, 2);
             let policy = changes.ok().and_then(|mut changes| changes.set.remove(CLEANUP_POLICY));
             assert_eq!(policy.as_deref(), Some(expected), "{current}, {change:?}");
         }
@@ -364,11 +388,14 @@ mod tests {
                 ConfigChange::Append("archive"),
                 "archive is not supported (supported values: compact, delete)",
             ),
-            ("cleanup.policy", ConfigChange::Subtract("delete"), "must not be empty"),
-            ("cleanup.policy", ConfigChange::Set(""), "must not be empty"),
+            ("max.decompressed.message.bytes", ConfigChange::Set("0"), "at least 1"),
             ("min.insync.replicas", ConfigChange::Set("3"), "once stored on 2 replicas"),
-            ("unclean.leader.election.enable", ConfigChange::Set("true"), "never elected leader"),
-            ("leader.replication.throttled.replicas", ConfigChange::Append("0:1"), "not throttled"),
+            ("remote.storage.enable", ConfigChange::Set("true"), "not available"),
+            (
+                "leader.replication.throttled.replicas",
+                ConfigChange::Append("0"),
+                "PARTITION:BROKER",
+            ),
             ("segment.bytes", ConfigChange::Set("much"), "type Int"),
             ("retention.ms", ConfigChange::Append("1"), "is not a list"),
             ("retention", ConfigChange::Reset, "unknown topic config"),

@@ -50,7 +50,9 @@ pub(in crate::admin) fn of_topic(
             None => (default.to_owned(), default.to_owned(), ConfigSource::Default),
         };
         let (value, default, source) = match row.mapping {
-            ConfigMapping::Fixed(value, _) | ConfigMapping::Ignored(value) => stored(value),
+            ConfigMapping::Fixed(value, _)
+            | ConfigMapping::Ignored(value)
+            | ConfigMapping::Limit(value) => stored(value),
             ConfigMapping::Quorum => stored(&quorum.to_string()),
             ConfigMapping::Native(name, value_map) => {
                 let setting = settings.iter().find(|setting| setting.name == name);
@@ -59,7 +61,7 @@ pub(in crate::admin) fn of_topic(
                 // The setting may have been changed over another protocol since.
                 let is_current = |given: &&str| {
                     let change = [(row.name, ConfigChange::Set(given))];
-                    let changes = SettingChanges::of_topic(change, "", quorum);
+                    let changes = SettingChanges::of_topic(change, &[], quorum);
                     changes.is_ok_and(|changes| changes.described(row).as_ref() == Some(&value))
                 };
                 let given = given.filter(|_| setting.is_overridden).filter(is_current);
@@ -81,7 +83,8 @@ pub(in crate::admin) fn of_topic(
         }
     };
     let is_described = |one: &ConfigEntry| {
-        !one.is_role() || one.source == ConfigSource::Topic && !one.value.is_empty()
+        let is_optional = one.is_role() || one.name.starts_with("internal.");
+        !is_optional || one.source == ConfigSource::Topic && !one.value.is_empty()
     };
     table::TOPIC.iter().map(entry).filter(is_described).collect()
 }

@@ -150,7 +150,8 @@ fn topic_defaults(quorum: u32) -> Result<Vec<ConfigEntry>, AdminError> {
     let defaults = settings::resolve(&BTreeMap::new()).map_err(AdminError::of_cluster)?;
     let named = entry::of_topic(&defaults, &BTreeMap::new(), quorum).into_iter().filter(|one| {
         let (default, _) = one.default;
-        default != one.name || default == "min.insync.replicas"
+        default != one.name
+            || ["min.insync.replicas", "max.decompressed.message.bytes"].contains(&default)
     });
     let of_node = |one: ConfigEntry| ConfigEntry { name: one.default.0, ..one };
     Ok(named.map(of_node).collect())

@@ -1,4 +1,4 @@
-//! Every topic config of Kafka 4.1, and its equivalent in Kontiki.
+//! Every topic config of Kafka 4.4, and its equivalent in Kontiki.
 
 /// Type of a config value, as Kafka's `ConfigType` code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +40,8 @@ pub(super) enum ConfigMapping {
     /// A config that tunes a Kafka mechanism that Kontiki lacks. Any value is stored, and has no
     /// effect. Holds Kafka's default.
     Ignored(&'static str),
+    /// A limit without a setting. The produce path reads its stored value. Holds the default.
+    Limit(&'static str),
     /// The number of replicas that must store a write before it is acknowledged.
     Quorum,
 }
@@ -68,6 +70,8 @@ const fn row(
 
 /// The Kontiki name of `cleanup.policy`, the only setting whose value is a list.
 pub(super) const CLEANUP_POLICY: &str = "cleanup_policy";
+/// The Kontiki value of an empty `cleanup.policy`.
+pub(super) const NO_CLEANUP: &str = "none";
 
 /// The Kontiki settings that give a topic a role that Kafka lacks. A copy of the topic must not get
 /// them: Kafka would refuse their names, and an event store would refuse the copied records. They
@@ -92,11 +96,11 @@ const TIMESTAMP_TYPES: &[ValueMapping] =
 const NO_SEGMENT_FILES: &str =
     "No effect: record batches are deleted individually, not by segment file.";
 const NO_FLUSH: &str = "No effect: kontiki.durability determines when a write is acknowledged.";
-const NO_COMPRESSION_LEVEL: &str = "No effect: only producers compress records.";
+const NO_COMPRESSION_LEVEL: &str = "No effect: nodes compress at a fixed level.";
 const NO_TIERED_STORAGE: &str = "No effect: tiered storage is not supported.";
-const UNTHROTTLED: &str = "replication is not throttled per topic";
+const UNTHROTTLED: &str = "No effect: replication is not throttled per topic.";
 
-use ConfigMapping::{Fixed, Ignored, Native, Quorum};
+use ConfigMapping::{Fixed, Ignored, Limit, Native, Quorum};
 use ConfigType::{Boolean, Double, Int, List, Long, String};
 
 /// All topic configs.
@@ -105,7 +109,7 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         "cleanup.policy",
         "log.cleanup.policy",
         List,
-        Native(CLEANUP_POLICY, &[]),
+        Native(CLEANUP_POLICY, &[("", NO_CLEANUP)]),
         "`delete` removes records by age and size; `compact` keeps the newest record of each key.",
     ),
     row(
@@ -121,7 +125,7 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         "compression.type",
         String,
         Native("compression", COMPRESSIONS),
-        "The compression codec that record batches must use; `producer` accepts any codec.",
+        "The compression codec of stored record batches; `producer` keeps the producer's codec.",
     ),
     row(
         "compression.zstd.level",
@@ -138,6 +142,13 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         "The time in milliseconds for which a compacted topic retains tombstones.",
     ),
     row(
+        "errors.deadletterqueue.group.enable",
+        "",
+        Boolean,
+        Ignored("false"),
+        "No effect: share groups are not supported.",
+    ),
+    row(
         "file.delete.delay.ms",
         "log.segment.delete.delay.ms",
         Long,
@@ -146,9 +157,10 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
     ),
     row("flush.messages", "log.flush.interval.messages", Long, Ignored(NO_LIMIT), NO_FLUSH),
     row("flush.ms", "log.flush.interval.ms", Long, Ignored(NO_LIMIT), NO_FLUSH),
-    row("follower.replication.throttled.replicas", "", List, Fixed("", UNTHROTTLED), ""),
+    row("follower.replication.throttled.replicas", "", List, Ignored(""), UNTHROTTLED),
     row("index.interval.bytes", "log.index.interval.bytes", Int, Ignored("4096"), NO_SEGMENT_FILES),
-    row("leader.replication.throttled.replicas", "", List, Fixed("", UNTHROTTLED), ""),
+    row("internal.segment.bytes", "", Int, Ignored("1073741824"), NO_SEGMENT_FILES),
+    row("leader.replication.throttled.replicas", "", List, Ignored(""), UNTHROTTLED),
     row(
         "local.retention.bytes",
         "log.local.retention.bytes",
@@ -165,11 +177,18 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         "The age in milliseconds of an uncompacted record at which compaction starts.",
     ),
     row(
+        "max.decompressed.message.bytes",
+        "max.decompressed.message.bytes",
+        Int,
+        Limit("2147483639"),
+        "The maximum size of a record in a compressed batch of a Kafka producer, in bytes.",
+    ),
+    row(
         "max.message.bytes",
         "message.max.bytes",
         Int,
         Native("message_bytes_max", &[]),
-        "The maximum size of a stored record batch, in bytes.",
+        "The maximum size of a stored record batch, in bytes. No batch can exceed 64 MiB.",
     ),
     row(
         "message.timestamp.after.max.ms",
@@ -216,6 +235,14 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
          majority.",
     ),
     row("preallocate", "log.preallocate", Boolean, Ignored("false"), NO_SEGMENT_FILES),
+    row(
+        "remote.copy.lag.bytes",
+        "log.remote.copy.lag.bytes",
+        Long,
+        Ignored("-1"),
+        NO_TIERED_STORAGE,
+    ),
+    row("remote.copy.lag.ms", "log.remote.copy.lag.ms", Long, Ignored("0"), NO_TIERED_STORAGE),
     row("remote.log.copy.disable", "", Boolean, Ignored("false"), NO_TIERED_STORAGE),
     row("remote.log.delete.on.disable", "", Boolean, Ignored("false"), NO_TIERED_STORAGE),
     row(
@@ -254,8 +281,8 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         "unclean.leader.election.enable",
         "unclean.leader.election.enable",
         Boolean,
-        Fixed("false", "a replica that may lack acknowledged records is never elected leader"),
-        "",
+        Ignored("false"),
+        "No effect: a replica that may lack acknowledged records is never elected leader.",
     ),
     row(
         "kontiki.durability",
@@ -326,7 +353,7 @@ mod tests {
         let known: BTreeSet<&str> = known.iter().map(|one| one.name).collect();
         let own = TOPIC.iter().filter_map(|row| match row.mapping {
             Native(name, _) => Some(name),
-            Fixed(..) | Ignored(_) | Quorum => None,
+            Fixed(..) | Ignored(_) | Limit(_) | Quorum => None,
         });
         let own: Vec<&str> = own.collect();
         assert_eq!(own.iter().copied().collect::<BTreeSet<_>>(), known);
@@ -338,7 +365,7 @@ mod tests {
     #[test]
     fn reported_values_are_valid_for_their_types() {
         for row in TOPIC {
-            if let Fixed(value, _) | Ignored(value) = row.mapping {
+            if let Fixed(value, _) | Ignored(value) | Limit(value) = row.mapping {
                 assert!(row.kind.accepts(value), "{}", row.name);
             }
         }

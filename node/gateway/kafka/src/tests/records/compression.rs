@@ -1,6 +1,7 @@
-//! Tests of topics with `compression.type`.
+//! Tests of topics with `compression.type`, and of size limits before and after compression.
 
 use super::*;
+use crate::tests::admin::{config, create, new_topic};
 
 /// Returns an uncompressed batch of exactly the default size limit that no codec shrinks.
 fn largest_batch() -> Bytes {
@@ -36,5 +37,23 @@ async fn a_batch_gets_the_codec_of_its_topic_unless_it_would_then_be_too_large()
         assert!(records(&found)[0].value == records(&original)[0].value, "{codec}");
         let stored = Batch::parse(found.records.unwrap(), &Limits::default()).unwrap();
         assert_eq!(stored.header().compression, expected);
+    }
+}
+
+#[tokio::test]
+async fn size_limits_that_only_kafka_configs_express_are_enforced() {
+    for (name, codec, code) in [
+        ("max.message.bytes", Compression::None, 10),
+        ("max.decompressed.message.bytes", Compression::Gzip, 87),
+        ("max.decompressed.message.bytes", Compression::None, 0),
+    ] {
+        let node = TestNode::start(Options::default()).await;
+        let mut client = node.connect().await;
+        let topic = new_topic(TOPIC).with_configs(vec![config(name, "500")]);
+        assert_eq!(create(&mut client, 7, vec![topic]).await[0].error_code, 0);
+        for (bytes, code) in [(400, 0), (501, code)] {
+            let sent = batch(&[&"x".repeat(bytes)], codec, None);
+            assert_eq!(produce_batch(&mut client, 9, sent).await.error_code, code, "{name}");
+        }
     }
 }
