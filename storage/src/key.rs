@@ -47,6 +47,7 @@
 //!   32 to 51: message state of a queue, see [`queue`]; each [partition u64]...
 //!   52 to 59: transactions, their parts and idempotency keys, see [`transaction`]
 //!   62 consumer    [partition u64][key u64] a consumer of a queue
+//!   63 refused     [name] a topic that is not created automatically for a time
 //!   shard u32::MAX, generation 0: node-local rows
 //!   64 identity    [] this node's identity
 //!   65 replica     [shard u32] id of the shard's local replica
@@ -72,7 +73,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 pub use self::catalog::{
     binding, bindings, cluster, counters, exchange, exchanges, node, nodes, placement, placements,
-    subscription, subscriptions, topic, topics,
+    refused_topic, refused_topics, subscription, subscriptions, topic, topics,
 };
 pub use self::local::{
     identity, payload_ref, payload_ref_of, payload_refs, promise, replica, replica_shard, replicas,
@@ -124,6 +125,7 @@ const PENDING: u8 = 27;
 const ABORTED: u8 = 28;
 const CLIENT_QUOTA: u8 = 30;
 const FLOOR: u8 = 31;
+const REFUSED: u8 = 63;
 
 const IDENTITY: u8 = 64;
 const REPLICA: u8 = 65;
@@ -228,7 +230,10 @@ pub fn all_restored(space: Space) -> KeyRange {
 /// included, but their secrets are removed.
 #[must_use]
 pub fn is_backed_up(key: &[u8]) -> bool {
-    !matches!(key.first(), None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED | FLOOR)))
+    !matches!(
+        key.first(),
+        None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED | FLOOR | REFUSED))
+    )
 }
 
 /// Key ranges that a snapshot of a shard's state includes.

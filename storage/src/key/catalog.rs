@@ -3,7 +3,8 @@
 use bytes::{BufMut as _, Bytes};
 
 use super::{
-    BINDING, CLUSTER, COUNTERS, EXCHANGE, NODE, PLACEMENT, SUBSCRIPTION, Space, TOPIC, state_key,
+    BINDING, CLUSTER, COUNTERS, EXCHANGE, NODE, PLACEMENT, REFUSED, SUBSCRIPTION, Space, TOPIC,
+    state_key,
 };
 use crate::engine::KeyRange;
 use crate::id::{NodeId, ShardId, SubscriptionId, TopicId};
@@ -102,4 +103,18 @@ pub fn subscription(space: Space, subscription: SubscriptionId) -> Bytes {
 #[must_use]
 pub fn subscriptions(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, SUBSCRIPTION, 0))
+}
+
+/// Key of a topic name whose creation was refused.
+#[must_use]
+pub fn refused_topic(space: Space, name: &str) -> Bytes {
+    let mut key = state_key(space, REFUSED, name.len());
+    key.put_slice(name.as_bytes());
+    key.freeze()
+}
+
+/// Key range of all topic names whose creation was refused.
+#[must_use]
+pub fn refused_topics(space: Space) -> KeyRange {
+    KeyRange::prefix(&state_key(space, REFUSED, 0))
 }

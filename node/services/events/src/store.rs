@@ -62,6 +62,7 @@ impl Events {
         let look_up = || self.node.catalog.look_up(|catalog| find(catalog, name));
         match look_up() {
             Err(error) if error.kind == Kind::NotFound && name == DEFAULT_STORE => {
+                Box::pin(self.topics.check_auto_creation(name)).await?;
                 Box::pin(self.create_store(name)).await?;
                 look_up()
             }

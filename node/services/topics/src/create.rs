@@ -69,7 +69,14 @@ impl Topics {
         create: NewTopic,
         kafka_configs: KafkaConfigs,
     ) -> Result<(u64, u32), Error> {
-        self.create(create, kafka_configs, Locator::Balanced).await
+        let has_settings = !create.settings.is_empty() || !kafka_configs.is_empty();
+        let may_delay = has_settings && create.queue.is_none() && !create.validate_only;
+        let topic = create.topic.clone();
+        let created = self.create(create, kafka_configs, Locator::Balanced).await;
+        if may_delay && created.as_ref().is_err_and(|error| error.kind == Kind::Invalid) {
+            self.delay_auto_creation(&topic).await?;
+        }
+        created
     }
 
     /// Like [`create_topic`](Self::create_topic), and lets `locator` choose the shards.

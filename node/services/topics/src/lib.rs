@@ -10,6 +10,7 @@
 //! * `drain`: deleted queues that are still moving messages to other queues
 //! * `entity`: rewords errors to say "topic" or "queue"
 //! * `cleanup`: removes the last rows that refer to deleted partitions
+//! * `refused`: delays the automatic creation of topics whose settings were refused
 //! * `sizes`: offsets and sizes of partitions
 //! * `reconcile`: makes partitions match the catalog; `retention`: deletes old records
 
@@ -28,6 +29,7 @@ mod list;
 pub mod metadata;
 pub mod queue_settings;
 mod reconcile;
+mod refused;
 mod retention;
 pub mod settings;
 mod sizes;

@@ -315,6 +315,11 @@ pub enum Command {
         #[n(0)]
         total: u32,
     },
+    /// Records that the creation of this topic was refused, so that it is not created automatically
+    /// for a time. Requires feature level
+    /// [`KAFKA_TOPIC_SETTINGS`](FeatureLevel::KAFKA_TOPIC_SETTINGS).
+    #[n(70)]
+    DelayAutoCreation(#[n(0)] String),
 }
 
 /// See [`Command::CreateUser`].

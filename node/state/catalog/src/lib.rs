@@ -22,6 +22,7 @@ mod parameter;
 mod placement;
 pub mod plan;
 mod recovery;
+mod refused;
 mod reply;
 mod restoring;
 mod routes;

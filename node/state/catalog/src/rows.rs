@@ -75,6 +75,10 @@ impl Catalog {
             catalog.schemas.insert(decode(space, "schema", row)?);
             Ok(())
         })?;
+        for_each_row(view, key::refused_topics(space), |row| {
+            catalog.refused.insert(decode(space, "refused topic", row)?);
+            Ok(())
+        })?;
         catalog.restoring = RestoreState::load(view, space)?;
         *catalog.topic_changes = TopicChanges::after(catalog.counters.version);
         Ok(catalog)

@@ -19,6 +19,7 @@ use super::host;
 use super::node::Node;
 use super::parameter::Parameters;
 use super::placement::Placement;
+use super::refused::RefusedTopics;
 use super::restoring::RestoreState;
 use super::routes::{Routes, RoutingChange};
 use super::schemas::Registry;
@@ -97,6 +98,7 @@ pub struct Catalog {
     pub(super) access: Arc<Access>,
     pub(super) parameters: Box<Parameters>,
     pub(super) schemas: Box<Registry>,
+    pub(super) refused: Box<RefusedTopics>,
     /// Exchange and binding changes made by the command being applied.
     pub(super) routing_changes: Vec<RoutingChange>,
     /// The state of the current or last restore from a backup, if any.
@@ -128,6 +130,7 @@ impl Catalog {
             access: Arc::default(),
             parameters: Box::default(),
             schemas: Box::default(),
+            refused: Box::default(),
             routing_changes: Vec::new(),
             restoring: None,
             changed: false,

@@ -104,7 +104,17 @@ async fn create(
             // Kafka checks the permission, the name and an existing topic first. Programs that
             // create their topics on each start rely on `TOPIC_ALREADY_EXISTS`.
             let earlier = call.session.create_topic(create).await.err().map(AdminError::of_topic);
-            return Err(earlier.filter(|it| NAME_ERRORS.contains(&it.code)).unwrap_or(invalid));
+            if let Some(earlier) = earlier.filter(|it| NAME_ERRORS.contains(&it.code)) {
+                return Err(earlier);
+            }
+            // A refused replication factor loses the configs too.
+            if !validate_only && !topic.configs.is_empty() {
+                call.session
+                    .delay_auto_creation(&topic.name)
+                    .await
+                    .map_err(AdminError::of_topic)?;
+            }
+            return Err(invalid);
         }
     };
     (create.partitions, create.settings) = (partitions, changes.set);

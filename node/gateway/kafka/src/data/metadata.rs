@@ -135,7 +135,7 @@ async fn auto_create(call: &RequestContext, found: &mut metadata::Metadata) {
             if_not_exists: true,
             queue: None,
         };
-        let outcome = call.session.create_topic(create).await;
+        let outcome = call.session.auto_create_topic(create).await;
         (name, outcome.err())
     });
     let created: BTreeMap<String, Option<Error>> =

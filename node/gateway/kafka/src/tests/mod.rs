@@ -2,6 +2,7 @@
 
 mod acls;
 mod admin;
+mod auto_creation;
 mod basics;
 mod configs;
 mod group_members;

@@ -100,6 +100,7 @@ impl Catalog {
             Command::CreateTopicOn { create, preferred } => {
                 create_topic::create(self, stamp, create, preferred, batch)
             }
+            Command::DelayAutoCreation(name) => self.delay_auto_creation(stamp, name, batch),
             Command::AlterTopic(alter) => alter_topic::apply(self, alter, batch),
             Command::AddPartitions { topic, total, validate_only } => {
                 create_topic::add_partitions(self, *topic, *total, *validate_only, batch)

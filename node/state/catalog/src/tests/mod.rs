@@ -2,6 +2,7 @@
 
 mod any_order;
 mod balance;
+mod refused;
 mod verbs;
 
 use kontiki_state_core::hash::state_hash;
