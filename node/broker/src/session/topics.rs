@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kontiki_access::{Kind, Right};
 use kontiki_shards::{Error, Kind as ErrorKind, Routing};
+use kontiki_state::settings::CleanupPolicy;
 use kontiki_storage::id::TopicId;
 use kontiki_topics::metadata::{Metadata, TopicSelector};
 use kontiki_topics::settings::{KafkaConfigs, Setting};
@@ -40,6 +41,27 @@ impl Session {
         let result =
             Box::pin(self.services.topics.create_topic_with_configs(create, configs)).await;
         call.finish(result)
+    }
+
+    /// Creates a missing topic that a client has only tried to use.
+    ///
+    /// # Errors
+    /// As [`create_topic`](Self::create_topic), or the topic's creation was refused recently.
+    pub async fn auto_create_topic(&self, create: NewTopic) -> Result<(u64, u32), Error> {
+        // Other clients get the denial, whether or not there is a delay.
+        if self.client().allowed(Right::Create, Kind::Topic, &create.topic) {
+            Box::pin(self.services.topics.check_auto_creation(&create.topic)).await?;
+        }
+        self.create_topic(create).await
+    }
+
+    /// Delays the automatic creation of a topic whose settings a gateway has refused.
+    ///
+    /// # Errors
+    /// The client may not create the topic, or the catalog is unavailable.
+    pub async fn delay_auto_creation(&self, topic: &str) -> Result<(), Error> {
+        self.caller.authorize_for(Verb::CreateTopic, Right::Create, Kind::Topic, topic)?;
+        Box::pin(self.services.topics.delay_auto_creation(topic)).await
     }
 
     /// Raises a topic's partition count to `total`, or only validates that. Returns the new count.
@@ -170,11 +192,13 @@ impl Session {
         call.finish(result)
     }
 
-    /// Whether `topic` exists and its cleanup policy lacks `delete`. Does not check permissions.
+    /// Whether `topic` exists and its cleanup policy is `compact`. Does not check permissions.
     #[must_use]
     pub fn is_compact_only(&self, topic: &str) -> bool {
         self.services.node.catalog.read(|catalog| {
-            catalog.topic_named(topic).is_some_and(|it| !it.settings().cleanup_policy.deletes())
+            catalog
+                .topic_named(topic)
+                .is_some_and(|it| it.settings().cleanup_policy == CleanupPolicy::Compact)
         })
     }
 
