@@ -9,6 +9,7 @@ mod activity;
 mod added_shards;
 mod aliases;
 mod audit;
+mod auto_creation;
 mod background;
 mod backups;
 mod batching;

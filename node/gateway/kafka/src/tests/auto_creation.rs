@@ -38,7 +38,7 @@ async fn a_refused_topic_is_created_only_explicitly() {
 #[tokio::test]
 async fn a_validation_or_an_unauthorized_request_delays_nothing() {
     let (node, _directory) = start_with_auth().await;
-    node.create_user("ann", PASSWORD, &[]).await;
+    node.create_user("ann", "correct horse", &[]).await;
     let (mut ann, mut root) = (log_in_as(&node, "ann").await, log_in_as(&node, "root").await);
     let request = CreateTopicsRequest::default().with_topics(vec![orders("unknown", "1")]);
     assert_eq!(ann.call(7, &request).await.topics[0].error_code, 29);

@@ -25,6 +25,7 @@ mod suspend;
 
 use kontiki_storage::batch::WriteBatch;
 
+use self::subscription::set_label;
 use super::{Catalog, Command, Reply};
 use crate::effect::Effect;
 use crate::rejection::Rejection;
@@ -136,9 +137,7 @@ impl Catalog {
             }
             Command::CreateSubscription(create) => subscription::create(self, stamp, create, batch),
             Command::DeleteSubscription { name } => subscription::delete(self, name, batch),
-            Command::SetFeedLabel { name, label } => {
-                subscription::set_label(self, name, label, batch)
-            }
+            Command::SetFeedLabel { name, label } => set_label(self, name, label, batch),
             Command::RecordBackup { time_ms } => record_backup::apply(self, stamp, *time_ms, batch),
             Command::Schemas(command) => schemas::apply(self, stamp, command, batch),
             Command::CreateUser(create) => access::create_user(self, stamp, create, batch),

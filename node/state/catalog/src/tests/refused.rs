@@ -1,5 +1,7 @@
 //! Tests of the delay of automatic topic creation.
 
+use kontiki_storage::id::NodeId;
+
 use super::*;
 use crate::{FeatureLevel, InitCluster, Limits};
 
@@ -13,6 +15,7 @@ fn delays_are_stored_renewed_and_bounded_in_time_and_number() {
         feature_level: FeatureLevel::NEWEST,
         limits: Limits { topics_max: 2, ..Limits::default() },
         nodes: vec![spec(1, 1, None)],
+        catalog_nodes: vec![NodeId(1)],
     };
     shard.apply(&Command::InitCluster(init)).unwrap();
     // Returns the minute in which each stored delay ends.

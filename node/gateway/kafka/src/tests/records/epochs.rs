@@ -5,7 +5,7 @@ use kontiki_broker::Routing;
 use kontiki_broker::groups::coordinator::Committer;
 
 use super::*;
-use crate::groups::{commit, text};
+use crate::groups::{offset, text};
 
 #[tokio::test]
 async fn no_epoch_makes_a_complete_log_look_truncated() {
@@ -29,7 +29,7 @@ async fn a_committed_epoch_is_returned_only_if_its_record_has_it() {
     let stored = read(&mut client, 12, &fetch(0)).await.records.unwrap();
     let own = Batch::parse(stored, &Limits::default()).unwrap().header().leader_epoch;
     for (epoch, expected) in [(own, own), (0, -1), (own + 1, -1)] {
-        let offsets = vec![commit::offset(&topic(), 0, (2, epoch), &None)];
+        let offsets = vec![offset(&topic(), 0, (2, epoch), &None)];
         let session = node.session();
         session.commit_offsets("g", Committer::default(), offsets, Routing::Forward).await.unwrap();
         let request =
