@@ -236,6 +236,12 @@ impl Session {
         self.services.node.catalog.read(|catalog| Some(catalog.cluster()?.origin_id().to_owned()))
     }
 
+    /// Whether every node declares that its data is encrypted at rest.
+    #[must_use]
+    pub fn is_encrypted_at_rest(&self) -> bool {
+        self.services.node.catalog.read(|catalog| catalog.is_encrypted_at_rest())
+    }
+
     /// Returns whether clients should be redirected to leaders or have their requests forwarded.
     /// Redirecting is possible only if each node has its own address.
     #[must_use]
