@@ -31,6 +31,12 @@ DIFFERENCES_SHOWN_MAX = 30
 # A backup has no secrets and no later writes, and a restore changes SQS message ids.
 NOT_IN_BACKUP = re.compile(r"(secret|last)\.|sqs\.old\..*[0-9]\.MessageId ")
 
+# Releases up to df33928 reported encryption by default, although nothing was encrypted.
+CORRECTED = {
+    f"sqs.{name}.SqsManagedSseEnabled 'true'": f"sqs.{name}.SqsManagedSseEnabled 'false'"
+    for name in ("pay-dead.fifo", "mail", "mail-raw")
+}
+
 # In the order of expected.txt.
 STEPS = [
     _native.read_topics,
@@ -95,6 +101,7 @@ def read_rows(cluster: Cluster) -> list[str]:
 
 def expected_rows(fixtures: Path, way: str) -> list[str]:
     rows = (fixtures / "expected.txt").read_text(encoding="utf-8").splitlines()
+    rows = [CORRECTED.get(row, row) for row in rows]
     return [row for row in rows if way != "backup" or not NOT_IN_BACKUP.match(row)]
 
 

@@ -50,7 +50,7 @@ def check_attributes() -> None:
         "MessageRetentionPeriod": "345600",
         "QueueArn": f"arn:aws:sqs:us-east-1:000000000000:{queue.name}",
         "ReceiveMessageWaitTimeSeconds": "0",
-        "SqsManagedSseEnabled": "true",
+        "SqsManagedSseEnabled": "false",
         "VisibilityTimeout": "30",
     }, found
     new = {"FifoThroughputLimit": "perMessageGroupId", "KmsMasterKeyId": "key"}

@@ -40,6 +40,9 @@ pub struct Options {
     /// synced write. A node uses it to detect that its disk lost synced writes in a power cut.
     /// Losses within the last interval go undetected.
     pub mark_interval_ms: u64,
+    /// Declares that the data directory is on an encrypted volume. It encrypts nothing. If all
+    /// nodes declare it, SQS queues report encryption by default.
+    pub volume_encrypted: bool,
 }
 
 impl Default for Options {
@@ -57,6 +60,7 @@ impl Default for Options {
             open_files_max: 512,
             batch_bytes_max: 64 * MIB,
             mark_interval_ms: 1000,
+            volume_encrypted: false,
         }
     }
 }

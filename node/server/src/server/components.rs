@@ -13,7 +13,7 @@ use anyhow::{Context as _, anyhow};
 use kontiki_broker::cluster::IdentityError;
 use kontiki_broker::{Broker, StartError};
 use kontiki_raft::{Committer, FatalError};
-use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
+use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec, VOLUME_ENCRYPTED_LABEL};
 use kontiki_storage::Engine;
 use kontiki_storage::error::UNREADABLE_ERRNOS;
 use kontiki_storage::files::Files;
@@ -187,6 +187,10 @@ fn spec(config: &Config, gateways: Vec<(String, String)>) -> NodeSpec {
     let node = &config.node;
     let advertised =
         |(name, listener): (&String, &ListenOptions)| (name.clone(), listener.advertised(node));
+    let mut labels = node.labels.clone();
+    if config.storage.volume_encrypted {
+        labels.insert(VOLUME_ENCRYPTED_LABEL.to_owned(), true.to_string());
+    }
     NodeSpec {
         node: NodeId(node.id),
         // A placeholder id: at startup, the broker replaces it with the id of the node's data
@@ -196,7 +200,7 @@ fn spec(config: &Config, gateways: Vec<(String, String)>) -> NodeSpec {
         client_address: node.client_address(),
         listeners: config.listen.iter().map(advertised).chain(gateways).collect(),
         rack: node.rack.clone(),
-        labels: node.labels.clone(),
+        labels,
         features: FeatureRange::THIS_RELEASE,
     }
 }

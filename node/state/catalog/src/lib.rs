@@ -14,6 +14,7 @@ pub mod client_quota;
 mod cluster;
 mod command;
 mod effect;
+mod encryption;
 mod exchange;
 pub mod host;
 pub mod kafka;
@@ -52,6 +53,7 @@ pub use self::command::{
     CreateTopic, CreateUser, InitCluster, PRODUCER_IDS_MAX,
 };
 pub use self::effect::Effect;
+pub use self::encryption::VOLUME_ENCRYPTED_LABEL;
 pub use self::exchange::{
     Argument, BUILT_IN_EXCHANGES, Binding, BindingId, Destination, EXCHANGE_NAME_BYTES_MAX,
     Exchange, ExchangeKind, Labels, Route,

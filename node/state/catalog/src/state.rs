@@ -86,6 +86,8 @@ pub struct Catalog {
     pub(super) label_bytes: usize,
     /// Number of deleted queues whose data is not removed yet.
     pub(super) deleted_queues: u32,
+    /// Number of active queues whose SQS attributes enable encryption.
+    pub(super) queues_claiming_encryption: u32,
     /// Number of active queues per virtual host; no entry if zero.
     host_queues: BTreeMap<String, usize>,
     pub(super) topic_changes: Box<TopicChanges>,
@@ -122,6 +124,7 @@ impl Catalog {
             collisions: BTreeSet::new(),
             label_bytes: 0,
             deleted_queues: 0,
+            queues_claiming_encryption: 0,
             host_queues: BTreeMap::new(),
             topic_changes: Box::default(),
             partitions: BTreeMap::new(),
@@ -373,6 +376,7 @@ impl Catalog {
         if topic.is_active() {
             self.names.insert(topic.name.clone(), topic.topic);
             self.collisions.insert((collision_key(&topic.name), topic.topic));
+            self.queues_claiming_encryption += u32::from(topic.claims_encryption());
             self.label_bytes += topic.queue.as_ref().map_or(0, |queue| queue.label_bytes());
             self.routes.set_resumable(&topic.name, true);
             if let Some(host) = host_of_queue(&topic) {
@@ -399,6 +403,7 @@ impl Catalog {
         if topic.is_active() {
             self.names.remove(&topic.name);
             self.collisions.remove(&(collision_key(&topic.name), topic.topic));
+            self.queues_claiming_encryption -= u32::from(topic.claims_encryption());
             self.label_bytes -= topic.queue.as_ref().map_or(0, |queue| queue.label_bytes());
             self.routes.set_resumable(&topic.name, false);
             if let Some(host) = host_of_queue(&topic) {

@@ -45,9 +45,11 @@ fn numeric_label(queue: &QueueInfo, label: &str) -> Option<u32> {
 }
 
 /// Returns all attributes except the message counts; `None` for those that are not set.
+/// `sse_default` is the default of `SqsManagedSseEnabled`.
 pub(super) fn from_queue(
     queue: &QueueInfo,
     options: &Options,
+    sse_default: bool,
 ) -> BTreeMap<&'static str, Option<String>> {
     let settings = &queue.settings;
     let label = |name: &str| settings.labels.get(&format!("sqs.{name}")).cloned();
@@ -80,7 +82,7 @@ pub(super) fn from_queue(
         from_label("Policy", None),
         from_label("KmsMasterKeyId", None),
         from_label(KEY_REUSE, Some(KEY_REUSE_DEFAULT.to_owned())),
-        from_label("SqsManagedSseEnabled", Some((!has_key).to_string())),
+        from_label("SqsManagedSseEnabled", Some((sse_default && !has_key).to_string())),
         ("FifoQueue", settings.fifo.then(|| "true".to_owned())),
         ("ContentBasedDeduplication", fifo(by_content, "true", "false")),
         ("DeduplicationScope", fifo(ids_by_group, "messageGroup", "queue")),
@@ -106,7 +108,7 @@ pub(super) async fn get(
     out: &mut Writer,
 ) -> Result<(), Fault> {
     let names = call.input.texts(NAMES)?;
-    let mut all = from_queue(&queue.info, call.options());
+    let mut all = from_queue(&queue.info, call.options(), call.session.is_encrypted_at_rest());
     for name in &names {
         if *name != "All" && !all.contains_key(name) && !COUNTS.contains(name) {
             check_unknown(name, call.options())?;

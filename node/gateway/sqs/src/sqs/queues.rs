@@ -62,7 +62,9 @@ fn check_same_attributes(
     queue: &QueueInfo,
     requested: &SettingsChange,
 ) -> Result<(), Fault> {
-    for (name, value) in attributes::from_queue(queue, call.options()) {
+    // The default depends on the nodes, so a queue without the attribute matches any value.
+    let wants_sse = requested.normalized.get("SqsManagedSseEnabled").is_some_and(|it| it == "true");
+    for (name, value) in attributes::from_queue(queue, call.options(), wants_sse) {
         if requested
             .normalized
             .get(name)

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use kontiki_broker::Code;
+use kontiki_broker::cluster::ProblemKind;
 use kontiki_broker::queues::QueueSettings;
+use kontiki_broker::testing::{self, Disk};
 use serde_json::{Value, json};
 
-use super::node::TestNode;
+use super::node::{TestNode, now_ms};
 use crate::Options;
 use crate::options::UnknownAttributes;
 
@@ -117,4 +119,36 @@ async fn a_conditional_change_does_not_overwrite_a_newer_policy() {
     let altered = session.alter_queue_if("jobs", BTreeMap::new(), reset, false, has_no_policy);
     assert_eq!(altered.await.unwrap_err().code, Code::QUEUE_SETTINGS_CHANGED);
     assert!(get(&node, "Policy").await.is_string());
+}
+
+#[tokio::test]
+async fn encryption_is_reported_only_if_it_is_declared_or_with_a_warning() {
+    const SSE: &str = "SqsManagedSseEnabled";
+    for is_encrypted in [false, true] {
+        let mut start = testing::start(&Disk::new(), now_ms());
+        start.spec.labels.insert("storage.volume_encrypted".to_owned(), is_encrypted.to_string());
+        let node = TestNode::start_from(Options::default(), start).await;
+        let warns = async || {
+            let problems = node.session().describe_cluster().await.unwrap().problems;
+            problems.iter().any(|problem| problem.kind == ProblemKind::NotEncrypted)
+        };
+        for attributes in [json!({}), json!({SSE: "true"}), json!({SSE: "false"})] {
+            node.call("CreateQueue", json!({"QueueName": "jobs", "Attributes": attributes}))
+                .await
+                .json();
+        }
+        assert_eq!(get(&node, SSE).await, is_encrypted.to_string());
+        for (name, on, off) in [(SSE, "true", "false"), ("KmsMasterKeyId", "key", "")] {
+            assert!(!warns().await);
+            set(&node, json!({name: on})).await;
+            assert_eq!((get(&node, name).await, warns().await), (json!(on), !is_encrypted));
+            set(&node, json!({name: off})).await;
+        }
+        for (key, expected) in [("", false), ("key", !is_encrypted)] {
+            let entry = "Attributes.entry.1";
+            let topic = format!("Name=t{key}&{entry}.key=KmsMasterKeyId&{entry}.value={key}");
+            node.sns("CreateTopic", &topic).await;
+            assert_eq!(warns().await, expected);
+        }
+    }
 }

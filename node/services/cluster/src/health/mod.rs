@@ -170,6 +170,7 @@ impl Cluster {
             seen.problems = problems::find_problems(&seen, newest);
             seen.problems.extend(problems::starting_shards(&starting));
             seen.problems.extend(slow);
+            seen.problems.extend(problems::not_encrypted(catalog.untrue_encryption_claims()));
             seen.problems.extend(halted::problems(&seen.shards, &starting, &halted));
             seen.problems.sort_by_key(|problem| problem.kind);
             seen.time_ms = now_ms;

@@ -92,6 +92,7 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::AtRisk
         | ProblemKind::Starting
         | ProblemKind::TooFewReplicas
+        | ProblemKind::NotEncrypted
         | ProblemKind::Moving
         | ProblemKind::OldFeatureLevel => (*kind, Vec::new(), Vec::new()),
     }

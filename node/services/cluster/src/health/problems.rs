@@ -19,7 +19,7 @@ const RECOVER: &str = "If a majority of the disks is permanently lost, empty nod
 pub enum Severity {
     /// Resolves by itself, or is not urgent.
     Notice,
-    /// The cluster works, but with reduced fault tolerance.
+    /// The cluster works, but with reduced fault tolerance or protection of its data.
     Warning,
     /// Part of the cluster is unavailable.
     Critical,
@@ -53,6 +53,8 @@ pub enum ProblemKind {
     /// Shards have fewer replicas than the replication factor, although there are active nodes to
     /// host more.
     TooFewReplicas,
+    /// SQS queues or SNS topics report encryption, but not every node has an encrypted volume.
+    NotEncrypted,
     /// Added shards do not serve yet.
     Starting,
     /// Shards are being moved to other nodes.
@@ -81,6 +83,7 @@ impl ProblemKind {
             Self::Behind => "behind",
             Self::SlowLink => "slow_link",
             Self::TooFewReplicas => "too_few_replicas",
+            Self::NotEncrypted => "not_encrypted",
             Self::Starting => "starting",
             Self::Moving => "moving",
             Self::Leaving => "leaving",
@@ -101,7 +104,8 @@ impl ProblemKind {
             | Self::Rebuilding
             | Self::Behind
             | Self::SlowLink
-            | Self::TooFewReplicas => Severity::Warning,
+            | Self::TooFewReplicas
+            | Self::NotEncrypted => Severity::Warning,
             Self::Starting | Self::Moving | Self::Leaving | Self::OldFeatureLevel => {
                 Severity::Notice
             }
@@ -155,6 +159,20 @@ pub(super) fn starting_shards(starting: &[ShardDescription]) -> Option<Problem> 
                   disks if theirs are lost. These shards store nothing yet, but backups wait \
                   for them";
     Some(group.problem(ProblemKind::Starting, text, advice))
+}
+
+/// Returns the warning about `count` untrue encryption attributes. It names no queue or topic,
+/// because its reader may not be allowed to see them.
+pub(super) fn not_encrypted(count: usize) -> Option<Problem> {
+    (count > 0).then(|| {
+        let subject =
+            if count == 1 { "queue or SNS topic reports" } else { "queues or SNS topics report" };
+        let text =
+            format!("{count} SQS {subject} encryption, but messages are not encrypted on disk");
+        let advice = "encrypt the data volume of every node and set storage.volume_encrypted, or \
+                      turn off the attributes SqsManagedSseEnabled and KmsMasterKeyId";
+        problem(ProblemKind::NotEncrypted, text, advice)
+    })
 }
 
 fn problem(kind: ProblemKind, text: String, advice: impl Into<String>) -> Problem {
