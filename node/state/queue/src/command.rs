@@ -361,6 +361,11 @@ pub struct Origin {
     /// Set if the moved messages do not have consecutive sequence numbers.
     #[n(3)]
     pub gapped: Option<SparseRange>,
+    /// Whether a redrive moves the messages. A full queue then rejects them under every overflow
+    /// policy. Requires the feature level
+    /// [`REDRIVE_WAITS`](crate::level::FeatureLevel::REDRIVE_WAITS).
+    #[cbor(n(4), with = "crate::codec::unset", has_nil)]
+    pub is_redrive: bool,
 }
 
 /// Describes a batch of messages moved between queues whose sequence numbers have gaps; see
@@ -426,7 +431,8 @@ pub enum Transfer {
         #[n(0)]
         target: String,
     },
-    /// A redrive (a bulk move between queues) is moving the message and changes its headers.
+    /// A redrive (a bulk move between queues) is moving the message, and changes its headers or
+    /// waits for its arrival.
     #[n(5)]
     Redriven {
         /// The target queue's name.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, NameFilter};
+use kontiki_shards::{Code, Error};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
     Argument, Bind, Binding, BindingId, Catalog, Command, Destination, FeatureLevel, Labels, Route,
@@ -152,7 +152,7 @@ impl Queues {
     pub fn list_bindings(
         self: &Arc<Self>,
         query: &BindingQuery,
-        seen: &NameFilter,
+        is_visible: impl Fn(&BindingSpec) -> bool,
     ) -> Result<(Vec<BindingInfo>, bool), Error> {
         let limit = bounds::LIST.size(query.limit)? as usize;
         let after = BindingId(query.after);
@@ -164,7 +164,7 @@ impl Queues {
             }
             let mut found: Vec<BindingInfo> = Vec::new();
             let mut take = |binding: &Binding| {
-                found.extend(listed(catalog, binding).filter(|one| seen.allows(&one.spec.source)));
+                found.extend(listed(catalog, binding).filter(|one| is_visible(&one.spec)));
                 found.len() <= limit
             };
             match (&query.to, &query.source) {

@@ -16,6 +16,7 @@ use crate::outbox::{
     MISSING_TARGET, MessageGroup, NO_ROUTE, OutboxMessage, Source, Step, TransferGoal,
     TransferRoute, is_gone, is_missing, plan,
 };
+use crate::redrive_wait;
 use crate::state::Queues;
 
 /// How many of a queue's oldest dead letters without a route each retry routes again. RabbitMQ
@@ -79,7 +80,11 @@ pub(crate) async fn retry_parked(
         Ok(step) => step,
         Err(error) if is_manual && from.target != queue => {
             let TransferGoal::Queue(name) = &route.goal else { return Err(error) };
-            let returned = if is_gone(queues, name, &error).await? {
+            // Returning messages to the end of their queue would change the order of their groups.
+            let is_fifo = source.settings.fifo || queues.queue(name).is_ok_and(|(_, it)| it.fifo);
+            let returned = if !is_fifo && redrive_wait::is_cancelled(shard, queue, &error)?
+                || is_gone(queues, name, &error).await?
+            {
                 &messages[..]
             } else if error.kind == Kind::Invalid {
                 &messages[..1]

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_messages::keys::{ORIGINAL_CC, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY};
 use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch::Record;
 use kontiki_shards::filters::YieldBudget;
@@ -32,12 +33,6 @@ use crate::state::Queues;
 const TRANSFER_BYTES_MAX: usize = 1 << 20;
 /// Upper bound on the size of a record batch without its records.
 const BATCH_BYTES: usize = 128;
-/// Headers with a message's exchange and routing key before it was first dead-lettered.
-const ORIGINAL_EXCHANGE: &str = "kontiki.dlq.original-exchange";
-const ORIGINAL_ROUTING_KEY: &str = "kontiki.dlq.original-routing-key";
-/// Header that preserves a message's CC routing key when dead-lettering gives the message a new
-/// routing key.
-const ORIGINAL_CC: &str = "kontiki.dlq.original-cc";
 
 /// Whether dead-letter headers are added to messages that move to another queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,13 +1,11 @@
 //! The dead-letter rules of queues that were declared over AMQP. They follow RabbitMQ where the
 //! native rules differ, and the gateway selects them with labels.
 
+pub use kontiki_shards::dead_letter_targets::EMPTY_KEY_LABEL;
 use kontiki_state::queue::QueueSettings;
 
 use crate::path::Path;
 
-/// The label of a queue whose dead-letter routing key is the empty string. As the value of
-/// `dead_letter_routing_key`, an empty string means that there is no key.
-pub const EMPTY_KEY_LABEL: &str = "kontiki.dead-letter-empty-key";
 /// The label of a queue that keeps the dead letters that its exchange routes to no queue.
 pub const AT_LEAST_ONCE_LABEL: &str = "kontiki.dead-letter-at-least-once";
 /// The label of a queue whose dead letters may form a cycle only if it includes a rejection.

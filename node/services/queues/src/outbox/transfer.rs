@@ -23,6 +23,7 @@ use crate::limits::STEP_TIMEOUT;
 use crate::lookup::unexpected_reply;
 use crate::outbox::plan::{Target, TransferBatch};
 use crate::outbox::{OutboxMessage, Source, Step, TransferGoal, TransferRoute, rules};
+use crate::redrive_wait;
 use crate::requests::caller_deadline;
 use crate::send::{may_be_message_error, priority_and_group};
 use crate::state::Queues;
@@ -289,11 +290,17 @@ async fn send_to_target(
     let sizes = queues.sizes(partition, records);
     let (first, last) = (&run.messages[0].0, &run.messages[run.messages.len() - 1].0);
     let gapped = SparseRange { through: last.dedup_number, renumbered: route.renumbered };
+    let is_redrive = first.outgoing.transfer.explicit_target().is_some();
+    let target_decides = queues.node.supports(FeatureLevel::REDRIVE_WAITS);
+    if is_redrive && !target_decides {
+        Box::pin(redrive_wait::check_room(queues, &target.name, header)).await?;
+    }
     let origin = Some(Origin {
         queue: source.queue,
         first_sequence: first.dedup_number,
         shared: stays_in_source(route, run),
         gapped: route.parked.map(|_| gapped),
+        is_redrive: is_redrive && target_decides,
     });
     let enqueue =
         Enqueue { queue: partition, payload: 0, header, attributes, origin, sizes, aliases };

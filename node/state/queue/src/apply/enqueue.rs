@@ -116,6 +116,11 @@ fn store(
                 &mut dropped_left,
             )?;
         }
+    } else if enqueue.origin.is_some_and(|origin| origin.is_redrive)
+        && settings.overflow.evicts()
+        && machine.partitions.level() >= FeatureLevel::REDRIVE_WAITS
+    {
+        limits::check_room(&QueueUpdate::of(machine, context.reborrow(), id)?, arrivals.clone())?;
     } else if !is_self_transfer && settings.may_reject() {
         limits::check(&QueueUpdate::of(machine, context.reborrow(), id)?, arrivals.clone(), alone)?;
     }

@@ -140,6 +140,32 @@ pub(super) fn check(
     Ok(())
 }
 
+/// Checks that a queue that evicts can store a batch without evicting. Waiting consumers add no
+/// room, because the excess would be dropped if they left.
+pub(super) fn check_room(
+    update: &QueueUpdate<'_>,
+    arrivals: impl Iterator<Item = IncomingMessage>,
+) -> Result<(), Rejection> {
+    let (state, settings, queue) = (&update.queue.state, &update.settings, update.ctx.id);
+    let mut before = Usage::of(update);
+    before.messages += state.reserved.messages;
+    before.bytes += state.reserved.bytes;
+    let after = arrivals.fold(before, |usage, incoming| usage.plus(incoming.size));
+    let Usage { messages, bytes } = before;
+    if after.is_too_long(update) {
+        let (more, limit) = (after.messages - messages, settings.length_max);
+        return Err(Rejection::QueueFull(QueueFull { queue, messages, more, limit }));
+    }
+    // Dead-letter headers can make a message larger than the limit; see `has_excess`.
+    let is_kept_alone = !is_ready_scope(update) && bytes == 0 && after.messages == 1;
+    if after.is_too_large(update) && !is_kept_alone {
+        let more = u32::try_from(after.bytes - bytes).unwrap_or(u32::MAX);
+        let full = QueueBytesExceeded { queue, bytes, more, limit: settings.bytes_max };
+        return Err(Rejection::QueueBytesExceeded(full));
+    }
+    Ok(())
+}
+
 /// Enforces a queue's length and size limits while a batch of messages is added.
 pub(super) struct Admission {
     finder: EvictionFinder,

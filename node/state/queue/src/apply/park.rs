@@ -6,7 +6,7 @@ use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::queue as keys;
 
-use super::{LIST_MAX, QueueUpdate, transferred};
+use super::{LIST_MAX, QueueUpdate, redrive, transferred};
 use crate::machine::Machine;
 use crate::message::{Location, MessageRow, OutboxRow, ParkedRow};
 use crate::{DropReason, Park, ParkedRange, Reply, Shared, search};
@@ -120,7 +120,7 @@ pub(super) fn complete(
 ) -> Result<u64, Error> {
     let numbers = parked.first..through.saturating_add(1);
     let range = keys::parked_for(update.ctx.space, update.ctx.id, parked.target, numbers);
-    let mut left = 0;
+    let (mut left, mut redriven) = (0, 0);
     for (row_key, row) in update.ctx.scan(range, LIST_MAX)? {
         let parked = ParkedRow::decode(update.ctx.space.shard, &row)?;
         update.ctx.delete(row_key);
@@ -131,7 +131,10 @@ pub(super) fn complete(
             update.queue.state.parked -= 1;
             transferred::finish_transfer(update, offset, dropped)?;
             left += 1;
+            redriven += u64::from(redrive::owns(update, &parked.outgoing.transfer));
         }
     }
+    let is_returned = parked.target == update.ctx.id;
+    redrive::end_transfers(update, redriven, is_returned)?;
     Ok(left)
 }

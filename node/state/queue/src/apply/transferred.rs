@@ -5,7 +5,7 @@ use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::queue as keys;
 
-use super::{LIST_MAX, QueueUpdate, park};
+use super::{LIST_MAX, QueueUpdate, park, redrive};
 use crate::machine::Machine;
 use crate::message::OutboxRow;
 use crate::search::{self, Detached};
@@ -39,10 +39,13 @@ pub(super) fn complete(
 ) -> Result<u64, Error> {
     let (first, next) = (update.queue.state.outbox_first, update.queue.state.outbox_next);
     let end = through.saturating_add(1).min(next).min(first + LIST_MAX as u64);
+    let mut redriven = 0;
     for sequence in first..end {
         let outgoing = pop_outbox(update, sequence)?;
+        redriven += u64::from(redrive::owns(update, &outgoing.transfer));
         finish_transfer(update, outgoing.offset, dropped)?;
     }
+    redrive::end_transfers(update, redriven, false)?;
     Ok(end.saturating_sub(first))
 }
 
