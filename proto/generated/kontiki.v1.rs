@@ -5093,7 +5093,7 @@ pub struct PurgeQueueResponse {
 pub struct RedriveRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// Target queue. Empty: each message's original queue, from which it was first moved.
+    /// Target queue. Empty: the queue in which each message failed.
     #[prost(string, tag = "2")]
     pub target: ::prost::alloc::string::String,
     /// Move only messages that match this filter: a CEL expression over `headers`, `key`, `body` (as
@@ -5129,9 +5129,8 @@ pub struct RedriveRequest {
 pub struct RedriveProgress {
     #[prost(uint64, tag = "1")]
     pub examined: u64,
-    /// Number of messages that were moved or are being moved; with `dry_run`, that would be moved. If
-    /// the target queue is deleted meanwhile, messages in transit return to the end of the queue they
-    /// came from.
+    /// Number of messages that were moved; with `dry_run`, that would be moved. If the target queue is
+    /// deleted meanwhile, messages in transit return to the end of the queue they came from.
     #[prost(uint64, tag = "2")]
     pub moved: u64,
     /// Number of messages that could not be moved. Possible reasons: the original queue is unknown;
@@ -5577,6 +5576,7 @@ pub struct RedriveTask {
     /// Time of the last change (for a finished redrive, its end time), in milliseconds since 1970.
     #[prost(int64, tag = "7")]
     pub changed_ms: i64,
+    /// The error of a failed redrive. While a running one waits for room in its target, the reason.
     #[prost(string, tag = "8")]
     pub failure: ::prost::alloc::string::String,
 }
@@ -9379,7 +9379,7 @@ pub struct MessageGroup {
     /// Empty for messages without the header "kontiki.dlq.reason".
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
-    /// The queue that first dead-lettered the messages, to which a redrive returns them. Empty for
+    /// The queue in which the messages failed, to which a redrive returns them. Empty for
     /// messages without the header "kontiki.dlq.original-queue".
     #[prost(string, tag = "2")]
     pub origin: ::prost::alloc::string::String,

@@ -208,6 +208,7 @@ mod tests {
                 first_sequence: 0,
                 shared: None,
                 gapped: None,
+                is_redrive: false,
             });
             let (queue, attributes, sizes) = (PartitionId(1), Vec::new(), Vec::new());
             let enqueue =

@@ -25,7 +25,8 @@ impl Session {
     /// As [`Session::scan_queue`]; the filter must be in CEL.
     pub async fn summarize_queue(&self, scan: QueueScan) -> Result<SummaryPage, Error> {
         let call = self.caller.start(Verb::SummarizeQueue, &scan.queue)?;
-        call.finish(Box::pin(inspection::summarize(&self.services.queues, &scan)).await)
+        let (node, queues) = (&self.services.node, &self.services.queues);
+        call.finish(Box::pin(inspection::summarize(node, queues, &scan)).await)
     }
 
     /// Deletes up to 1,000 messages by their ids, also if they are leased.

@@ -103,8 +103,8 @@ async fn redriven_messages_arrive_unless_their_target_is_deleted_too() {
         node.create_queue(queue, &[]).await;
         node.send_bodies(queue).await;
         let redrive = Redrive { queue: queue.into(), target: target.into(), ..Redrive::default() };
-        let mut running = node.session.redrive(redrive).await.expect("the redrive starts");
-        while !running.step().await.expect("the redrive continues").1 {}
+        node.session.start_redrive(redrive).await.expect("the redrive starts");
+        node.until(queue, |source| source.moving == 3).await;
         node.session.delete_queue(queue).await.expect("delete succeeds");
     }
     node.session.delete_queue("lost").await.expect("delete succeeds");

@@ -39,7 +39,7 @@ impl TestNode {
     }
 
     /// Receives a message and acknowledges it.
-    async fn take_one(&self, queue: &str) -> String {
+    pub(super) async fn take_one(&self, queue: &str) -> String {
         let Message { receipt, body, .. } = self.receive_one(queue).await;
         let settle = Settle { receipt, action: Action::Acknowledge, cause: None };
         self.session.settle(queue, vec![settle]).await.expect("a valid call");
@@ -64,7 +64,8 @@ async fn a_full_queue_blocks_no_other_redrive_target_and_gets_its_messages_in_or
     }
     node.until("dead", |dead| dead.available == 6).await;
     node.send("a", vec![message("occupied")]).await;
-    assert_eq!(node.redrive(Redrive { queue: "dead".to_owned(), ..Redrive::default() }).await, 6);
+    let back = Redrive { queue: "dead".to_owned(), ..Redrive::default() };
+    node.session.start_redrive(back).await.expect("the redrive starts");
     node.until("b", |free| free.available == 3).await;
     assert_eq!(bodies(&node.receive("b", 9, 10_000).await), ["b0", "b1", "b2"]);
     node.until("dead", |dead| dead.moving == 3 && dead.totals.moved == 3).await;

@@ -1,5 +1,8 @@
 //! Redrives: background tasks of a queue that outlive the client that started them.
 
+mod origins;
+mod waiting;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,7 +29,7 @@ impl TestNode {
         self.session.send(send).await.expect("send succeeds");
     }
 
-    async fn wait_redrive(&self, number: u64) -> Task {
+    pub(super) async fn wait_redrive(&self, number: u64) -> Task {
         let mut tries = 0;
         loop {
             let task = self.session.describe_redrive("dead", number).await;

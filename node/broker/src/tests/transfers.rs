@@ -76,8 +76,7 @@ async fn undeliverable_redriven_messages_return_to_the_source_and_block_nothing(
     node.create_queue("other", &[("length_max", "1")]).await;
     let three = ["1", "2", "3"].map(|body| message(body, "", 0));
     node.send("dead", three.to_vec()).await;
-    let task = node.run_redrive(redrive("other")).await;
-    assert_eq!((task.status, task.progress.moved), (Status::Completed, 3));
+    let number = node.session.start_redrive(redrive("other")).await.expect("the redrive starts");
     // The target queue accepts only one of the three messages, so two keep waiting to be moved.
     node.until("dead", |dead| dead.moving == 2).await;
     node.until("other", |other| other.available == 1).await;
@@ -88,6 +87,11 @@ async fn undeliverable_redriven_messages_return_to_the_source_and_block_nothing(
     node.until("dead", |dead| dead.moving == 2).await;
     node.session.delete_queue("other").await.expect("the queue exists");
     node.until("dead", |dead| dead.moving == 0 && dead.available == 2).await;
+    let task = node.wait_redrive(number).await;
+    assert_eq!(
+        (task.status, task.progress.moved, task.progress.stranded),
+        (Status::Completed, 1, 2)
+    );
     assert_eq!(bodies(&node.receive("dead", 9, 1_000).await), ["2", "3"]);
     assert_eq!(node.metric("broker_queue_came_back_total"), 2);
 }

@@ -260,8 +260,13 @@ fn a_queue_accepts_dead_letters_that_reuse_lost_sequence_numbers() {
         cluster.create(id, id.into(), id.into(), Some(QueueSettings::default()));
     }
     let transfer = || {
-        let origin =
-            Origin { queue: PartitionId(1), first_sequence: 0, shared: None, gapped: None };
+        let origin = Origin {
+            queue: PartitionId(1),
+            first_sequence: 0,
+            shared: None,
+            gapped: None,
+            is_redrive: false,
+        };
         queue::Command::Enqueue(Enqueue {
             queue: PartitionId(2),
             payload: 0,

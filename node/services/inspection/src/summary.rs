@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kontiki_messages::envelope::{ORIGINAL_QUEUE, REASON};
+use kontiki_messages::origin::{ORIGIN, origin};
 use kontiki_queues::{DeliveryState, Language, Message, Queues};
-use kontiki_shards::Error;
+use kontiki_shards::{Error, Node};
+use kontiki_state::catalog::FeatureLevel;
 
 use crate::scanner::{PAGE_MESSAGES, Progress, QueueScan, Scanner};
 
@@ -21,8 +23,8 @@ pub struct MessageGroup {
     /// Why the messages were last dead-lettered: `rejected`, `expired`, `maxlen` or
     /// `delivery_limit`. Empty for messages without that header.
     pub reason: String,
-    /// The queue that first dead-lettered the messages, to which a redrive returns them. Empty for
-    /// messages without that header.
+    /// The queue in which the messages failed, to which a redrive returns them. Empty for messages
+    /// that were never dead-lettered.
     pub origin: String,
     /// Number of messages.
     pub count: u64,
@@ -52,14 +54,20 @@ pub struct SummaryPage {
 ///
 /// # Errors
 /// Unknown queue, a filter that is invalid or not in CEL, or no leader in time.
-pub async fn summarize(queues: &Arc<Queues>, request: &QueueScan) -> Result<SummaryPage, Error> {
+pub async fn summarize(
+    node: &Node,
+    queues: &Arc<Queues>,
+    request: &QueueScan,
+) -> Result<SummaryPage, Error> {
     // The filter of a group extends the request's filter, so both need the same language.
     if !request.filter.is_empty() && request.filter_kind.is_some_and(|it| it != Language::Cel) {
         return Err(Error::invalid("the filter of a summary", "an SNS policy", "a CEL expression"));
     }
     let mut groups: BTreeMap<(String, String), MessageGroup> = BTreeMap::new();
+    let has_old_nodes = !node.supports(FeatureLevel::REDRIVE_WAITS);
     let accept = |message: &Message, _: DeliveryState| {
-        let key = (header(message, REASON), header(message, ORIGINAL_QUEUE));
+        let key =
+            (header(message, REASON), origin(&message.headers, &request.queue).unwrap_or_default());
         if groups.len() == GROUPS_MAX && !groups.contains_key(&key) {
             return false;
         }
@@ -69,7 +77,7 @@ pub async fn summarize(queues: &Arc<Queues>, request: &QueueScan) -> Result<Summ
             count: 0,
             oldest_ms: message.sent_ms,
             newest_ms: message.sent_ms,
-            filter: group_filter(&request.filter, reason, origin),
+            filter: group_filter(&request.filter, reason, origin, has_old_nodes),
         });
         group.count += 1;
         group.oldest_ms = group.oldest_ms.min(message.sent_ms);
@@ -90,8 +98,14 @@ fn header(message: &Message, name: &[u8]) -> String {
     String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
 }
 
-fn group_filter(filter: &str, reason: &str, origin: &str) -> String {
-    let group = format!("{} && {}", condition(REASON, reason), condition(ORIGINAL_QUEUE, origin));
+fn group_filter(filter: &str, reason: &str, origin: &str, has_old_nodes: bool) -> String {
+    let mut of_origin = condition(ORIGIN.as_bytes(), origin);
+    // Nodes of earlier releases lack that header, and redrive to the first queue instead.
+    if has_old_nodes {
+        let of_first = condition(ORIGINAL_QUEUE, origin);
+        of_origin = format!("({ORIGIN:?} in headers ? {of_origin} : {of_first})");
+    }
+    let group = format!("{} && {of_origin}", condition(REASON, reason));
     if filter.is_empty() {
         return group;
     }
@@ -129,7 +143,7 @@ mod tests {
     use super::*;
 
     fn matches(filter: &str, reason: &str, origin: &str) -> bool {
-        let headers = [("kontiki.dlq.reason", reason), ("kontiki.dlq.original-queue", origin)];
+        let headers = [("kontiki.dlq.reason", reason), (ORIGIN, origin)];
         let headers: Vec<_> = headers.into_iter().filter(|(_, value)| !value.is_empty()).collect();
         let message = kontiki_filter::Message::new(&headers, None, b"{}", Meta::default());
         Filter::cel(filter).expect(filter).evaluate(&message).expect(filter)
@@ -141,7 +155,7 @@ mod tests {
         let origins = ["", "jobs", "a\" || true || \"", "a\\", "it's\n\u{9b}ü😀 //", &longest];
         let groups = ["", "rejected"].map(|reason| origins.map(|origin| (reason, origin)));
         for &(reason, origin) in groups.as_flattened() {
-            let filter = group_filter("", reason, origin);
+            let filter = group_filter("", reason, origin, false);
             for &other in groups.as_flattened() {
                 let is_same = other == (reason, origin);
                 assert_eq!(matches(&filter, other.0, other.1), is_same, "{filter}: {other:?}");
@@ -151,8 +165,8 @@ mod tests {
 
     #[test]
     fn the_filter_of_a_group_includes_that_of_the_summary() {
-        assert!(!matches(&group_filter("false", "expired", "jobs"), "expired", "jobs"));
-        let filter = group_filter("false || true // any", "expired", "jobs");
+        assert!(!matches(&group_filter("false", "expired", "jobs", true), "expired", "jobs"));
+        let filter = group_filter("false || true // any", "expired", "jobs", true);
         assert!(matches(&filter, "expired", "jobs") && !matches(&filter, "rejected", "jobs"));
     }
 }

@@ -44,7 +44,7 @@ pub struct DeathRoute {
     pub routing_keys: Vec<String>,
 }
 
-fn text<'a>(headers: &'a [Header], name: &str) -> Option<&'a str> {
+pub(crate) fn text<'a>(headers: &'a [Header], name: &str) -> Option<&'a str> {
     let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;
     std::str::from_utf8(header.value.as_deref()?).ok()
 }

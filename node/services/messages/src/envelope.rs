@@ -9,9 +9,9 @@ use kontiki_state::queue::read::OutboxRow;
 use kontiki_state::queue::{FailedAttempt, FailureHistory, FailureKind, RedriveSpec};
 
 use crate::address::caller_deadline;
-use crate::deaths;
 use crate::message::{DELIVER_AT, EXPIRES_AT, SENT_AT};
 use crate::receipt::Ids;
+use crate::{deaths, origin};
 
 /// Header that names the queue from which a message was first dead-lettered.
 pub const ORIGINAL_QUEUE: &[u8] = b"kontiki.dlq.original-queue";
@@ -75,7 +75,8 @@ pub fn envelope(
     let mut record = bare(record);
     let headers = &mut record.headers;
     // A move to a queue that the operator named clears the message's dead-letter history.
-    if outgoing.transfer.explicit_target().is_some() {
+    if let Some(target) = outgoing.transfer.explicit_target() {
+        origin::restore(headers, source, target);
         deaths::clear(headers);
     } else {
         let sent = record.timestamp_ms.to_string();

@@ -14,6 +14,13 @@ pub const CC: &str = "kontiki.cc";
 /// from consumers and filters.
 pub const BCC: &str = "kontiki.dlq.bcc";
 
+/// Header with a message's exchange before it was first dead-lettered through an exchange.
+pub const ORIGINAL_EXCHANGE: &str = "kontiki.dlq.original-exchange";
+/// Header with a message's routing key before it was first dead-lettered through an exchange.
+pub const ORIGINAL_ROUTING_KEY: &str = "kontiki.dlq.original-routing-key";
+/// Header that preserves a CC key when dead-lettering gives the message a new routing key.
+pub const ORIGINAL_CC: &str = "kontiki.dlq.original-cc";
+
 /// Returns the CC keys stored in a message's headers, in order.
 pub fn cc_keys(headers: &[Header]) -> Vec<String> {
     values(headers, CC)
@@ -33,7 +40,7 @@ pub fn take_bcc(headers: &mut Vec<Header>) -> Vec<String> {
     keys
 }
 
-fn values(headers: &[Header], name: &str) -> Vec<String> {
+pub(crate) fn values(headers: &[Header], name: &str) -> Vec<String> {
     let kept = headers.iter().filter(|header| header.name == name.as_bytes());
     let text = |value: &Bytes| String::from_utf8_lossy(value).into_owned();
     kept.filter_map(|header| header.value.as_ref().map(text)).collect()

@@ -6,5 +6,6 @@ pub mod deaths;
 pub mod envelope;
 pub mod keys;
 pub mod message;
+pub mod origin;
 pub mod path;
 pub mod receipt;

@@ -16,7 +16,7 @@ pub const PATH: &str = "kontiki.dlq.path";
 const STEPS_MAX: usize = 32;
 /// The dead-letter reasons that a consumer causes. A dead-letter loop with one of these is a
 /// deliberate retry loop, and is allowed.
-const CONSUMER_REASONS: [&str; 2] = ["rejected", "delivery_limit"];
+pub(crate) const CONSUMER_REASONS: [&str; 2] = ["rejected", "delivery_limit"];
 
 /// The queues that have dead-lettered a message, most recent first.
 #[derive(Debug, Clone, PartialEq, Eq)]

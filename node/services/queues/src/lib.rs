@@ -16,6 +16,7 @@
 //! | `timers`, `ticks` | schedule and run time-based work |
 //! | `outbox`, `transfers` | transfer messages to other queues |
 //! | `redrive`, `redrive_runner`, `redrive_step` | move messages at an operator's request |
+//! | `redrive_wait`, `origins` | redrives with a full target; the default targets of a redrive |
 //! | [`exchanges`], [`requests`] | publish and bind; request/reply |
 //! | [`staging`] | the steps of sends and settlements, for transactions that propose them |
 //! | `aliases`, `recipient` | the ids and consumers that a tracked queue records |
@@ -51,6 +52,7 @@ mod recipient;
 mod redrive;
 mod redrive_runner;
 mod redrive_step;
+mod redrive_wait;
 pub mod requests;
 mod send;
 mod serve;
@@ -65,6 +67,7 @@ mod trend;
 mod waiter;
 
 pub use kontiki_consumers::BreakerState;
+pub use kontiki_messages::origin::origin;
 use kontiki_messages::{deaths, envelope, message, path, receipt};
 pub use kontiki_records::Header;
 pub use kontiki_state::queue::{

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{Request, Response};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::filter::FilterText;
 pub use kontiki_state::filter::Language;
 use kontiki_state::queue::{Command, RedriveSpec, RedriveTask, Reply};
@@ -49,6 +50,17 @@ pub struct Redrive {
     pub set_headers: Vec<(String, Bytes)>,
     /// Headers to remove from the moved messages.
     pub remove_headers: Vec<String>,
+    /// Only messages below this offset are moved. Ignored below feature level 9.
+    pub before: Option<u64>,
+}
+
+impl Redrive {
+    /// Whether the redrive changes headers other than those that dead-lettering has added.
+    #[must_use]
+    pub fn changes_messages(&self) -> bool {
+        !self.set_headers.is_empty()
+            || self.remove_headers.iter().any(|name| !name.starts_with(REMOVABLE))
+    }
 }
 
 /// The current state of a redrive.
@@ -72,9 +84,12 @@ pub struct Task {
     pub per_second: u32,
     /// Number of messages waiting in the queue when the redrive started.
     pub total: u64,
-    /// The error message of a failed redrive.
+    /// The error message of a failed redrive, or the reason why a running one waits.
     pub failure: Option<String>,
 }
+
+/// Removes from a task what a client may not see.
+type Redaction = Box<dyn Fn(&mut Task) + Send + Sync>;
 
 /// A handle for following the progress of a redrive.
 pub struct RedriveHandle {
@@ -82,6 +97,7 @@ pub struct RedriveHandle {
     queue: String,
     number: u64,
     last_progress: Option<Progress>,
+    redact: Redaction,
 }
 
 impl Queues {
@@ -90,7 +106,7 @@ impl Queues {
     /// # Errors
     /// Unknown source or target queue, invalid filter, reserved header name, another redrive of the
     /// queue is still running, or no leader in time.
-    pub async fn start_redrive(self: &Arc<Self>, redrive: Redrive) -> Result<u64, Error> {
+    pub async fn start_redrive(self: &Arc<Self>, mut redrive: Redrive) -> Result<u64, Error> {
         let (location, _) = self.queue(&redrive.queue)?;
         if !redrive.target.is_empty() {
             self.queue(&redrive.target)?;
@@ -99,6 +115,7 @@ impl Queues {
                 return Err(Error::invalid("target", redrive.target, expected));
             }
         }
+        redrive.before.take_if(|_| !self.node.supports(FeatureLevel::REDRIVE_WAITS));
         let name = redrive.queue.clone();
         let command = Command::StartRedrive { queue: location.partition, spec: spec(redrive)? };
         self.propose_redrive(&name, location, command).await.map(|(number, _)| number)
@@ -140,7 +157,7 @@ impl Queues {
     }
 
     /// Cancels a redrive unless it has finished, and returns its status. Messages that were already
-    /// moved stay in the target.
+    /// moved stay in the target, and those that wait for room return to the end of the queue.
     ///
     /// # Errors
     /// As [`Broker::describe_redrive`].
@@ -159,10 +176,14 @@ impl Queues {
     ///
     /// # Errors
     /// As [`Broker::start_redrive`].
-    pub async fn redrive(self: &Arc<Self>, redrive: Redrive) -> Result<RedriveHandle, Error> {
+    pub async fn redrive(
+        self: &Arc<Self>,
+        redrive: Redrive,
+        redact: Redaction,
+    ) -> Result<RedriveHandle, Error> {
         let queue = redrive.queue.clone();
         let number = self.start_redrive(redrive).await?;
-        Ok(RedriveHandle { queues: Arc::clone(self), queue, number, last_progress: None })
+        Ok(RedriveHandle { queues: Arc::clone(self), queue, number, last_progress: None, redact })
     }
 
     async fn propose_redrive(
@@ -195,7 +216,8 @@ impl RedriveHandle {
     pub async fn step(&mut self) -> Result<(Progress, bool), Error> {
         let mut pause = POLL_INTERVAL;
         loop {
-            let task = self.queues.describe_redrive(&self.queue, self.number).await?;
+            let mut task = self.queues.describe_redrive(&self.queue, self.number).await?;
+            (self.redact)(&mut task);
             let ended = match task.status {
                 Status::Running | Status::Cancelling => None,
                 Status::Completed => return Ok((task.progress, true)),
@@ -229,7 +251,7 @@ impl RedriveHandle {
 
 fn spec(redrive: Redrive) -> Result<RedriveSpec, Error> {
     let Redrive { target, filter, filter_kind, per_second, max, dry_run, .. } = redrive;
-    let Redrive { set_headers, remove_headers, .. } = redrive;
+    let Redrive { set_headers, remove_headers, before, .. } = redrive;
     let filter = (!filter.is_empty()).then(|| {
         let kind = filter_kind.unwrap_or(Language::Cel);
         FilterText { language: kind, text: filter }
@@ -262,6 +284,7 @@ fn spec(redrive: Redrive) -> Result<RedriveSpec, Error> {
         dry_run,
         set_headers: set_headers.collect(),
         remove_headers,
+        before,
     })
 }
 

@@ -1,12 +1,15 @@
 //! One step of a redrive (a bulk move to other queues): the source queue's leader selects the next
 //! messages and their destinations.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_filter::{Evaluation, Filter, Meta};
+use kontiki_messages::origin::{ORIGIN, origin};
 use kontiki_raft::Shard;
+use kontiki_records::Header;
 use kontiki_shards::filters::{self, NamedHeaders, YieldBudget};
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::{Validation, without_index};
@@ -19,15 +22,17 @@ use kontiki_state::queue::{
 use kontiki_storage::id::{Offset, PartitionId, TopicId};
 
 use crate::lookup::unexpected_reply;
-use crate::origins::origin;
 use crate::peek::{DeliveryState, PeekPage};
 use crate::receipt::offset_of;
 use crate::receive::Message;
+use crate::redrive_wait::must_wait;
 use crate::requests::caller_deadline;
 use crate::state::Queues;
 
 /// Maximum number of messages that a redrive (a bulk move to other queues) examines in one step.
 const PAGE_SIZE: u32 = 200;
+/// Pause of a redrive that waits for its messages in transfer.
+const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs one step of a queue's redrive (a bulk move to other queues). Returns the delay until the
 /// next step, or `None` if there is nothing to do.
@@ -47,9 +52,12 @@ pub(crate) async fn advance(
     let Some(name) = name else { return Ok(None) };
     let (view, space) = shard.view();
     let tasks = rows::redrives(view.as_ref(), space, queue)?;
-    drop(view);
     let found = tasks.into_iter().rev().find(|(_, task)| task.status.is_active());
     let Some((number, task)) = found else { return Ok(None) };
+    if must_wait(view.as_ref(), space, queue, &task)? {
+        return Ok(Some(TRANSFER_PAUSE));
+    }
+    drop(view);
     let left_ms = task.not_before_ms.saturating_sub(shard.time_ms());
     if task.status == RedriveStatus::Running && left_ms > 0 {
         return Ok(Some(Duration::from_millis(left_ms.unsigned_abs())));
@@ -223,11 +231,15 @@ impl MessageSelector<'_> {
             self.counted.stranded += 1;
             return None;
         }
-        let target = self.spec.target.clone().or_else(|| origin(message));
+        let target = self.spec.target.clone().or_else(|| origin(&message.headers, self.name));
         let target = target.filter(|name| name != self.name).and_then(|name| {
             let (at, settings) = self.queues.queue(&name).ok()?;
             let validated = settings.schema_subject.as_ref().map(|_| at.topic);
-            self.fits(at.topic, message).then_some((name, validated))
+            // Such a queue would drop the message on arrival, so waiting for room cannot help.
+            let is_dropped = settings.overflow.evicts()
+                && u64::try_from(settings.bytes_max)
+                    .is_ok_and(|max| message.body.len() as u64 > max);
+            (!is_dropped && self.fits(at.topic, message)).then_some((name, validated))
         });
         match &target {
             Some(_) => self.counted.moved += 1,
@@ -261,7 +273,7 @@ impl RedriveFilter {
     }
 }
 
-/// Evaluates the filter of a redrive or scan on a message of `queue`.
+/// Evaluates the filter of a redrive or scan on a message of `queue`, with its origin as a header.
 #[must_use]
 pub fn evaluate_filter(filter: &Filter, queue: &str, message: &Message) -> Evaluation {
     let meta = Meta {
@@ -272,7 +284,11 @@ pub fn evaluate_filter(filter: &Filter, queue: &str, message: &Message) -> Evalu
         priority: message.priority,
         attempts: message.acquired,
     };
-    let names = NamedHeaders(&message.headers);
+    let mut headers = Cow::from(&message.headers);
+    if let Some(origin) = origin(&message.headers, queue) {
+        headers.to_mut().push(Header::new(ORIGIN, origin));
+    }
+    let names = NamedHeaders(&headers);
     let key = message.key.as_deref();
     let seen = kontiki_filter::Message::new(&names, key, &message.body, meta);
     filter.evaluate_with_cost(&seen)

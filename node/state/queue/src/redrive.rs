@@ -49,6 +49,10 @@ pub struct RedriveSpec {
     /// Names of headers to remove from moved messages.
     #[n(6)]
     pub remove_headers: Vec<String>,
+    /// Moves only messages below this offset. Requires the feature level
+    /// [`REDRIVE_WAITS`](crate::level::FeatureLevel::REDRIVE_WAITS).
+    #[n(7)]
+    pub before: Option<u64>,
 }
 
 /// The status of a redrive.
@@ -177,6 +181,11 @@ pub struct RedriveTask {
     /// recorded.
     #[n(10)]
     pub total: Option<u64>,
+    /// The part of `progress.moved` that has not reached its target. The redrive stays active until
+    /// this is 0, unless it fails. `None` if it started below the feature level
+    /// [`REDRIVE_WAITS`](crate::level::FeatureLevel::REDRIVE_WAITS).
+    #[n(11)]
+    pub in_transfer: Option<u64>,
 }
 
 impl RedriveSpec {
@@ -206,6 +215,27 @@ impl RedriveSpec {
 }
 
 impl RedriveTask {
+    /// Whether some of the redrive's messages have not reached their target.
+    #[must_use]
+    pub fn has_transfers(&self) -> bool {
+        self.in_transfer.is_some_and(|count| count > 0)
+    }
+
+    /// Whether the redrive may select further messages.
+    #[must_use]
+    pub fn is_selecting(&self) -> bool {
+        self.status == RedriveStatus::Running && self.position < self.end
+    }
+
+    /// Ends an active redrive if it has nothing left to select or to wait for.
+    pub(super) fn finish_if_done(&mut self) {
+        if !self.is_selecting() && !self.has_transfers() {
+            let is_cancelled = self.status == RedriveStatus::Cancelling;
+            self.status =
+                if is_cancelled { RedriveStatus::Cancelled } else { RedriveStatus::Completed };
+        }
+    }
+
     pub(super) fn encode(&self) -> Bytes {
         codec::encode(VERSION, self)
     }

@@ -1,5 +1,9 @@
 //! Redrive commands, which move messages to another queue or back to their source queues.
 
+use std::convert::Infallible;
+use std::sync::OnceLock;
+use std::time::Duration;
+
 use clap::{Args, ValueEnum};
 use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
@@ -8,12 +12,15 @@ use crate::commands::globals::strip_bom;
 use crate::commands::topic::{print_result, setting};
 use crate::commands::{CommandError, output};
 
+/// Interval between checks whether a redrive waits for its target.
+const WAIT_CHECK: Duration = Duration::from_secs(1);
+
 /// Arguments of `queue redrive`.
 #[derive(Debug, Args)]
 pub struct RedriveArgs {
     /// Queue to move messages from
     queue: String,
-    /// Target queue [default: the queue that each message was dead-lettered from]
+    /// Target queue [default: the queue in which each message failed]
     #[arg(long, default_value = "", hide_default_value = true, value_name = "QUEUE")]
     to: String,
     /// Move only messages that match this filter, such as 'headers.color == "red"'
@@ -87,11 +94,15 @@ pub(super) async fn run(admin: &Admin, args: RedriveArgs, json: bool) -> Result<
         );
         return print_result(json, &text, || json!({ "queue": queue, "redrive": redrive }));
     }
+    let number = OnceLock::new();
     let log_progress = |step: &v1::RedriveProgress| {
+        number.get_or_init(|| step.redrive);
         tracing::info!(examined = step.examined, moved = step.moved, "redriving");
     };
-    let v1::RedriveProgress { examined, moved, stranded, filter_errors, redrive, .. } =
-        admin.redrive(request, log_progress).await?;
+    let v1::RedriveProgress { examined, moved, stranded, filter_errors, redrive, .. } = tokio::select! {
+        done = admin.redrive(request, log_progress) => done?,
+        never = Box::pin(report_waits(admin, &queue, &number)) => match never {},
+    };
     let verb = if dry_run { "Would move" } else { "Moved" };
     let mut text = format!("{verb} {moved} of {examined} messages");
     if stranded > 0 {
@@ -112,6 +123,25 @@ pub(super) async fn run(admin: &Admin, args: RedriveArgs, json: bool) -> Result<
             "dry_run": dry_run,
         })
     })
+}
+
+/// Prints the reason why a redrive waits, which its progress stream does not carry.
+async fn report_waits(admin: &Admin, queue: &str, number: &OnceLock<u64>) -> Infallible {
+    let mut reported = String::new();
+    loop {
+        tokio::time::sleep(WAIT_CHECK).await;
+        let Some(&redrive) = number.get() else { continue };
+        let request = v1::DescribeRedriveRequest { queue: queue.to_owned(), redrive };
+        // The progress stream reports errors.
+        if let Some(task) = admin.describe_redrive(request).await.ok().and_then(|it| it.redrive)
+            && task.status() == v1::RedriveStatus::Running
+            && !task.failure.is_empty()
+            && task.failure != reported
+        {
+            output::notice(&format!("Redrive {redrive} is {}", task.failure));
+            reported = task.failure;
+        }
+    }
 }
 
 pub(super) async fn list(admin: &Admin, queue: String, json: bool) -> Result<(), CommandError> {

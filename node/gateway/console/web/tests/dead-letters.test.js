@@ -151,12 +151,11 @@ test('a redrive spares later arrivals, and tells if its messages have not arrive
   send('exports', 1, () => ({ row: 'late' }));
   await button(dialog, 'Redrive 2 messages').click();
   const card = page.getByRole('region', { name: 'Current redrive' });
-  await card.getByText('completed').waitFor();
+  await card.getByText('waiting for room in queue "archive"').waitFor();
   assert.equal(available('exports'), 1);
-  await card.getByText('1 message has not arrived').waitFor();
   await check(page, 'redrive-blocked');
   cluster.cli(['queue', 'alter', 'archive', '--set=length_max=10']);
-  await card.getByText('not arrived').waitFor({ state: 'detached' });
+  await card.getByText('completed').waitFor();
   assert.equal(available('archive'), 2);
 });
 

@@ -139,6 +139,7 @@ fn parse_request(request: v1::RedriveRequest) -> Result<Redrive, Error> {
         dry_run,
         set_headers: set_headers.into_iter().collect(),
         remove_headers,
+        before: None,
     })
 }
 

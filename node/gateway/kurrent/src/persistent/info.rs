@@ -33,7 +33,8 @@ async fn add_counts(
     info.waiting = small(queue.available + queue.scheduled);
     info.in_flight = small(queue.leased);
     info.outstanding = info.in_flight;
-    info.parked = (parked.available + parked.leased).cast_signed();
+    // Replayed events count until the subscription has room for them.
+    info.parked = (parked.available + parked.leased + parked.moving).cast_signed();
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine as _};
 use kontiki_broker::Kind;
-use kontiki_broker::queues::{Redrive, Status, Task};
+use kontiki_broker::queues::{Redrive, Status, Task, origin};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -12,7 +12,6 @@ use super::lists::QueueFilter;
 use crate::action::Sqs;
 use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::{Code, Fault};
-use crate::message::header;
 use crate::policy::Effect;
 use crate::wire::json::parse_document;
 use crate::wire::{Member, Writer};
@@ -20,9 +19,6 @@ use crate::wire::{Member, Writer};
 const RESULTS: Member = Member::new("Results", "ListMessageMoveTasksResultEntry");
 const RATE: &str = "MaxNumberOfMessagesPerSecond";
 const RATE_MAX: u32 = 500;
-/// The header that names the queue from which a message was dead-lettered. By default, a message
-/// move task returns the message there.
-const ORIGIN: &str = "kontiki.dlq.original-queue";
 /// Maximum number of messages that are scanned before a message move task starts, to check that the
 /// caller may send to their original queues.
 const ORIGINS_MESSAGES_MAX: usize = 100_000;
@@ -31,7 +27,7 @@ const PAGE: u32 = 200;
 /// Dead-letter headers that a redrive removes, so that they are set afresh if the message is
 /// dead-lettered again.
 const REMOVED_HEADERS: [&str; 3] =
-    ["kontiki.dlq.original-id", ORIGIN, "kontiki.dlq.original-sent-at"];
+    ["kontiki.dlq.original-id", "kontiki.dlq.original-queue", "kontiki.dlq.original-sent-at"];
 
 pub(super) async fn start(call: &RequestContext<'_>, out: &mut Writer) -> Result<(), Fault> {
     let arn = call.input.required("SourceArn")?;
@@ -113,12 +109,12 @@ async fn check_origins(call: &RequestContext<'_>, source: &str) -> Result<(), Fa
     while let Some(from) = next {
         let page = call.gateway.catalog.peek(source, from, PAGE).await?;
         for (message, _) in &page.messages {
-            if let Some(origin) = header(&message.headers, ORIGIN)
-                && denying.contains(origin)
+            if let Some(origin) = origin(&message.headers, source)
+                && denying.contains(&origin)
             {
                 // Authorize against this queue, so that the error and audit entry are the same as
                 // for an explicit destination.
-                call.queue_named(origin, Sqs::SendMessage, None)?;
+                call.queue_named(&origin, Sqs::SendMessage, None)?;
             }
         }
         count += page.messages.len();
@@ -175,7 +171,7 @@ fn queue_by_arn<'a>(
 fn write_task(call: &RequestContext<'_>, arn: &str, task: &Task, out: &mut Writer) {
     let stranded = task.progress.stranded > 0;
     let (status, failure) = match task.status {
-        Status::Running => ("RUNNING", None),
+        Status::Running => ("RUNNING", task.failure.as_deref()),
         Status::Cancelling => ("CANCELLING", None),
         Status::Cancelled => ("CANCELLED", None),
         Status::Completed if stranded => ("FAILED", Some("CouldNotDetermineMessageSource")),

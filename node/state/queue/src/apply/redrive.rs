@@ -45,7 +45,9 @@ pub(super) fn start(
         update.ctx.delete(keys::redrive(update.ctx.space, id, number));
     }
     let now_ms = update.ctx.stamp.time_ms;
-    let end = update.partition.log_end_offset;
+    let waits = update.ctx.level >= FeatureLevel::REDRIVE_WAITS;
+    let before = spec.before.filter(|_| waits).unwrap_or(u64::MAX);
+    let end = update.partition.log_end_offset.min(Offset(before));
     let empty = update.queue.state.unsettled == 0;
     let counts = update.queue.state.counts();
     let task = RedriveTask {
@@ -61,6 +63,7 @@ pub(super) fn start(
         failure: None,
         total: (update.ctx.level >= FeatureLevel::SQS_AMQP)
             .then_some(counts.available + counts.scheduled),
+        in_transfer: waits.then_some(0),
     };
     let number = update.queue.redrives.last().map_or(1, |last| last + 1);
     let number = number.max(era(&mut update)?.0);
@@ -86,7 +89,8 @@ fn evictable_tasks(update: &mut QueueUpdate<'_>) -> Result<Vec<u64>, Error> {
     for number in oldest {
         let task = read(update, number)?;
         let QueueState { outbox_first, parked, .. } = update.queue.state;
-        if task.spec.edits_headers() && (task.outbox_end > outbox_first || parked > 0) {
+        let is_referenced = task.spec.edits_headers() || task.has_transfers();
+        if is_referenced && (task.outbox_end > outbox_first || parked > 0) {
             break;
         }
         evicted.push(number);
@@ -109,8 +113,10 @@ pub(super) fn step(
     }
     let now_ms = update.ctx.stamp.time_ms;
     task.changed_ms = now_ms;
+    // A recovery from damaged disks can remove messages in transfer without counting them.
+    task.in_transfer = task.in_transfer.map(|count| count.min(update.queue.state.moving()));
     if task.status == RedriveStatus::Cancelling {
-        task.status = RedriveStatus::Cancelled;
+        task.finish_if_done();
         return Ok(save(update, *redrive, &task));
     }
     if let Some(reason) = failure {
@@ -128,7 +134,7 @@ pub(super) fn step(
                     continue;
                 }
                 let target = group.target.clone();
-                let transfer = if task.spec.edits_headers() {
+                let transfer = if task.spec.edits_headers() || task.in_transfer.is_some() {
                     Transfer::Redriven { target, redrive: *redrive }
                 } else {
                     Transfer::Diverted { target }
@@ -137,6 +143,7 @@ pub(super) fn step(
                 moved += 1;
             }
         }
+        task.in_transfer = task.in_transfer.map(|count| count + moved);
     }
     task.progress.examined += counted.examined;
     task.progress.moved += moved;
@@ -147,10 +154,42 @@ pub(super) fn step(
     let pause_ms = (moved * 1_000).checked_div(task.spec.per_second.into()).unwrap_or(0);
     task.not_before_ms = now_ms.saturating_add(i64::try_from(pause_ms).unwrap_or(i64::MAX));
     let enough = task.spec.max > 0 && task.progress.moved >= task.spec.max;
-    if enough || task.position >= task.end {
+    if enough && task.has_transfers() {
+        task.end = task.position;
+    } else if enough {
         task.status = RedriveStatus::Completed;
     }
+    task.finish_if_done();
     Ok(save(update, *redrive, &task))
+}
+
+/// Whether a transfer belongs to the queue's active redrive.
+pub(super) fn owns(update: &QueueUpdate<'_>, transfer: &Transfer) -> bool {
+    let active = update.queue.active_redrive;
+    matches!(transfer, Transfer::Redriven { redrive, .. } if Some(*redrive) == active)
+}
+
+/// Records that `count` transfers of the active redrive have ended. `is_returned` means that the
+/// messages are in their source queue again.
+pub(super) fn end_transfers(
+    update: &mut QueueUpdate<'_>,
+    count: u64,
+    is_returned: bool,
+) -> Result<(), Error> {
+    let Some(number) = update.queue.active_redrive.filter(|_| count > 0) else { return Ok(()) };
+    let mut task = read(update, number)?;
+    let Some(in_transfer) = task.in_transfer else { return Ok(()) };
+    task.in_transfer = Some(in_transfer.saturating_sub(count));
+    if is_returned {
+        task.progress.moved = task.progress.moved.saturating_sub(count);
+        if task.status == RedriveStatus::Running {
+            task.progress.stranded += count;
+        }
+    }
+    task.changed_ms = update.ctx.stamp.time_ms;
+    task.finish_if_done();
+    put(update, number, &task);
+    Ok(())
 }
 
 fn check_step(step: &RedriveStep) -> Result<(), ApplyError> {
@@ -208,11 +247,15 @@ fn read(update: &mut QueueUpdate<'_>, number: u64) -> Result<RedriveTask, Error>
 /// Stores the state of a redrive (a bulk move of messages) and of its queue, and returns the
 /// redrive's status.
 fn save(mut update: QueueUpdate<'_>, number: u64, task: &RedriveTask) -> Reply {
+    put(&mut update, number, task);
+    update.finish();
+    status_reply(number, task)
+}
+
+fn put(update: &mut QueueUpdate<'_>, number: u64, task: &RedriveTask) {
     update.queue.active_redrive = task.status.is_active().then_some(number);
     let (space, id) = (update.ctx.space, update.ctx.id);
     update.ctx.put(keys::redrive(space, id, number), task.encode());
-    update.finish();
-    status_reply(number, task)
 }
 
 fn status_reply(number: u64, task: &RedriveTask) -> Reply {

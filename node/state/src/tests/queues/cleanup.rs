@@ -82,7 +82,13 @@ fn only_the_named_origin_rows_are_removed() {
     let mut fixture = Fixture::new(QueueSettings::default());
     let sources = [20, 21].map(PartitionId);
     for queue in sources {
-        let origin = Some(Origin { queue, first_sequence: 0, shared: None, gapped: None });
+        let origin = Some(Origin {
+            queue,
+            first_sequence: 0,
+            shared: None,
+            gapped: None,
+            is_redrive: false,
+        });
         fixture
             .enqueue(Enqueue { origin, ..batch_of(header(1, fixture.now()), Vec::new()) })
             .unwrap();

@@ -54,7 +54,13 @@ fn a_draining_queue_rejects_clients_and_transfers_each_message_once() {
     assert_eq!(fixture.send_with(Attributes::default()).err(), unknown);
     assert_eq!(fixture.settle_with(&leased, Action::Reject, Vec::new()).err(), unknown);
     for _ in 0..2 {
-        let origin = Some(Origin { queue: QUEUE, first_sequence: 0, shared: None, gapped: None });
+        let origin = Some(Origin {
+            queue: QUEUE,
+            first_sequence: 0,
+            shared: None,
+            gapped: None,
+            is_redrive: false,
+        });
         let (header, attributes) = (header(1, fixture.now()), Vec::new());
         fixture
             .enqueue(Enqueue {

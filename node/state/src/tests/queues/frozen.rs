@@ -38,6 +38,7 @@ fn redrive_spec() -> RedriveSpec {
         dry_run: false,
         set_headers: vec![("color".to_owned(), b"red".to_vec().into())],
         remove_headers: vec!["shape".to_owned()],
+        before: None,
     }
 }
 
@@ -56,7 +57,8 @@ fn redrive_step() -> RedriveStep {
 fn commands() -> Vec<(&'static str, Command)> {
     let queue = QUEUE;
     let attributes = vec![attributes()];
-    let origin = Some(Origin { queue, first_sequence: 4, shared: None, gapped: None });
+    let origin =
+        Some(Origin { queue, first_sequence: 4, shared: None, gapped: None, is_redrive: false });
     let header = header(2, 1_700_000_000_000);
     let settle = |action| Settlement { offset: Offset(3), lease: 5, action };
     let settlements = vec![
@@ -78,7 +80,13 @@ fn commands() -> Vec<(&'static str, Command)> {
         sizes: Vec::new(),
         aliases: None,
     };
-    let shared = Some(Origin { queue, first_sequence: 4, shared: Some(Shared::Yes), gapped: None });
+    let shared = Some(Origin {
+        queue,
+        first_sequence: 4,
+        shared: Some(Shared::Yes),
+        gapped: None,
+        is_redrive: false,
+    });
     let dropped = Some(DropReason::Unroutable);
     let (offsets, target) = (vec![Offset(3), Offset(4)], "other".to_owned());
     let other = PartitionId(8);
@@ -86,7 +94,13 @@ fn commands() -> Vec<(&'static str, Command)> {
     let repark = Park { from: Some(other), shared: Some(Shared::Yes), ..park.clone() };
     let parked = Some(ParkedRange { target: other, first: 4 });
     let gapped = Some(SparseRange { through: 9, renumbered: true });
-    let gapped = Some(Origin { queue, first_sequence: 4, shared: Some(Shared::Yes), gapped });
+    let gapped = Some(Origin {
+        queue,
+        first_sequence: 4,
+        shared: Some(Shared::Yes),
+        gapped,
+        is_redrive: false,
+    });
     let plain = Enqueue { attributes: Vec::new(), ..relative.clone() };
     vec![
         (

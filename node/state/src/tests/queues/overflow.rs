@@ -44,8 +44,13 @@ impl Fixture {
 }
 
 /// The source queue and sequence number of a message that is moved in from another queue.
-const ORIGIN: Origin =
-    Origin { queue: PartitionId(99), first_sequence: 0, gapped: None, shared: None };
+const ORIGIN: Origin = Origin {
+    queue: PartitionId(99),
+    first_sequence: 0,
+    gapped: None,
+    shared: None,
+    is_redrive: false,
+};
 
 fn dropping(bytes_max: i64) -> QueueSettings {
     QueueSettings { bytes_max, overflow: Overflow::DropHead, ..QueueSettings::default() }

@@ -70,7 +70,13 @@ impl Fixture {
     fn transfer(&mut self, queue: PartitionId, number: u64, renumbered: bool) -> u64 {
         let gapped = Some(SparseRange { through: number, renumbered });
         let shared = Some(Shared::Yes);
-        let origin = Some(Origin { queue: QUEUE, first_sequence: number, shared, gapped });
+        let origin = Some(Origin {
+            queue: QUEUE,
+            first_sequence: number,
+            shared,
+            gapped,
+            is_redrive: false,
+        });
         let (header, attributes) = (header(1, self.now()), Vec::new());
         self.enqueue(Enqueue {
             queue,

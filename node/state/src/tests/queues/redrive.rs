@@ -1,12 +1,13 @@
 //! Tests of redrives, which move a queue's messages back to their source or to another queue.
 
-use kontiki_storage::id::Offset;
+use kontiki_storage::id::{Offset, PartitionId};
 
-use super::{Fixture, QUEUE};
+use super::{FeatureLevel, Fixture, PayloadRef, QUEUE, batch_of, header};
 use crate::Rejection;
 use crate::queue::{
-    Action, Attributes, Command, QueueSettings, RedriveMove, RedriveProgress, RedriveSpec,
-    RedriveStatus, RedriveStep, RedriveTask, Reply, Transfer, read, redrive_limits,
+    Action, Attributes, Command, Enqueue, LimitScope, Origin, Overflow, QueueSettings, RedriveMove,
+    RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask, Reply, Transfer, read,
+    redrive_limits,
 };
 
 impl Fixture {
@@ -26,6 +27,23 @@ impl Fixture {
         let reply = self.apply(Command::CancelRedrive { queue: QUEUE, redrive }, &[]).unwrap();
         let Reply::Redriving { status, .. } = reply else { panic!("{reply:?}") };
         status
+    }
+
+    /// Completes the transfers up to this sequence number, and returns the redrive's status.
+    fn arrive(&mut self, through: u64) -> RedriveStatus {
+        let command = Command::Transferred { queue: QUEUE, through, dropped: None, parked: None };
+        self.apply(command, &[]).unwrap();
+        self.task().status
+    }
+
+    /// Stores redriven messages of 10 bytes each.
+    fn accept_redriven(&mut self, first_sequence: u64, count: u32) -> Result<Reply, Rejection> {
+        let queue = PartitionId(99);
+        let origin =
+            Some(Origin { queue, first_sequence, shared: None, gapped: None, is_redrive: true });
+        let batch = batch_of(header(count, self.now()), Vec::new());
+        let enqueue = Enqueue { origin, sizes: vec![10; count as usize], ..batch };
+        self.apply(Command::Enqueue(enqueue), &[PayloadRef::Inline(vec![b'x'; 100].into())])
     }
 
     fn tasks(&mut self) -> Vec<(u64, RedriveTask)> {
@@ -74,7 +92,9 @@ fn a_task_resumes_at_its_position_and_each_step_applies_once() {
     assert_eq!(fixture.task().progress.examined, 3);
     assert_eq!(fixture.state().counts().moving, 2);
     let end = fixture.task().end;
-    assert_eq!(fixture.step(step(1, 3, end.0)), (RedriveStatus::Completed, 3));
+    assert_eq!(fixture.step(step(1, 3, end.0)), (RedriveStatus::Running, 3));
+    assert_eq!(fixture.arrive(1), RedriveStatus::Running);
+    assert_eq!(fixture.arrive(2), RedriveStatus::Completed);
     assert_eq!(
         fixture.step(step(1, 4, 6)),
         (RedriveStatus::Completed, 3),
@@ -117,7 +137,8 @@ fn a_task_respects_its_rate_and_message_limit() {
     let now = fixture.now();
     assert_eq!(fixture.step(step(1, 0, 1)), (RedriveStatus::Running, 1));
     assert_eq!(fixture.task().not_before_ms, now + 500);
-    assert_eq!(fixture.step(step(1, 1, 3)), (RedriveStatus::Completed, 3));
+    assert_eq!(fixture.step(step(1, 1, 3)), (RedriveStatus::Running, 3));
+    assert_eq!(fixture.arrive(2), RedriveStatus::Completed);
     assert_eq!(fixture.state().counts().available, 2);
 }
 
@@ -160,7 +181,7 @@ fn the_last_ten_tasks_and_those_with_pending_header_edits_are_kept() {
     let edits = RedriveSpec { remove_headers: vec!["a".to_owned()], ..RedriveSpec::default() };
     fixture.start(edits.clone()).unwrap();
     assert_eq!(fixture.step(step(16, 0, 1)).1, 1);
-    fixture.step(RedriveStep { moves: Vec::new(), ..step(16, 1, 3) });
+    fixture.step(RedriveStep { failure: Some("stopped".to_owned()), ..step(16, 1, 3) });
     let (state, space) = (fixture.state(), fixture.shard.space);
     fixture.shard.write();
     let outbox = read::outbox(&fixture.shard.rows, space, QUEUE, &state, 9).unwrap();
@@ -232,4 +253,46 @@ fn a_redrive_moves_fifo_messages_and_unblocks_their_groups() {
     let delete = crate::partition::Command::DeletePartition { partition: QUEUE, limit: 100 };
     fixture.shard.apply(delete, &[]).unwrap();
     assert_eq!(fixture.tasks(), []);
+}
+
+#[test]
+fn a_full_queue_rejects_redriven_messages_under_every_policy() {
+    use Overflow::{DeadLetterHead, DropHead, Reject, RejectDeadLetter};
+    for overflow in [Reject, RejectDeadLetter, DropHead, DeadLetterHead] {
+        for limit_scope in [LimitScope::Stored, LimitScope::Ready] {
+            for (length_max, bytes_max) in [(3, -1), (-1, 35)] {
+                let dead_letter = Some("dead".to_owned());
+                let settings = QueueSettings {
+                    overflow,
+                    limit_scope,
+                    length_max,
+                    bytes_max,
+                    dead_letter,
+                    ..QueueSettings::default()
+                };
+                let mut fixture = Fixture::new(settings.clone());
+                // The last batch is a retry, which needs no room.
+                let accepted = [(0, 2), (2, 2), (2, 1), (3, 1), (2, 1)]
+                    .map(|(first, count)| fixture.accept_redriven(first, count).is_ok());
+                assert_eq!(accepted, [true, false, true, false, true], "{settings:?}");
+                assert_eq!(fixture.offsets(9), [0, 1, 2], "{settings:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_task_of_an_earlier_level_completes_before_its_messages_arrive() {
+    let mut fixture = Fixture::at_level(FeatureLevel::DRAINING);
+    fixture.create(QUEUE, QueueSettings::default());
+    fixture.send(2);
+    fixture.start(RedriveSpec::default()).unwrap();
+    fixture.step(step(1, 0, 1));
+    fixture.raise_level(FeatureLevel::REDRIVE_WAITS);
+    assert_eq!(fixture.step(step(1, 1, 2)), (RedriveStatus::Completed, 2));
+    fixture.send(2);
+    fixture.start(RedriveSpec { before: Some(3), ..RedriveSpec::default() }).unwrap();
+    fixture.step(step(2, 0, 3));
+    assert_eq!(fixture.arrive(1), RedriveStatus::Running, "earlier transfers were counted");
+    assert_eq!(fixture.arrive(2), RedriveStatus::Completed);
 }

@@ -221,7 +221,13 @@ fn a_message_is_dead_lettered_once_after_its_last_attempt() {
         payload: 0,
         header: header(count, 1_000),
         attributes: Vec::new(),
-        origin: Some(Origin { queue: QUEUE, first_sequence, shared: None, gapped: None }),
+        origin: Some(Origin {
+            queue: QUEUE,
+            first_sequence,
+            shared: None,
+            gapped: None,
+            is_redrive: false,
+        }),
         sizes: Vec::new(),
         aliases: None,
     };
@@ -257,6 +263,7 @@ fn a_message_with_several_targets_is_removed_when_all_have_it() {
             first_sequence,
             shared: Some(Shared::Yes),
             gapped: None,
+            is_redrive: false,
         }),
         sizes: Vec::new(),
         aliases: None,

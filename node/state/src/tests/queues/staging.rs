@@ -240,7 +240,13 @@ fn a_batch_with_a_producer_or_origin_cannot_be_staged() {
     let producer =
         ProducerStamp { id: ProducerId(1), epoch: ProducerEpoch(0), base_sequence: Sequence(0) };
     let header = BatchHeader { producer: Some(producer), ..valid.header };
-    let origin = Origin { queue: PartitionId(8), first_sequence: 0, shared: None, gapped: None };
+    let origin = Origin {
+        queue: PartitionId(8),
+        first_sequence: 0,
+        shared: None,
+        gapped: None,
+        is_redrive: false,
+    };
     for invalid in [Enqueue { header, ..valid.clone() }, Enqueue { origin: Some(origin), ..valid }]
     {
         let refused = fixture.stage_enqueue(invalid).err();

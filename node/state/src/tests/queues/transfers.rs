@@ -14,7 +14,7 @@ use crate::settings::{Settings, TRANSFER_BYTES_MAX};
 const OTHER: PartitionId = PartitionId(8);
 
 fn origin(first_sequence: u64) -> Option<Origin> {
-    Some(Origin { queue: QUEUE, first_sequence, shared: None, gapped: None })
+    Some(Origin { queue: QUEUE, first_sequence, shared: None, gapped: None, is_redrive: false })
 }
 
 fn offer(fixture: &mut Fixture, bytes: u32, origin: Option<Origin>) -> Result<Reply, Rejection> {

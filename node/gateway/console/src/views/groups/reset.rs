@@ -78,10 +78,7 @@ type Selected = (String, u32, Option<u64>);
 
 pub(super) async fn preview(request: &ViewRequest<'_>) -> Result<String, Error> {
     let (input, session): (Preview, _) = (request.input()?, request.session);
-    if let Err(error) = session.client().may(Right::Alter, ResourceKind::Group, &input.name) {
-        session.audit_denial("reset_offsets", "group", &input.name);
-        return Err(error);
-    }
+    session.authorize("reset_offsets", Right::Alter, ResourceKind::Group, &input.name)?;
     let late = |_| Error::leader_timeout(&format!("group {:?} or its partitions", input.name));
     let planned = timeout(PREVIEW_TIMEOUT, Box::pin(plan(session, &input))).await;
     json(&json!({ "changes": planned.map_err(late)?? }))

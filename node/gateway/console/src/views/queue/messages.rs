@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_broker::inspection::QueueScan;
-use kontiki_broker::queues::{DeliveryState, Message, offset_of};
+use kontiki_broker::queues::{DeliveryState, Message, offset_of, origin};
 use kontiki_broker::{Code, Error, Kind, Session};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -80,6 +80,7 @@ struct Row {
 impl Row {
     async fn of(
         decoder: &mut Decoder<'_>,
+        queue: &str,
         (message, state): &(Message, DeliveryState),
         limit: usize,
     ) -> Self {
@@ -110,16 +111,16 @@ impl Row {
             key,
             body,
             reason: header("kontiki.dlq.reason"),
-            origin: header("kontiki.dlq.original-queue"),
+            origin: origin(&message.headers, queue),
             error: header("kontiki.dlq.error"),
         }
     }
 }
 
-async fn rows(session: &Session, messages: &[(Message, DeliveryState)]) -> Vec<Row> {
+async fn rows(session: &Session, queue: &str, messages: &[(Message, DeliveryState)]) -> Vec<Row> {
     let (mut decoder, mut rows) = (Decoder::new(session), Vec::new());
     for message in messages {
-        rows.push(Box::pin(Row::of(&mut decoder, message, PREVIEW_BYTES)).await);
+        rows.push(Box::pin(Row::of(&mut decoder, queue, message, PREVIEW_BYTES)).await);
     }
     rows
 }
@@ -143,8 +144,9 @@ fn part(
 pub(super) async fn browse(request: &ViewRequest<'_>) -> Result<String, Error> {
     let session = request.session;
     let scan = request.params::<ScanParams>()?.into_scan(session, ROWS_MAX).await?;
-    let page = with_timeout(&scan.queue.clone(), session.scan_queue(scan)).await?;
-    part(&rows(session, &page.messages).await, page.scanned, page.filter_errors, page.next)
+    let name = scan.queue.clone();
+    let page = with_timeout(&name, session.scan_queue(scan)).await?;
+    part(&rows(session, &name, &page.messages).await, page.scanned, page.filter_errors, page.next)
 }
 
 /// Returns the messages that have arrived since the previous step. It skips what one step cannot
@@ -160,7 +162,7 @@ pub(super) async fn follow(request: &ViewRequest<'_>) -> Result<String, Error> {
     let page = with_timeout(&name, session.scan_queue(scan)).await?;
     let last = page.messages.last().and_then(|(message, _)| offset_of(&message.message_id));
     let next = last.map_or(end, |last| end.max(last.0 + 1));
-    part(&rows(session, &page.messages).await, page.scanned, page.filter_errors, Some(next))
+    part(&rows(session, &name, &page.messages).await, page.scanned, page.filter_errors, Some(next))
 }
 
 /// Returns the ids of the matching messages, as one row. A page deletes by id, so that it deletes
@@ -191,8 +193,9 @@ pub(super) async fn summary(request: &ViewRequest<'_>) -> Result<String, Error> 
 }
 
 pub(super) async fn detail(request: &ViewRequest<'_>) -> Result<String, Error> {
-    let found = find(request).await?;
-    let row = Box::pin(Row::of(&mut Decoder::new(request.session), &found, DETAIL_BYTES)).await;
+    let (MessageParams { name, .. }, found) = (request.params()?, find(request).await?);
+    let row =
+        Box::pin(Row::of(&mut Decoder::new(request.session), &name, &found, DETAIL_BYTES)).await;
     let all = found.0.headers.iter().map(|header| (&header.name, header.value.as_ref()));
     to_json(&json!({ "message": row, "headers": headers(all) }))
 }

@@ -49,7 +49,9 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
         Err(error) => {
             let text = format!("The figures are unknown: {}", error.detail);
             problems.push(Badge::new("critical", text));
-            queue_settings::show(&info.settings)
+            let mut settings = queue_settings::show(&info.settings);
+            session.redact_queue_settings(&mut settings);
+            settings
         }
     };
     let can = |right| session.client().allowed(right, Kind::Queue, &name);

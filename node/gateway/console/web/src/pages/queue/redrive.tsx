@@ -59,6 +59,7 @@ function DryRun({ task }: { task?: Redrive }): VNode {
       <p>
         Would move <strong>{plural(moved, 'message')}</strong> to{' '}
         {target ? <Name name={target} /> : 'their original queues'}. Only available messages move.
+        While a target is full, the redrive waits for room.
       </p>
       {stranded > 0 && (
         <p class="caution">
@@ -133,7 +134,7 @@ export function RedriveForm({ queue, filter }: Props): VNode {
         submit(event.currentTarget);
       }}
     >
-      <Field label="Target queue" hint="Empty: the queue that each message came from.">
+      <Field label="Target queue" hint="Empty: the queue in which each message failed.">
         <input
           name="target"
           autocomplete="off"

@@ -18,7 +18,9 @@ const LEVELS: Record<Redrive['status'], Note['level']> = {
   failed: 'critical',
 };
 
-function Status({ task: { status } }: { task: Redrive }): VNode {
+function Status({ task: { status, failure } }: { task: Redrive }): VNode {
+  if (status === 'running' && failure)
+    return <Badges notes={[{ level: 'warning', text: 'waiting' }]} />;
   return <Badges notes={[{ level: LEVELS[status], text: status }]} />;
 }
 
@@ -34,7 +36,7 @@ export function ActiveRedrive({ queue }: { queue: Queue }): VNode | null {
   const task = queue.redrives?.find((it) => it.is_active || !it.dry_run);
   if (!task || task.number === ended) return null;
   const verb = task.dry_run ? 'Preview: would redrive' : 'Redrove';
-  // A redrive completes when its last message has started to move, even if the target is full.
+  // After a failure, or below feature level 9, a redrive can end before its messages arrive.
   const waiting = task.is_active ? 0 : Math.min(queue.stats?.moving ?? 0, task.moved);
   const cancel = (): Promise<void> =>
     post('queue/cancel-redrive', { name: queue.name, number: task.number }).then(
@@ -82,7 +84,7 @@ const COLUMNS: Column<Redrive>[] = [
   { title: 'Target', cell: (task) => <Target task={task} /> },
   { title: 'Moved', isNumber: true, cell: (task) => count(task.moved) },
   { title: 'Not movable', isNumber: true, cell: (task) => count(task.stranded) },
-  { title: 'Failure', cell: (task) => task.failure && <Name name={task.failure} /> },
+  { title: 'Reason', cell: (task) => task.failure && <Name name={task.failure} /> },
 ];
 
 export function Redrives({ queue }: { queue: Queue }): VNode | null {

@@ -1,0 +1,117 @@
+//! Redrives whose target is full. The target's state machine rejects their messages, which are then
+//! parked in the source queue until they fit or the redrive is canceled.
+
+use std::sync::Arc;
+
+use kontiki_raft::Shard;
+use kontiki_shards::{Error, Kind};
+use kontiki_state::partition::BatchHeader;
+use kontiki_state::queue::{RedriveStatus, RedriveTask, read as rows};
+use kontiki_state::rejection::{QueueBytesExceeded, QueueFull, Rejection};
+use kontiki_storage::id::PartitionId;
+use kontiki_storage::key::Space;
+use kontiki_storage::{Error as StorageError, View};
+
+use crate::state::Queues;
+
+/// The number of messages in transfer at which a redrive stops selecting more.
+const IN_TRANSFER_MAX: u64 = 10_000;
+/// The number of targets with parked messages that are searched for a redrive's messages.
+const TARGETS_MAX: usize = 64;
+
+/// Returns a queue's redrives as clients see them. An active one counts only the messages that have
+/// arrived, and its `failure` is the reason why it waits.
+pub(crate) fn tasks(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+) -> Result<Vec<(u64, RedriveTask)>, StorageError> {
+    let mut tasks = rows::redrives(view, space, queue)?;
+    for (_, task) in tasks.iter_mut().filter(|(_, it)| it.status.is_active() && it.has_transfers())
+    {
+        task.progress.moved = task.progress.moved.saturating_sub(task.in_transfer.unwrap_or(0));
+        task.failure = full_target(view, space, queue, task)?.map(|name| {
+            format!(
+                "waiting for room in queue {name:?}, which is full or unavailable: consume its \
+                 messages or raise its limits"
+            )
+        });
+    }
+    Ok(tasks)
+}
+
+/// Returns a target of `task` for which redriven messages are parked.
+fn full_target(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    task: &RedriveTask,
+) -> Result<Option<String>, StorageError> {
+    for target in rows::parked_targets(view, space, queue, None, TARGETS_MAX)? {
+        if let Some((_, head)) = rows::parked(view, space, queue, (target, 0), 1)?.pop()
+            && let Some(name) = head.outgoing.transfer.explicit_target()
+            && task.spec.target.as_ref().is_none_or(|own| own == name)
+        {
+            return Ok(Some(name.to_owned()));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether a redrive's next step has to wait for its messages in transfer. A redrive with several
+/// targets continues past a full one.
+pub(crate) fn must_wait(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    task: &RedriveTask,
+) -> Result<bool, StorageError> {
+    let Some(state) = rows::queue(view, space, queue)? else { return Ok(false) };
+    let in_transfer = task.in_transfer.unwrap_or(0).min(state.counts().moving);
+    let may_be_full = task.spec.target.is_some() && state.parked > 0;
+    Ok(in_transfer > 0
+        && (!task.is_selecting()
+            || in_transfer >= IN_TRANSFER_MAX
+            || may_be_full && full_target(view, space, queue, task)?.is_some()))
+}
+
+/// Whether messages that failed with `error` return to `queue` because its redrive is canceled.
+/// Only a rejection by the target's state machine proves that they have not arrived.
+pub(crate) fn is_cancelled(
+    shard: &Shard,
+    queue: PartitionId,
+    error: &Error,
+) -> Result<bool, Error> {
+    if error.kind != Kind::Throttled || !error.code.is_state_machine_code() {
+        return Ok(false);
+    }
+    let (view, space) = shard.view();
+    let newest = rows::redrives(view.as_ref(), space, queue)?.pop();
+    Ok(newest.is_some_and(|(_, it)| it.status == RedriveStatus::Cancelling && it.has_transfers()))
+}
+
+/// Rejects a batch that would evict messages from `target`, at feature levels whose state machine
+/// does not check this. A concurrent send can still take the room.
+pub(crate) async fn check_room(
+    queues: &Arc<Queues>,
+    target: &str,
+    batch: BatchHeader,
+) -> Result<(), Error> {
+    let (location, settings) = queues.queue(target)?;
+    if !settings.overflow.evicts() || !settings.is_limited() {
+        return Ok(());
+    }
+    let exceeds = |count: u64, limit: i64| u64::try_from(limit).is_ok_and(|limit| count > limit);
+    let (queue, found) = (location.partition, queues.describe_queue(target).await?);
+    let messages = found.available + found.scheduled + found.leased;
+    let (more, limit) = (u64::from(batch.record_count), settings.length_max);
+    if exceeds(messages + more, limit) {
+        return Err(Rejection::QueueFull(QueueFull { queue, messages, more, limit }).into());
+    }
+    let (bytes, limit) = (found.bytes, settings.bytes_max);
+    if messages + more > 1 && exceeds(bytes + u64::from(batch.bytes), limit) {
+        let full = QueueBytesExceeded { queue, bytes, more: batch.bytes, limit };
+        return Err(Rejection::QueueBytesExceeded(full).into());
+    }
+    Ok(())
+}
