@@ -188,7 +188,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-storage",
         ],
     ),
-    ("kontiki-access", &["kontiki-state", "kontiki-shards", "kontiki-text"]),
+    ("kontiki-access", &["kontiki-routing", "kontiki-state", "kontiki-shards", "kontiki-text"]),
     (
         "kontiki-backup",
         &["kontiki-state", "kontiki-proto", "kontiki-raft", "kontiki-shards", "kontiki-storage"],
@@ -210,7 +210,6 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-queues",
             "kontiki-raft",
             "kontiki-records",
-            "kontiki-routing",
             "kontiki-schemas",
             "kontiki-shards",
             "kontiki-state",

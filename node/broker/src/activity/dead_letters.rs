@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use kontiki_queues::QueueSettings;
 use kontiki_shards::Node;
+use kontiki_shards::dead_letter_targets::{DeadLetterRoute, TargetFinder};
 use kontiki_state::catalog::{Catalog, sns};
 use kontiki_storage::id::TopicId;
 
 use super::QueueActivity;
-use super::targets::{DeadLetterRoute, TargetFinder};
 
 /// The properties of a queue from which its purpose is inferred.
 #[derive(Debug, Clone, Default)]

@@ -1,7 +1,6 @@
 //! Cluster-wide statistics for the console: throughput, queue depths and lag.
 //!
 //! * `dead_letters`: recognizes dead-letter queues and retry queues
-//! * `targets`: finds the queues that a queue's dead letters can reach
 //! * `groups`: the lag of consumer groups
 //! * [`history`]: a day of these statistics
 //! * `local`: one node's report
@@ -17,7 +16,6 @@ pub mod history;
 mod local;
 mod sample;
 mod sampler;
-mod targets;
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -152,6 +150,8 @@ pub struct VisibleActivity {
     pub(crate) topics: NameFilter,
     pub(crate) queues: NameFilter,
     pub(crate) subscriptions: NameFilter,
+    /// The subscriptions whose pattern is the name of a hidden topic, without that name.
+    pub(crate) redacted_subscriptions: HashMap<String, SubscriptionActivity>,
     pub(crate) groups: NameFilter,
     /// The visible groups that read hidden topics, without those topics. Computed on first use.
     pub(crate) redacted: OnceLock<HashMap<String, GroupActivity>>,
@@ -172,7 +172,8 @@ impl VisibleActivity {
     /// Returns the durable subscriptions that the client is allowed to see, sorted by name.
     pub fn subscriptions(&self) -> impl Iterator<Item = &SubscriptionActivity> {
         let all = self.all.subscriptions.iter();
-        all.filter(|subscription| self.subscriptions.allows(&subscription.subscription))
+        let visible = all.filter(|one| self.subscriptions.allows(&one.subscription));
+        visible.map(|one| self.redacted_subscriptions.get(&one.subscription).unwrap_or(one))
     }
 
     /// Returns the consumer groups that the client is allowed to see, sorted by name. Their topics

@@ -7,7 +7,7 @@ use kontiki_access::{Kind, Right, Scope};
 use kontiki_cluster::ClusterDescription;
 use kontiki_shards::Error;
 
-use crate::activity::VisibleActivity;
+use crate::activity::{SubscriptionActivity, VisibleActivity};
 use crate::counters::Verb;
 use crate::session::Session;
 
@@ -37,6 +37,22 @@ impl Session {
         let subscriptions = visible(&[Kind::Subscription]);
         let (groups, redacted) = (visible(&[Kind::Group]), OnceLock::new());
         let all = self.services.activity().await;
-        Ok(VisibleActivity { all, topics, queues, subscriptions, groups, redacted })
+        let redact = |one: &SubscriptionActivity| {
+            let mut pattern = one.pattern.clone();
+            self.redact_pattern(&mut pattern);
+            (pattern != one.pattern).then(|| {
+                (one.subscription.clone(), SubscriptionActivity { pattern, ..one.clone() })
+            })
+        };
+        let redacted_subscriptions = all.subscriptions.iter().filter_map(redact).collect();
+        Ok(VisibleActivity {
+            all,
+            topics,
+            queues,
+            subscriptions,
+            redacted_subscriptions,
+            groups,
+            redacted,
+        })
     }
 }

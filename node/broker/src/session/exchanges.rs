@@ -105,8 +105,9 @@ impl Session {
     /// The exchange does not exist, or the catalog is unavailable.
     pub async fn describe_exchange(&self, name: &str) -> Result<Description, Error> {
         let call = self.caller.start(Verb::DescribeExchange, name)?;
-        let result = self.services.queues.describe_exchange(name).await;
-        call.finish(result)
+        let mut found = call.finish(self.services.queues.describe_exchange(name).await)?;
+        self.caller.redact_exchange(&mut found.exchange);
+        Ok(found)
     }
 
     /// Returns a page of exchanges sorted by name, and whether more follow.
@@ -122,7 +123,9 @@ impl Session {
         let call = self.caller.start(Verb::ListExchanges, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Exchange]);
         let result = self.services.queues.list_exchanges(prefix, after, limit, &visible);
-        call.finish(result)
+        let (mut page, more) = call.finish(result)?;
+        page.iter_mut().for_each(|exchange| self.caller.redact_exchange(exchange));
+        Ok((page, more))
     }
 
     /// Creates a binding, in effect on every node on return. Returns false if it already existed.
@@ -153,8 +156,11 @@ impl Session {
     /// The exchange or queue does not exist, the limit is out of range, or there is no catalog yet.
     pub fn list_bindings(&self, filter: &BindingQuery) -> Result<(Vec<BindingInfo>, bool), Error> {
         let call = self.caller.start(Verb::ListBindings, "")?;
-        let visible = self.caller.visible(Right::Describe, &[Kind::Exchange]);
-        let result = self.services.queues.list_bindings(filter, &visible);
+        let is_visible = |binding: &BindingSpec| {
+            let (kind, name, _) = destination_of(binding);
+            self.caller.may_see(Kind::Exchange, &binding.source) && self.caller.may_see(kind, name)
+        };
+        let result = self.services.queues.list_bindings(filter, is_visible);
         call.finish(result)
     }
 
@@ -180,22 +186,19 @@ impl Session {
         subscribers: &[Subscriber],
     ) -> Result<Vec<Result<PublishOutcome, Error>>, Error> {
         let span = spans::publish(self.caller.protocol, &publish.exchange, &publish.messages);
-        let published = match check_publish(&self.services.node, &self.caller, &mut publish) {
+        let mut published = match check_publish(&self.services.node, &self.caller, &mut publish) {
             Ok(()) => self.services.queues.publish_to_subscribers(publish, subscribers).await,
             Err(error) => Err(error),
         };
         span.finish(first_failure(&published));
+        self.caller.redact_errors(&self.services.node, &mut published);
         self.caller.finish_all(Verb::Publish, published)
     }
 
     /// Starts a bind or unbind call. The client needs read permission on the source exchange and
     /// write permission on the destination.
     pub(super) fn start_bind(&self, verb: Verb, binding: &BindingSpec) -> Result<Call<'_>, Error> {
-        let (kind, name, destination) = match &binding.to {
-            BindingTarget::Queue(name) => (Kind::Queue, name, Destination::Queue(name)),
-            BindingTarget::Topic(name) => (Kind::Topic, name, Destination::Topic(name)),
-            BindingTarget::Exchange(name) => (Kind::Exchange, name, Destination::exchange(name)),
-        };
+        let (kind, name, destination) = destination_of(binding);
         let detail = || format!("{kind}={name:?} key={:?}", binding.key);
         let call = self.caller.start_with(verb, &binding.source, detail)?;
         call.ensure(self.check_route(verb, (Kind::Exchange, &binding.source), Some(destination)))
@@ -209,6 +212,14 @@ impl Session {
             caller: self.caller.clone(),
             node: Arc::clone(&self.services.node),
         }
+    }
+}
+
+fn destination_of(binding: &BindingSpec) -> (Kind, &str, Destination<'_>) {
+    match &binding.to {
+        BindingTarget::Queue(name) => (Kind::Queue, name, Destination::Queue(name)),
+        BindingTarget::Topic(name) => (Kind::Topic, name, Destination::Topic(name)),
+        BindingTarget::Exchange(name) => (Kind::Exchange, name, Destination::exchange(name)),
     }
 }
 
@@ -234,13 +245,14 @@ impl Publisher {
         let span = spans::publish(self.caller.protocol, &publish.exchange, &publish.messages);
         let checked = check_publish(&self.node, &self.caller, &mut publish);
         let pending = checked.map(|()| self.publisher.publish(publish));
-        let caller = self.caller.clone();
+        let (caller, node) = (self.caller.clone(), Arc::clone(&self.node));
         async move {
-            let published = match pending {
+            let mut published = match pending {
                 Ok(pending) => pending.await,
                 Err(error) => Err(error),
             };
             span.finish(first_failure(&published));
+            caller.redact_errors(&node, &mut published);
             caller.finish_all(Verb::Publish, published)
         }
     }

@@ -68,19 +68,24 @@ impl Session {
         call.finish(result)
     }
 
-    /// Returns the definition of a feed, and its progress in each partition.
+    /// Returns the definition of a feed, and its progress in the topics that the client may see.
     ///
     /// # Errors
     /// The feed does not exist, or the catalog or all of its partitions are unavailable.
     pub async fn describe_feed(&self, name: &str) -> Result<(FeedInfo, Vec<FeedPartition>), Error> {
         let call = self.caller.start(Verb::DescribeFeed, name)?;
-        let mut result = Box::pin(self.services.feeds.describe(name)).await;
-        for one in result.iter_mut().flat_map(|(_, partitions)| partitions) {
+        let described = Box::pin(self.services.feeds.describe(name)).await;
+        let (mut feed, mut partitions) = call.finish(described)?;
+        partitions.retain(|one| self.caller.may_see(Kind::Topic, &one.topic));
+        self.redact_pattern(&mut feed.pattern);
+        self.caller.redact_queue(&mut feed.queue, partitions.iter_mut().map(|it| &mut it.error));
+        for one in &mut partitions {
+            self.caller.redact_text(&self.services.node, &mut one.error);
             if !self.client().allowed(Right::Read, Kind::Topic, &one.topic) {
                 validation::redact(&mut one.error);
             }
         }
-        call.finish(result)
+        Ok((feed, partitions))
     }
 
     fn check_feed_queue(&self, name: &str, queue: &str) -> Result<(), Error> {

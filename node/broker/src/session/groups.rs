@@ -129,9 +129,11 @@ impl Session {
         routing: Routing,
     ) -> Result<Vec<Position>, Error> {
         let call = self.caller.start(Verb::FetchOffsets, group)?;
+        let is_named = partitions.is_some();
         let result = self.services.groups.committed(group, partitions, routing).await;
         let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
         let result = result.map(|mut found| {
+            found.retain(|one| is_named || visible.allows(&one.topic));
             found
                 .iter_mut()
                 .filter(|one| !visible.allows(&one.topic))
@@ -154,8 +156,12 @@ impl Session {
         routing: Routing,
     ) -> Result<Vec<(Position, bool)>, Error> {
         let call = self.caller.start(Verb::FetchOffsets, group)?;
+        let is_named = partitions.is_some();
         let mut result = self.services.groups.committed_stable(group, partitions, routing).await;
         let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
+        if let Ok(found) = &mut result {
+            found.retain(|(one, _)| is_named || visible.allows(&one.topic));
+        }
         for (position, is_pending) in result.iter_mut().flatten() {
             if !visible.allows(&position.topic) {
                 (position.committed, *is_pending) = (None, false);
@@ -180,6 +186,7 @@ impl Session {
             each.collect::<Vec<_>>().join(" ")
         };
         let call = self.caller.start_with(Verb::ResetOffsets, group, detail)?;
+        let call = call.ensure(self.check_offset_topics(offsets.iter().map(|it| &it.topic)))?;
         let result = self.services.groups.reset(group, offsets).await;
         call.finish_all(result)
     }
@@ -196,6 +203,7 @@ impl Session {
     ) -> Result<Vec<Result<(), Error>>, Error> {
         let detail = || format!("delete={partitions:?}");
         let call = self.caller.start_with(Verb::ResetOffsets, group, detail)?;
+        let call = call.ensure(self.check_offset_topics(partitions.iter().map(|it| &it.0)))?;
         let result = self.services.groups.delete_offsets(group, partitions, routing).await;
         call.finish_all(result)
     }
@@ -217,13 +225,26 @@ impl Session {
         // With only `delete` on the group, the client must be able to read the topics, as in Kafka.
         let client = &self.caller.client;
         let may_read = |(topic, _): &(String, u32)| client.may(Right::Read, Kind::Topic, topic);
-        if !client.allowed(Right::Alter, Kind::Group, group)
-            && let Err(error) = partitions.iter().try_for_each(may_read)
-        {
+        let checked = match client.allowed(Right::Alter, Kind::Group, group) {
+            true => self.check_offset_topics(partitions.iter().map(|it| &it.0)),
+            false => partitions.iter().try_for_each(may_read),
+        };
+        if let Err(error) = checked {
             return call.finish_all(Ok(vec![Err(error); partitions.len()]));
         }
         let groups = &self.services.groups;
         call.finish_all(groups.delete_unsubscribed_offsets(group, partitions, routing).await)
+    }
+
+    /// A group's offsets in a topic cannot be changed by a client to which a rule denies the topic.
+    fn check_offset_topics<'a>(
+        &self,
+        topics: impl Iterator<Item = &'a String>,
+    ) -> Result<(), Error> {
+        let rights = topics.flat_map(|topic| [(Right::Read, topic), (Right::Describe, topic)]);
+        rights
+            .filter(|(right, topic)| self.client().is_denied(*right, Kind::Topic, topic))
+            .try_for_each(|(right, topic)| self.client().may(right, Kind::Topic, topic))
     }
 
     /// Returns a page of a group's lag in the partitions after `after`, and whether more follow.
@@ -242,7 +263,7 @@ impl Session {
         call.finish(result)
     }
 
-    /// Returns the state and members of a group.
+    /// Returns the state and members of a group, without the topics that the client may not see.
     ///
     /// # Errors
     /// The group does not exist, or the coordinator is unavailable.
@@ -252,8 +273,12 @@ impl Session {
         routing: Routing,
     ) -> Result<GroupDescription, Error> {
         let call = self.caller.start(Verb::DescribeGroup, group)?;
-        let result = self.services.groups.describe(group, routing).await;
-        call.finish(result)
+        let mut found = call.finish(self.services.groups.describe(group, routing).await)?;
+        if !self.client().may_do_everything() {
+            let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
+            self.services.groups.retain_topics(&mut found, &visible);
+        }
+        Ok(found)
     }
 
     /// Returns the partitions assigned to a member, limited to topics that the client may see.

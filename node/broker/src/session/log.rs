@@ -270,8 +270,16 @@ impl Session {
         let call = self.caller.start(Verb::ListSubscriptions, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Subscription]);
         let listed = self.services.log.list_subscriptions(prefix, after, limit, with_lag, &visible);
-        let result = listed.await;
-        call.finish(result)
+        let mut page = call.finish(listed.await)?;
+        for one in &mut page.durable {
+            one.lag.retain(|lag| self.caller.may_see(Kind::Topic, &lag.topic));
+            self.redact_pattern(&mut one.pattern);
+        }
+        let attached = page.durable.iter_mut().filter_map(|one| one.attached.as_mut());
+        for open in attached.chain(&mut page.ephemeral) {
+            self.redact_pattern(&mut open.pattern);
+        }
+        Ok(page)
     }
 }
 

@@ -28,7 +28,8 @@
 //! `caller` authorizes requests and counts their outcomes, once for all protocols. `revocation`
 //! ends waiting calls whose client has lost access. `audit` writes changes and denials to the audit
 //! log. `routes` checks the permissions on every destination that a setting names. `spans`
-//! starts the trace spans of requests with messages.
+//! starts the trace spans of requests with messages. `redaction` removes the names of objects that
+//! the client may not describe from responses.
 
 mod access;
 mod activity;
@@ -49,6 +50,7 @@ mod kafka_access;
 mod log;
 mod lookups;
 mod queues;
+mod redaction;
 mod replies;
 mod revocation;
 mod routes;

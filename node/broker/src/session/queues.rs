@@ -116,7 +116,9 @@ impl Session {
             self.check_route(Verb::AlterQueue, (Kind::Queue, name), new.filter(|_| new != old))
         };
         let altered = self.services.queues.alter_queue(name, set, reset, validate_only, permit);
-        call.finish(Box::pin(altered).await)
+        let mut settings = call.finish(Box::pin(altered).await)?;
+        self.redact_queue_settings(&mut settings);
+        Ok(settings)
     }
 
     /// Returns a queue's settings and message counts.
@@ -125,8 +127,9 @@ impl Session {
     /// The queue does not exist, or its leader does not respond in time.
     pub async fn describe_queue(&self, name: &str) -> Result<Description, Error> {
         let call = self.caller.start(Verb::DescribeQueue, name)?;
-        let result = self.services.queues.describe_queue(name).await;
-        call.finish(result)
+        let mut description = call.finish(self.services.queues.describe_queue(name).await)?;
+        self.redact_queue_settings(&mut description.settings);
+        Ok(description)
     }
 
     /// Looks up a queue in this node's copy of the catalog; any permission on the queue is enough.
@@ -313,8 +316,8 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, the request is invalid, or the leader does not respond in time.
-    pub async fn start_redrive(&self, redrive: Redrive) -> Result<u64, Error> {
-        let call = self.authorize_redrive(&redrive).await?;
+    pub async fn start_redrive(&self, mut redrive: Redrive) -> Result<u64, Error> {
+        let call = self.authorize_redrive(&mut redrive).await?;
         let result = self.services.queues.start_redrive(redrive).await;
         call.finish(result)
     }
@@ -323,10 +326,12 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, the request is invalid, or the leader does not respond in time.
-    pub async fn redrive(&self, redrive: Redrive) -> Result<RedriveHandle, Error> {
-        let call = self.authorize_redrive(&redrive).await?;
-        let result = self.services.queues.redrive(redrive).await;
-        call.finish(result)
+    pub async fn redrive(&self, mut redrive: Redrive) -> Result<RedriveHandle, Error> {
+        let call = self.authorize_redrive(&mut redrive).await?;
+        let queue = redrive.queue.clone();
+        let session = self.clone();
+        let redact = move |task: &mut Task| session.redact_task(&queue, task);
+        call.finish(self.services.queues.redrive(redrive, Box::new(redact)).await)
     }
 
     /// Returns the running and the most recently finished redrives of a queue.
@@ -336,7 +341,7 @@ impl Session {
     pub async fn redrives(&self, queue: &str) -> Result<Vec<Task>, Error> {
         let call = self.caller.start(Verb::ListRedrives, queue)?;
         let mut result = self.services.queues.redrives(queue).await;
-        result.iter_mut().flatten().for_each(|task| self.redact_failure(queue, task));
+        result.iter_mut().flatten().for_each(|task| self.redact_task(queue, task));
         call.finish(result)
     }
 
@@ -348,15 +353,18 @@ impl Session {
         let call = self.caller.start(Verb::ListRedrives, queue)?;
         let mut result = self.services.queues.describe_redrive(queue, number).await;
         if let Ok(task) = &mut result {
-            self.redact_failure(queue, task);
+            self.redact_task(queue, task);
         }
         call.finish(result)
     }
 
-    fn redact_failure(&self, queue: &str, task: &mut Task) {
-        if let Some(failure) = &mut task.failure
-            && !self.client().allowed(Right::Read, Kind::Queue, queue)
-        {
+    fn redact_task(&self, queue: &str, task: &mut Task) {
+        if let Some(target) = &mut task.target {
+            self.caller.redact_queue(target, &mut task.failure);
+        }
+        let Some(failure) = &mut task.failure else { return };
+        self.caller.redact_text(&self.services.node, failure);
+        if !self.client().allowed(Right::Read, Kind::Queue, queue) {
             validation::redact(failure);
         }
     }
@@ -368,6 +376,7 @@ impl Session {
     pub async fn cancel_redrive(&self, queue: &str, number: u64) -> Result<Status, Error> {
         let detail = || format!("redrive={number}");
         let call = self.caller.start_with(Verb::CancelRedrive, queue, detail)?;
+        let call = call.ensure(self.check_redrive_source(Verb::CancelRedrive, queue))?;
         let result = self.services.queues.cancel_redrive(queue, number).await;
         call.finish(result)
     }
@@ -406,7 +415,7 @@ impl Session {
         self.caller.finish(Verb::Reply, result)
     }
 
-    async fn authorize_redrive(&self, redrive: &Redrive) -> Result<Call<'_>, Error> {
+    async fn authorize_redrive(&self, redrive: &mut Redrive) -> Result<Call<'_>, Error> {
         let detail = || format!("target={:?} dry_run={}", redrive.target, redrive.dry_run);
         let call = self.caller.start_with(Verb::Redrive, &redrive.queue, detail)?;
         call.ensure(self.check_redrive(redrive).await)

@@ -22,7 +22,7 @@ const ORIGINS_MESSAGES_MAX: usize = 100_000;
 
 /// Key of the metadata entry in which the AMQP gateway stores the arguments of a queue or exchange
 /// declaration.
-const DECLARATION_LABEL: &str = "amqp.declared";
+pub(super) const DECLARATION_LABEL: &str = "amqp.declared";
 
 /// The queue, topic or exchange to which messages are forwarded. Names include any virtual host
 /// prefix.
@@ -93,7 +93,7 @@ impl Caller {
 }
 
 /// Returns whether `name` is a queue or a topic; `None` if it does not exist.
-fn kind_of(node: &Node, name: &str) -> Option<Kind> {
+pub(super) fn kind_of(node: &Node, name: &str) -> Option<Kind> {
     let is_queue = node.catalog.read(|it| it.topic_named(name).map(|topic| topic.queue.is_some()));
     is_queue.map(|is_queue| if is_queue { Kind::Queue } else { Kind::Topic })
 }
@@ -158,17 +158,32 @@ impl Session {
                     && (pattern.needs_backtracking() || pattern.matches(local))
             };
             if let Some(source) = self.services.node.catalog.read(|it| find(it, kind, is_exposed)) {
+                if !self.caller.may_see(kind, &source) {
+                    return Err(self.denied(format_args!(
+                        "read every {kind} that the policy matches: use a narrower pattern"
+                    )));
+                }
                 self.caller.authorize_for(verb, Right::Read, kind, &source)?;
             }
         }
         Ok(())
     }
 
-    /// Checks that the client may write to the destination of a redrive (a bulk move of messages).
-    /// Returning messages to their original queues is allowed unless a rule denies writing to one
-    /// of them.
-    pub(super) async fn check_redrive(&self, redrive: &Redrive) -> Result<(), Error> {
-        let verb = Verb::Redrive;
+    /// Checks that the client may start or cancel a redrive. Every consumer may, but the role
+    /// `reader` can change nothing in the console.
+    pub(super) fn check_redrive_source(&self, verb: Verb, queue: &str) -> Result<(), Error> {
+        if self.caller.protocol != Protocol::Http {
+            return Ok(());
+        }
+        self.caller.authorize_for(verb, Right::Write, Kind::Queue, queue)
+    }
+
+    /// Checks that the client may write to the destinations of a redrive, and limits the redrive to
+    /// the messages that were checked. Returning unchanged messages to their origins is allowed
+    /// unless a rule denies writing to one of them.
+    pub(super) async fn check_redrive(&self, redrive: &mut Redrive) -> Result<(), Error> {
+        let (verb, client) = (Verb::Redrive, self.client());
+        self.check_redrive_source(verb, &redrive.queue)?;
         if !redrive.target.is_empty() {
             return self.check_write(
                 verb,
@@ -176,19 +191,32 @@ impl Session {
                 Destination::Queue(&redrive.target),
             );
         }
-        if redrive.dry_run || !self.client().is_denied_any(Right::Write, Kind::Queue, None) {
+        let needs_grants = redrive.changes_messages()
+            && !client.is_granted_all(Right::Write, Kind::Queue, host::DEFAULT);
+        if redrive.dry_run
+            || !needs_grants && !client.is_denied_any(Right::Write, Kind::Queue, None)
+        {
             return Ok(());
         }
-        let origins = self.services.queues.origins(&redrive.queue, ORIGINS_MESSAGES_MAX);
-        let Some(origins) = Box::pin(origins).await? else {
+        if needs_grants && !client.is_granted_any(Right::Write, Kind::Queue) {
             return Err(self.denied(format_args!(
-                "redrive more than {ORIGINS_MESSAGES_MAX} messages to their original queues, \
-                 because a rule denies writing to some queues: specify a target"
+                "change headers in a redrive: that needs the write permission on its targets"
+            )));
+        }
+        let origins = self.services.queues.origins(&redrive.queue, ORIGINS_MESSAGES_MAX);
+        let Some((origins, end)) = Box::pin(origins).await? else {
+            return Err(self.denied(format_args!(
+                "redrive more than {ORIGINS_MESSAGES_MAX} messages to their original queues \
+                 without the write permission on all queues: specify a target"
             )));
         };
-        let check_origin =
-            |origin| self.check_write(verb, Requirement::NotDenied, Destination::Queue(origin));
-        origins.iter().map(String::as_str).try_for_each(check_origin)
+        redrive.before = Some(end);
+        let need = if needs_grants { Requirement::Granted } else { Requirement::NotDenied };
+        let check = |origin| self.check_write(verb, need, Destination::Queue(origin));
+        origins.iter().map(String::as_str).try_for_each(check).map_err(|mut error| {
+            self.caller.redact_text(&self.services.node, &mut error.detail);
+            error
+        })
     }
 
     fn check_write(

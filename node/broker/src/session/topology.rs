@@ -28,6 +28,7 @@ impl Session {
             described.collect()
         });
         all.retain(|it| self.client().allowed(Right::Describe, Kind::Exchange, &it.exchange.name));
+        all.iter_mut().for_each(|it| self.caller.redact_exchange(&mut it.exchange));
         call.finish(Ok(all))
     }
 
@@ -40,7 +41,13 @@ impl Session {
         let call = self.caller.start(Verb::DescribeExchange, name)?;
         let found = async {
             let exchange = self.services.queues.exchange_info(name)?;
-            Ok(Graph::around(&self.services.node, self.client(), exchange, search).await)
+            let mut graph =
+                Graph::around(&self.services.node, self.client(), exchange, search).await;
+            graph
+                .exchanges
+                .values_mut()
+                .for_each(|it| self.caller.redact_exchange(&mut it.exchange));
+            Ok(graph)
         };
         let result = Box::pin(found).await;
         call.finish(result)

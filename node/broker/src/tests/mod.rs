@@ -56,6 +56,7 @@ mod publishing;
 mod rabbitmq;
 mod reading;
 mod receiving;
+mod redaction;
 mod redrives;
 mod requests;
 mod routes;

@@ -63,7 +63,7 @@ pub(super) fn create(name: &str, settings: &[(&str, &str)]) -> Create {
 }
 
 #[track_caller]
-fn is_permitted<T>(result: Result<T, Error>) -> bool {
+pub(super) fn is_permitted<T>(result: Result<T, Error>) -> bool {
     match result {
         Ok(_) => true,
         Err(error) if error.code == Code::NOT_PERMITTED => false,
@@ -270,4 +270,28 @@ async fn only_a_declaration_sets_the_label_from_which_routes_are_derived() {
     let labels = setting_map(&[("amqp.declared", "{}")]);
     let exchange = CreateExchange { labels, ..CreateExchange::new("ann.x", ExchangeKind::Direct) };
     assert!(!is_permitted(ann.create_exchange(exchange).await));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_redrive_changes_headers_only_with_write_on_the_origins() {
+    let node = node().await;
+    queue(&node, "dead", &[]).await;
+    queue(&node, "jobs", &[("dead_letter", "dead")]).await;
+    node.send("jobs", vec![NewMessage::default()]).await;
+    node.reject("jobs", node.receive_one("jobs").await.receipt, "no").await;
+    node.until("dead", |dead| dead.available == 1).await;
+    let back = Redrive { queue: "dead".to_owned(), ..Redrive::default() };
+    let set = Redrive { set_headers: vec![("account".to_owned(), "x".into())], ..back.clone() };
+    let remove = Redrive { remove_headers: vec!["account".to_owned()], ..back.clone() };
+    let console = ann(&node, &["allow read queue dead"]).await.with_protocol(Protocol::Http);
+    assert!(!is_permitted(console.start_redrive(back).await));
+    for rules in [&[][..], &["allow write queue dead"]] {
+        let ann = ann(&node, rules).await;
+        for redrive in [&set, &remove] {
+            let error = ann.start_redrive(redrive.clone()).await.unwrap_err();
+            assert!(error.code == Code::NOT_PERMITTED && !error.detail.contains("jobs"), "{error}");
+        }
+    }
+    ann(&node, &["allow write queue jobs"]).await.start_redrive(set).await.unwrap();
+    assert_eq!(super::failures::headers(&node.receive_one("jobs").await)["account"], "x");
 }

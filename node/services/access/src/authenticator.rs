@@ -24,6 +24,7 @@ use crate::client::{Client, Identity, Principal};
 use crate::credential::Credential;
 use crate::failures::LoginFailures;
 use crate::files::{SecretFiles, Secrets};
+use crate::inheritance::{Inheritance, InheritanceCache};
 use crate::options::Options;
 use crate::password;
 use crate::rate_limit::RateLimits;
@@ -83,6 +84,7 @@ struct Inner {
     secrets: RwLock<Arc<Secrets>>,
     /// Incremented on every change to users, roles, rules or credential files.
     epoch: watch::Sender<u64>,
+    inheritance: Mutex<InheritanceCache>,
     /// Cached identities, by user name and token roles.
     identities: RwLock<HashMap<IdentityKey, Cached<Identity>>>,
     logins: RwLock<HashMap<LoginKey, Cached<Login>>>,
@@ -129,6 +131,7 @@ impl Authenticator {
             files: Mutex::new(files),
             secrets: RwLock::new(Arc::new(secrets)),
             epoch: watch::channel(0).0,
+            inheritance: Mutex::default(),
             identities: RwLock::default(),
             logins: RwLock::default(),
             key: hmac::Key::new(hmac::HMAC_SHA256, &random::<32>()),
@@ -177,7 +180,7 @@ impl Authenticator {
     /// Watches users, roles, rules and credential files for changes, until the node stops.
     pub async fn run(&self) {
         let mut catalog = self.0.node.catalog.watch();
-        let mut access = self.access();
+        let mut known = (self.access(), self.inheritance());
         let mut last_error = String::new();
         let mut skew_ms = 0;
         // Use an interval: a sleep inside the loop would restart on every catalog change.
@@ -188,9 +191,9 @@ impl Authenticator {
                     if changed.is_err() {
                         return;
                     }
-                    let now = self.access();
-                    if !Arc::ptr_eq(&now, &access) {
-                        access = now;
+                    let now = (self.access(), self.inheritance());
+                    if !Arc::ptr_eq(&now.0, &known.0) || !Arc::ptr_eq(&now.1, &known.1) {
+                        known = now;
                         self.invalidate_caches();
                     }
                 }
@@ -244,6 +247,11 @@ impl Authenticator {
 
     pub(crate) fn access(&self) -> Arc<Access> {
         self.0.node.catalog.read(|catalog| Arc::clone(catalog.access()))
+    }
+
+    pub(crate) fn inheritance(&self) -> Arc<Inheritance> {
+        let mut cache = self.0.inheritance.lock().unwrap_or_else(PoisonError::into_inner);
+        self.0.node.catalog.read(|catalog| cache.get(catalog))
     }
 
     pub(crate) fn secrets(&self) -> Arc<Secrets> {

@@ -81,9 +81,12 @@ impl Authenticator {
         if !is_file_administrator && stored.is_some_and(|stored| stored.disabled) {
             return Decision { is_allowed: false, basis: Basis::Disabled };
         }
-        let grants = Grants::of(&self.access(), user, &roles);
+        let inheritance = self.inheritance();
+        let grants = inheritance.apply(user, Grants::of(&self.access(), user, &roles));
         if !grants.allow(right, kind, name) {
-            let denies = |row: &Arc<RuleRow>| grants_of(&row.rule).is_denied(right, kind, name);
+            let denies = |row: &Arc<RuleRow>| {
+                inheritance.apply(user, grants_of(&row.rule)).is_denied(right, kind, name)
+            };
             let basis = rules.into_iter().find(denies).map_or(Basis::NoGrant, Basis::Rule);
             return Decision { is_allowed: false, basis };
         }

@@ -10,6 +10,7 @@
 //! * `password`, `tokens`: verify passwords and JWTs; `files`: the administrator and JWKS files
 //! * `claims`: finds the user and the roles in a token's claims
 //! * `grants`: a principal's effective rights; `scope`: cluster-wide rights; `rules`: validation
+//! * `inheritance`: applies a topic's deny rules to its feeds and their queues
 //! * `permissions`, `pattern`, `pcre`: RabbitMQ-style permissions and their regular expressions
 //! * `usage`: enforces per-user quotas on connections, requests and bytes
 //! * `audit`: the log of administrative changes and denied requests
@@ -28,6 +29,7 @@ mod explain;
 mod failures;
 mod files;
 mod grants;
+mod inheritance;
 mod kafka_admin;
 mod options;
 mod password;

@@ -74,19 +74,48 @@ impl<'a> ClassicAssignment<'a> {
 
 /// Encodes an assignment in version 0, which every client reads. Deleted topics are omitted.
 pub(crate) fn encode_assignment(partitions: &Partitions, topics: &dyn Topics) -> Vec<u8> {
+    let named = partitions.by_topic().into_iter();
+    encode(named.filter_map(|(topic, numbers)| Some((topics.name(topic)?, Some(numbers)))))
+}
+
+/// Removes topics from an encoded subscription. If there are any to remove, the other fields are
+/// removed too, because they can name topics.
+pub fn retain_subscribed(bytes: &mut Vec<u8>, keep: impl Fn(&str) -> bool) {
+    let Some(ClassicSubscription { topics, owned }) = ClassicSubscription::decode(bytes) else {
+        return;
+    };
+    if !topics.iter().chain(owned.iter().map(|(name, _)| name)).all(|name| keep(name)) {
+        *bytes = encode(topics.into_iter().filter(|it| keep(it)).map(|it| (it.to_owned(), None)));
+    }
+}
+
+/// Like [`retain_subscribed`], for an encoded assignment.
+pub fn retain_assigned(bytes: &mut Vec<u8>, keep: impl Fn(&str) -> bool) {
+    let Some(ClassicAssignment { partitions, .. }) = ClassicAssignment::decode(bytes) else {
+        return;
+    };
+    if !partitions.iter().all(|(name, _)| keep(name)) {
+        let kept = partitions.chunk_by(|one, next| one.0 == next.0).filter(|all| keep(all[0].0));
+        let numbers = |all: &[(&str, u32)]| all.iter().map(|(_, number)| *number).collect();
+        *bytes = encode(kept.map(|all| (all[0].0.to_owned(), Some(numbers(all)))));
+    }
+}
+
+/// Encodes version 0 of an assignment, or of a subscription, whose topics have no partitions.
+fn encode(topics: impl Iterator<Item = (String, Option<Vec<u32>>)>) -> Vec<u8> {
     let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX).to_be_bytes();
-    let named = partitions.by_topic().into_iter().filter_map(|(topic, numbers)| {
-        let name = topics.name(topic)?;
-        Some((u16::try_from(name.len()).ok()?, name, numbers))
-    });
-    let named: Vec<(u16, String, Vec<u32>)> = named.collect();
+    let topics: Vec<_> = topics
+        .filter_map(|(name, numbers)| Some((u16::try_from(name.len()).ok()?, name, numbers)))
+        .collect();
     let mut bytes = vec![0, 0];
-    bytes.extend(count(named.len()));
-    for (length, name, numbers) in named {
+    bytes.extend(count(topics.len()));
+    for (length, name, numbers) in topics {
         bytes.extend(length.to_be_bytes());
         bytes.extend(name.into_bytes());
-        bytes.extend(count(numbers.len()));
-        bytes.extend(numbers.into_iter().flat_map(u32::to_be_bytes));
+        if let Some(numbers) = numbers {
+            bytes.extend(count(numbers.len()));
+            bytes.extend(numbers.into_iter().flat_map(u32::to_be_bytes));
+        }
     }
     // The user data is null.
     bytes.extend((-1_i32).to_be_bytes());
@@ -147,6 +176,19 @@ mod tests {
     /// A length that exceeds the input must not cause an allocation.
     const INVALID: [&[u8]; 4] =
         [b"", b"\0\x01\xff\xff\xff\xff", b"\0\x01\0\0\0\x01\xff\xffx", b"other"];
+
+    #[test]
+    fn a_removed_topic_leaves_no_trace() {
+        let mut subscription = b"\0\x01\0\0\0\x02\0\x01x\0\x01a\0\0\0\x01x".to_vec();
+        retain_subscribed(&mut subscription, |name| name == "a");
+        assert_eq!(subscription, b"\0\0\0\0\0\x01\0\x01a\xff\xff\xff\xff");
+        let mut assignment = encode(["x", "a"].into_iter().map(|it| (it.into(), Some(vec![1, 2]))));
+        retain_assigned(&mut assignment, |name| name == "a");
+        assert_eq!(
+            ClassicAssignment::decode(&assignment).unwrap().partitions,
+            [("a", 1), ("a", 2)]
+        );
+    }
 
     #[test]
     fn subscriptions_of_all_versions_are_decoded() {

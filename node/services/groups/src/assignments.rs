@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_coordinator::consumer_protocol::{
-    ClassicAssignment, ClassicSubscription, PROTOCOL_TYPE,
+    ClassicAssignment, ClassicSubscription, PROTOCOL_TYPE, retain_assigned, retain_subscribed,
 };
 use kontiki_coordinator::{GroupDescription, MemberDescription};
+use kontiki_shards::NameFilter;
 use kontiki_storage::id::TopicId;
 
 use crate::Groups;
@@ -33,6 +34,22 @@ impl Groups {
             });
             named.collect()
         })
+    }
+
+    /// Removes all but the `visible` topics from the members' subscriptions and assignments.
+    pub fn retain_topics(&self, group: &mut GroupDescription, visible: &NameFilter) {
+        for member in &mut group.members {
+            member.subscription.topics.retain(|name| visible.allows(name));
+            self.node.catalog.read(|catalog| {
+                let is_visible = |id| catalog.topic(id).is_some_and(|it| visible.allows(&it.name));
+                member.assignment.0.retain(|at| is_visible(at.topic));
+                member.target.0.retain(|at| is_visible(at.topic));
+            });
+            if group.protocol_type == PROTOCOL_TYPE {
+                retain_subscribed(&mut member.metadata, |name| visible.allows(name));
+                retain_assigned(&mut member.encoded_assignment, |name| visible.allows(name));
+            }
+        }
     }
 
     /// Extends `positions` with the subscribed partitions that it lacks. These get no committed

@@ -28,7 +28,7 @@ impl Session {
         for span in spans {
             span.finish(result.as_ref().err());
         }
-        self.caller.finish(Verb::CommitUnit, result)
+        self.finish_unit(Verb::CommitUnit, result)
     }
 
     /// Stages a unit of work, which then waits without a deadline for
@@ -48,7 +48,18 @@ impl Session {
         for span in spans {
             span.finish(result.as_ref().err());
         }
-        self.caller.finish(Verb::PrepareUnit, result)
+        self.finish_unit(Verb::PrepareUnit, result)
+    }
+
+    fn finish_unit(
+        &self,
+        verb: Verb,
+        mut result: Result<UnitOutcome, Error>,
+    ) -> Result<UnitOutcome, Error> {
+        if let Err(error) = &mut result {
+            self.caller.redact_error(&self.services.node, error);
+        }
+        self.caller.finish(verb, result)
     }
 
     fn check_unit(&self, verb: Verb, unit: &mut Unit) -> Result<(), Error> {

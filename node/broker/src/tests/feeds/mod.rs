@@ -3,6 +3,7 @@
 mod admin;
 mod copying;
 mod failures;
+mod inheritance;
 
 use std::ops::Range;
 use std::time::Duration;

@@ -197,7 +197,7 @@ impl Authenticator {
         let quota = user.and_then(|user| user.quota).unwrap_or(self.default_quota());
         let name: Arc<str> = name.into();
         let identity = Arc::new(Identity {
-            grants: Grants::of(&access, &name, &roles),
+            grants: self.inheritance().apply(&name, Grants::of(&access, &name, &roles)),
             usage: self.usage(Account::User(Arc::clone(&name)), quota),
             principal: Principal::User(name),
             created_ms: user.map(|user| user.created_ms),

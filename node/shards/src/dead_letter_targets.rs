@@ -4,20 +4,23 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use kontiki_queues::exchanges::PatternSyntax;
-use kontiki_queues::{EMPTY_KEY_LABEL, QueueSettings};
-use kontiki_routing::{Pattern, Syntax};
+use kontiki_routing::Pattern;
 use kontiki_state::catalog::{
     Binding, BindingId, Catalog, Destination, Exchange, ExchangeKind, host,
 };
+use kontiki_state::queue::QueueSettings;
 use kontiki_storage::id::TopicId;
 
-/// Limits the work for one sample. Queues behind further bindings count as ordinary queues.
+/// The label of a queue whose dead-letter routing key is the empty string. As the value of
+/// `dead_letter_routing_key`, an empty string means that there is no key.
+pub const EMPTY_KEY_LABEL: &str = "kontiki.dead-letter-empty-key";
+/// Limits the work of one [`TargetFinder`]. Queues behind further bindings are not found.
 const STEPS_MAX: usize = 1_000_000;
 
 /// The destination of a queue's dead letters.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum DeadLetterRoute {
+pub enum DeadLetterRoute {
+    /// A queue, by name.
     Queue(String),
     /// An exchange, and the routing keys that the dead letters can have; `None` means any key.
     Exchange(String, Option<BTreeSet<String>>),
@@ -25,7 +28,8 @@ pub(super) enum DeadLetterRoute {
 
 impl DeadLetterRoute {
     /// Returns the route of a queue that has a dead-letter queue or exchange.
-    pub(super) fn of(catalog: &Catalog, queue: TopicId, settings: &QueueSettings) -> Option<Self> {
+    #[must_use]
+    pub fn of(catalog: &Catalog, queue: TopicId, settings: &QueueSettings) -> Option<Self> {
         if let Some(name) = &settings.dead_letter {
             return Some(Self::Queue(name.clone()));
         }
@@ -58,7 +62,7 @@ type BindingIndex = HashMap<String, Vec<Arc<Binding>>>;
 
 /// Follows routes. It indexes each exchange once, because thousands of queues may share one.
 #[derive(Default)]
-pub(super) struct TargetFinder {
+pub struct TargetFinder {
     indexes: HashMap<String, BindingIndex>,
     /// Number of patterns tested and bindings followed.
     steps: usize,
@@ -66,7 +70,7 @@ pub(super) struct TargetFinder {
 
 impl TargetFinder {
     /// Returns the queues and topics that a route can reach.
-    pub(super) fn find(&mut self, catalog: &Catalog, route: &DeadLetterRoute) -> BTreeSet<TopicId> {
+    pub fn find(&mut self, catalog: &Catalog, route: &DeadLetterRoute) -> BTreeSet<TopicId> {
         let mut found = BTreeSet::new();
         match route {
             DeadLetterRoute::Queue(name) => {
@@ -166,9 +170,6 @@ fn matching<'a>(
 }
 
 fn pattern_matches(binding: &Binding, key: &str) -> bool {
-    let syntax = match binding.route.syntax {
-        PatternSyntax::Amqp => Syntax::Amqp,
-        PatternSyntax::Nats => Syntax::Nats,
-    };
+    let syntax = crate::filters::syntax(binding.route.syntax);
     Pattern::compile(&binding.route.key, syntax).is_ok_and(|pattern| pattern.matches(key))
 }

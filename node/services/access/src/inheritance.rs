@@ -1,0 +1,152 @@
+//! Applies the deny rules of a topic to the objects that hold copies of its records: its feeds,
+//! their queues, and the queues that their dead letters can reach.
+//!
+//! Inherited denials become part of a user's [`Grants`]. They therefore apply in every protocol,
+//! end open consumers like any changed rule, and cost nothing per request.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kontiki_routing::Pattern;
+use kontiki_shards::dead_letter_targets::{DeadLetterRoute, TargetFinder};
+use kontiki_shards::filters;
+use kontiki_state::catalog::access::{
+    Access, Kind, ResourceNames, Right, Rights, Rule, RuleSubject,
+};
+use kontiki_state::catalog::{Catalog, CatalogVersion};
+
+use crate::grants::Grants;
+
+/// A feed from topics that a rule denies somebody to read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct RestrictedFeed {
+    name: String,
+    has_wildcards: bool,
+    /// The user whose permissions limit what the feed copies.
+    owner: Option<String>,
+    topics: Arc<[Arc<str>]>,
+    queue: String,
+    /// `queue`, and the queues that its dead letters can reach.
+    queues: BTreeSet<String>,
+}
+
+/// The feeds that inherit deny rules.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Inheritance(Vec<RestrictedFeed>);
+
+impl Inheritance {
+    /// Adds the denials that `user` inherits from the topics that it may not read.
+    pub(crate) fn apply(&self, user: &str, mut grants: Grants) -> Grants {
+        // A feed copies only records that its owner may read.
+        for feed in self.0.iter().filter(|feed| feed.owner.as_deref() != Some(user)) {
+            let is_denied = |right, topic: &str| grants.is_denied(right, Kind::Topic, topic);
+            let unreadable = || feed.topics.iter().filter(|topic| is_denied(Right::Read, topic));
+            let mut denied = Right::ALL.to_vec();
+            denied.retain(|right| unreadable().any(|topic| is_denied(*right, topic)));
+            if denied.is_empty() {
+                continue;
+            }
+            // Otherwise the user could end the inheritance by removing the route.
+            let changes = [Right::Alter, Right::Delete];
+            denied.extend(changes);
+            let of_feed = if feed.has_wildcards { &changes[..] } else { &denied };
+            grants.add(&denial(of_feed, Kind::Subscription, &feed.name));
+            feed.queues.iter().for_each(|queue| grants.add(&denial(&denied, Kind::Queue, queue)));
+        }
+        grants
+    }
+}
+
+fn denial(rights: &[Right], kind: Kind, name: &str) -> Rule {
+    let (rights, names) = (Rights::of(rights), ResourceNames::Exact(name.to_owned()));
+    Rule { subject: RuleSubject::AllUsers, allow: false, rights, kind: Some(kind), names }
+}
+
+/// The [`Inheritance`] of the latest catalog.
+#[derive(Default)]
+pub(crate) struct InheritanceCache {
+    access: Arc<Access>,
+    streams_version: CatalogVersion,
+    version: CatalogVersion,
+    current: Arc<Inheritance>,
+}
+
+impl InheritanceCache {
+    /// Returns the same `Arc` for as long as its contents are unchanged.
+    pub(crate) fn get(&mut self, catalog: &Catalog) -> Arc<Inheritance> {
+        let has_same_feeds = Arc::ptr_eq(&self.access, catalog.access())
+            && self.streams_version == catalog.streams_version();
+        if !has_same_feeds || self.version != catalog.version() {
+            let mut feeds =
+                if has_same_feeds { self.current.0.clone() } else { restricted_feeds(catalog) };
+            let mut finder = TargetFinder::default();
+            for feed in &mut feeds {
+                feed.queues = reachable(catalog, &mut finder, &feed.queue);
+            }
+            if feeds != self.current.0 {
+                self.current = Arc::new(Inheritance(feeds));
+            }
+            self.access = Arc::clone(catalog.access());
+            (self.streams_version, self.version) = (catalog.streams_version(), catalog.version());
+        }
+        Arc::clone(&self.current)
+    }
+}
+
+/// Returns the restricted feeds, without their `queues`.
+fn restricted_feeds(catalog: &Catalog) -> Vec<RestrictedFeed> {
+    let mut denials = Grants::default();
+    for row in catalog.access().rules().filter(|row| !row.rule.allow) {
+        denials.add(&row.rule);
+        // The rights of a Kafka ACL are not part of its rule.
+        row.acls().iter().for_each(|acl| denials.add(&acl.rule(acl.named_rights())));
+    }
+    if !denials.is_denied_any(Right::Read, Kind::Topic, None) {
+        return Vec::new();
+    }
+    let is_restricted = |topic: &&str| denials.is_denied(Right::Read, Kind::Topic, topic);
+    let restricted = std::cell::LazyCell::new(|| -> Vec<Arc<str>> {
+        let topics = catalog.active_topics().filter(|topic| topic.queue.is_none());
+        topics.map(|topic| topic.name.as_str()).filter(is_restricted).map(Arc::from).collect()
+    });
+    let feeds = catalog.subscriptions_after("").filter_map(|row| {
+        let feed = row.feed.as_ref()?;
+        let has_wildcards = !feed.is_exact && row.pattern.contains(['*', '#', '>']);
+        let topics: Arc<[Arc<str>]> = if has_wildcards {
+            let pattern = Pattern::compile(&row.pattern, filters::syntax(row.syntax)).ok()?;
+            restricted.iter().filter(|topic| pattern.matches(topic)).cloned().collect()
+        } else {
+            std::iter::once(row.pattern.as_str()).filter(is_restricted).map(Arc::from).collect()
+        };
+        (!topics.is_empty()).then(|| RestrictedFeed {
+            name: row.name.clone(),
+            has_wildcards,
+            owner: feed.owner.as_ref().map(|owner| owner.user.clone()),
+            topics,
+            queue: feed.queue.clone(),
+            queues: BTreeSet::new(),
+        })
+    });
+    feeds.collect()
+}
+
+/// Returns `first` and the queues that its dead letters can reach, also through other queues.
+fn reachable(catalog: &Catalog, finder: &mut TargetFinder, first: &str) -> BTreeSet<String> {
+    let (mut found, mut pending) = (BTreeSet::new(), vec![first.to_owned()]);
+    while let Some(name) = pending.pop() {
+        let queue = catalog.topic_named(&name);
+        if !found.insert(name) {
+            continue;
+        }
+        match queue.and_then(|it| DeadLetterRoute::of(catalog, it.topic, it.queue.as_ref()?)) {
+            // Dead letters wait for a missing queue, so its name is covered in advance.
+            Some(DeadLetterRoute::Queue(next)) => pending.push(next),
+            Some(route @ DeadLetterRoute::Exchange(..)) => {
+                let targets = finder.find(catalog, &route).into_iter();
+                pending.extend(targets.filter_map(|id| Some(catalog.topic(id)?.name.clone())));
+            }
+            None => {}
+        }
+    }
+    found
+}
