@@ -260,6 +260,12 @@ impl ProducePlan {
             let mut partitions = Vec::with_capacity(outcomes.len());
             for (Partition { index, .. }, outcome) in topic.partitions.iter().zip(outcomes) {
                 let mut response = response(call.version, *index, outcome);
+                // The message has the topic's name, which a client that sent its id may not know.
+                if call.version >= IDS_SINCE
+                    && response.error_code == ResponseError::TopicAuthorizationFailed.code()
+                {
+                    response.error_message = None;
+                }
                 let leader = leaders.get(&topic.resolved_name, index.cast_unsigned());
                 if response.error_code == ResponseError::NotLeaderOrFollower.code()
                     && let Some((node, epoch)) = leader
