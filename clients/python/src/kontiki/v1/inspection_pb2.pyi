@@ -149,7 +149,7 @@ class MessageGroup(google.protobuf.message.Message):
     Empty for messages without the header "kontiki.dlq.reason".
     """
     origin: builtins.str
-    """The queue that first dead-lettered the messages, to which a redrive returns them. Empty for
+    """The queue in which the messages failed, to which a redrive returns them. Empty for
     messages without the header "kontiki.dlq.original-queue".
     """
     count: builtins.int

@@ -709,7 +709,7 @@ class RedriveRequest(google.protobuf.message.Message):
     REMOVE_HEADERS_FIELD_NUMBER: builtins.int
     queue: builtins.str
     target: builtins.str
-    """Target queue. Empty: each message's original queue, from which it was first moved."""
+    """Target queue. Empty: the queue in which each message failed."""
     filter: builtins.str
     """Move only messages that match this filter: a CEL expression over `headers`, `key`, `body` (as
     JSON) and `meta` (`offset`, `timestamp_ms`, `priority`, `attempts`, `topic`), unless
@@ -764,9 +764,8 @@ class RedriveProgress(google.protobuf.message.Message):
     REDRIVE_FIELD_NUMBER: builtins.int
     examined: builtins.int
     moved: builtins.int
-    """Number of messages that were moved or are being moved; with `dry_run`, that would be moved. If
-    the target queue is deleted meanwhile, messages in transit return to the end of the queue they
-    came from.
+    """Number of messages that were moved; with `dry_run`, that would be moved. If the target queue is
+    deleted meanwhile, messages in transit return to the end of the queue they came from.
     """
     stranded: builtins.int
     """Number of messages that could not be moved. Possible reasons: the original queue is unknown;
@@ -1563,6 +1562,7 @@ class RedriveTask(google.protobuf.message.Message):
     changed_ms: builtins.int
     """Time of the last change (for a finished redrive, its end time), in milliseconds since 1970."""
     failure: builtins.str
+    """The error of a failed redrive. While a running one waits for room in its target, the reason."""
     @property
     def progress(self) -> global___RedriveProgress: ...
     def __init__(
