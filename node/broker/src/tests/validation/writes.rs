@@ -288,6 +288,7 @@ async fn a_status_names_the_field_only_to_a_reader_of_the_source() {
     let feed = NewFeed { name, topic, queue, ..NewFeed::default() };
     node.session.create_topic_feed(feed).await.unwrap();
 
+    ann(&node, &["allow describe topic source"]).await;
     for (rules, is_shown) in [
         (["allow describe queue dead", "allow describe subscription f"], false),
         (["allow read queue dead", "allow read topic source"], true),

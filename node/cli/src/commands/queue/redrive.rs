@@ -99,10 +99,11 @@ pub(super) async fn run(admin: &Admin, args: RedriveArgs, json: bool) -> Result<
         number.get_or_init(|| step.redrive);
         tracing::info!(examined = step.examined, moved = step.moved, "redriving");
     };
-    let v1::RedriveProgress { examined, moved, stranded, filter_errors, redrive, .. } = tokio::select! {
+    let progress = tokio::select! {
         done = admin.redrive(request, log_progress) => done?,
         never = Box::pin(report_waits(admin, &queue, &number)) => match never {},
     };
+    let v1::RedriveProgress { examined, moved, stranded, filter_errors, redrive, .. } = progress;
     let verb = if dry_run { "Would move" } else { "Moved" };
     let mut text = format!("{verb} {moved} of {examined} messages");
     if stranded > 0 {

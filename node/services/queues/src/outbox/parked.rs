@@ -80,11 +80,8 @@ pub(crate) async fn retry_parked(
         Ok(step) => step,
         Err(error) if is_manual && from.target != queue => {
             let TransferGoal::Queue(name) = &route.goal else { return Err(error) };
-            // Returning messages to the end of their queue would change the order of their groups.
-            let is_fifo = source.settings.fifo || queues.queue(name).is_ok_and(|(_, it)| it.fifo);
-            let returned = if !is_fifo && redrive_wait::is_cancelled(shard, queue, &error)?
-                || is_gone(queues, name, &error).await?
-            {
+            let is_cancelled = source.returns_on_cancel(queues, name, &error)?;
+            let returned = if is_cancelled || is_gone(queues, name, &error).await? {
                 &messages[..]
             } else if error.kind == Kind::Invalid {
                 &messages[..1]
@@ -115,6 +112,18 @@ pub(crate) async fn retry_parked(
 }
 
 impl Source<'_> {
+    /// Whether messages that `target` has refused return because their redrive is canceled.
+    fn returns_on_cancel(
+        &self,
+        queues: &Queues,
+        target: &str,
+        error: &Error,
+    ) -> Result<bool, Error> {
+        // Returning messages to the end of their queue would change the order of their groups.
+        let is_fifo = self.settings.fifo || queues.queue(target).is_ok_and(|(_, it)| it.fifo);
+        Ok(!is_fifo && redrive_wait::is_cancelled(self.shard, self.queue, error)?)
+    }
+
     /// Drops a dead letter that was waiting for a retry, because its queue no longer has a
     /// dead-letter destination.
     async fn drop_parked(
