@@ -236,6 +236,12 @@ pub struct Publisher {
 }
 
 impl Publisher {
+    /// Makes all calls part of `attempt`: see [`exchanges::Publisher::for_attempt`].
+    #[must_use]
+    pub fn for_attempt(self, attempt: Arc<exchanges::PublishAttempt>) -> Self {
+        Self { publisher: self.publisher.for_attempt(attempt), ..self }
+    }
+
     /// Like [`Session::publish`], but messages are stored in the order of the calls, regardless of
     /// the order in which the futures are polled.
     pub fn publish(
