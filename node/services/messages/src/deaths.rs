@@ -9,6 +9,7 @@
 //! one. `kontiki.dlq.first-routes` then keeps the first, preceded by the queue and the reason.
 
 use kontiki_records::Header;
+use kontiki_state::catalog::host::local;
 
 use crate::keys::{self, EXCHANGE, ROUTING_KEY};
 use crate::path::{PATH, Path, Step, escape, unescape};
@@ -64,6 +65,44 @@ pub fn deaths(headers: &[Header]) -> Vec<Death> {
         Death { queue, reason, count, first, latest }
     };
     steps.into_iter().map(death).collect()
+}
+
+/// Returns the index of a message's first dead-lettering in its non-empty list of `deaths`.
+#[must_use]
+pub fn first_death(headers: &[Header], deaths: &[Death]) -> usize {
+    // Repeats reorder the list, so find the first dead-lettering by its queue, and among that
+    // queue's reasons by its time. The clocks of different queues are not comparable.
+    let original = headers.iter().find(|header| header.name == "kontiki.dlq.original-queue");
+    let original = original.and_then(|header| header.value.as_deref());
+    let of_original = |at: &usize| Some(deaths[*at].queue.as_bytes()) == original;
+    let candidates = (0..deaths.len()).rev().filter(of_original);
+    candidates.min_by_key(|at| deaths[*at].first.time_ms).unwrap_or(deaths.len() - 1)
+}
+
+/// Returns the names and values of AMQP's `x-first-death-*` and `x-last-death-*` headers.
+#[must_use]
+pub fn death_summary<'a>(first: &'a Death, last: &'a Death) -> [(&'static str, &'a str); 6] {
+    [
+        ("x-first-death-queue", local(&first.queue)),
+        ("x-first-death-reason", &first.reason),
+        ("x-first-death-exchange", local(&first.first.exchange)),
+        ("x-last-death-queue", local(&last.queue)),
+        ("x-last-death-reason", &last.reason),
+        ("x-last-death-exchange", local(&last.latest.exchange)),
+    ]
+}
+
+/// Returns a dead letter's headers as bindings see them: with AMQP's history headers, which replace
+/// those of a republished message. `x-death` has no value, so only its presence can be matched.
+#[must_use]
+pub fn routing_headers(headers: &[Header]) -> Vec<Header> {
+    let all = deaths(headers);
+    let Some(last) = all.first() else { return headers.to_vec() };
+    let summary = death_summary(&all[first_death(headers, &all)], last);
+    let mut added = Vec::from(summary.map(|(name, value)| Header::new(name, value.to_owned())));
+    added.push(Header { name: "x-death".into(), value: None });
+    let kept = headers.iter().filter(|header| added.iter().all(|it| it.name != header.name));
+    kept.chain(&added).cloned().collect()
 }
 
 /// Removes a message's dead-letter history.
