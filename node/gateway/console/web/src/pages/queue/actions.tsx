@@ -72,6 +72,7 @@ function Purge({ queue, onChange }: Props): VNode {
         This permanently deletes {contents(queue, includesLeased)} from <Name name={name} />,
         whatever the filter. {!includesLeased && 'Leased messages stay.'}
       </p>
+      <p>Dead letters whose target is missing or full are also deleted.</p>
     </Action>
   );
 }
