@@ -109,7 +109,7 @@ pub enum Workload {
     GroupMember,
     /// Joins consumer groups through the production client, as an application does.
     GroupReader,
-    /// Publishes over AMQP, with confirms.
+    /// Publishes over AMQP, with and without confirms.
     AmqpPublisher,
     /// Consumes over AMQP.
     AmqpConsumer,

@@ -234,6 +234,7 @@ async fn count(context: &Context, queue: &str) -> Option<(Counts, u64)> {
 pub async fn drain(mut context: Context) -> Result<(), String> {
     if context.topics.suites.contains(&Suite::Amqp) {
         amqp::drain(&mut context).await?;
+        amqp::read_copies(&context).await?;
     }
     let mut queues: Vec<Queue> = context.topics.queues.clone();
     queues.extend(context.topics.suites.iter().flat_map(|suite| suite.queues()));

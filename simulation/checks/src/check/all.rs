@@ -4,7 +4,7 @@
 use super::acknowledged_not_lost::ACKNOWLEDGED_NOT_LOST;
 use super::attempts_exact::{ATTEMPTS_EXACT, NO_MORE_THAN_ASKED};
 use super::catalog_linearizable::CATALOG_LINEARIZABLE;
-use super::channels::{CONFIRMED_UNTIL_ACKED, REDELIVERED_SAYS_SO};
+use super::channels::{CONFIRMED_UNTIL_ACKED, PUBLISHED_ONCE_IN_ORDER, REDELIVERED_SAYS_SO};
 use super::compaction_keeps_latest::COMPACTION_KEEPS_LATEST;
 use super::dead_lettered_everywhere::DEAD_LETTERED_EVERYWHERE;
 use super::deleted_stay_deleted::DELETED_STAY_DELETED;
@@ -110,6 +110,7 @@ pub const ALL: &[&Check] = &[
     &COUNTS_EXACT,
     &CONFIRMED_UNTIL_ACKED,
     &REDELIVERED_SAYS_SO,
+    &PUBLISHED_ONCE_IN_ORDER,
     &SUBSCRIPTION_IN_ORDER,
     &SUBSCRIPTION_COMPLETE,
     &GROUP_ONE_OWNER,

@@ -22,6 +22,14 @@ pub const REDELIVERED_SAYS_SO: Check = Check {
     run: check_redelivered_flag,
 };
 
+/// Checks that the retries of gateways and nodes are invisible.
+pub const PUBLISHED_ONCE_IN_ORDER: Check = Check {
+    name: "published_once_in_order",
+    guarantee: "a queue stores the messages of an AMQP channel at most once and in order, with or \
+                without confirms",
+    run: check_once_in_order,
+};
+
 fn calls(evidence: &Evidence) -> impl Iterator<Item = (&Op, AmqpCall)> {
     evidence.history.ops.iter().filter_map(|op| {
         let Call::Amqp(call) = op.call else { return None };
@@ -42,6 +50,7 @@ fn check_until_acked(evidence: &Evidence) -> Result<(), Violation> {
             AmqpCall::Publish(message) => stored.extend(op.response().map(|_| (message, op.id))),
             AmqpCall::Deliver { message, .. } => stored.extend(message.map(|name| (name, op.id))),
             AmqpCall::Ack(message) => acked.extend([message]),
+            AmqpCall::Open(_) | AmqpCall::Peek(_) => {}
         }
     }
     let Some((message, op)) = stored.iter().find(|(message, _)| !acked.contains(message)) else {
@@ -75,6 +84,28 @@ fn check_redelivered_flag(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
+fn check_once_in_order(evidence: &Evidence) -> Result<(), Violation> {
+    // The latest stored message of each channel, by the channel's client and first message.
+    let mut channels = BTreeMap::new();
+    for (op, call) in calls(evidence) {
+        if let AmqpCall::Open(first) = call {
+            channels.insert((first.client, first.number), None);
+        }
+        let AmqpCall::Peek(message @ RecordName { client, number }) = call else { continue };
+        let channel = channels.range_mut((client, 0)..=(client, number)).next_back();
+        let problem = match channel.map(|(_, latest)| latest.replace(number)) {
+            None => "was never published".to_owned(),
+            Some(Some(latest)) if latest >= number => {
+                format!("is stored twice or out of order: after #{latest}")
+            }
+            Some(_) => continue,
+        };
+        let text = format!("{} {problem}", message_label(message));
+        return Err(violation(PUBLISHED_ONCE_IN_ORDER.name, text, &[op.id]));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::queues::tests::{Sample, name};
@@ -91,6 +122,17 @@ mod tests {
 
     fn delivery(redelivered: bool) -> AmqpCall {
         AmqpCall::Deliver { message: Some(name(0)), redelivered }
+    }
+
+    #[test]
+    fn only_messages_of_different_channels_may_overtake_each_other() {
+        let passes = |stored: [u64; 3]| {
+            let opened = [1, 5].map(|first| AmqpCall::Open(name(first)));
+            let peeked = stored.map(|number| AmqpCall::Peek(name(number)));
+            check_once_in_order(&evidence_of(&[&opened[..], &peeked].concat())).is_ok()
+        };
+        assert!(passes([1, 5, 3]));
+        assert_eq!([[1, 5, 1], [2, 1, 5], [0, 1, 2]].map(passes), [false; 3]);
     }
 
     #[test]

@@ -8,7 +8,9 @@ use super::RecordName;
 /// [`OpResponse::Done`](super::OpResponse::Done).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AmqpCall {
-    /// Publishes a message without retries. Completes when the broker confirms it.
+    /// Opens a publisher's channel. The value is the first message that it may publish.
+    Open(RecordName),
+    /// Publishes a message without retries. Succeeds only if the broker confirms it.
     Publish(RecordName),
     /// Receives a delivery.
     Deliver {
@@ -19,6 +21,8 @@ pub enum AmqpCall {
     },
     /// Sends an acknowledgement. AMQP does not confirm that it arrived.
     Ack(RecordName),
+    /// Reads the next message of a queue that has no consumers, at the end of the run.
+    Peek(RecordName),
 }
 
 impl AmqpCall {
@@ -26,6 +30,8 @@ impl AmqpCall {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
+            Self::Open(_) => "amqp-open",
+            Self::Peek(_) => "amqp-peek",
             Self::Publish(_) => "amqp-publish",
             Self::Deliver { .. } => "amqp-deliver",
             Self::Ack(_) => "amqp-ack",

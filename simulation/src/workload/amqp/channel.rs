@@ -16,6 +16,8 @@ use crate::workload::direct::REQUEST_TIMEOUT;
 
 /// The queue's name, which is also its binding key.
 pub(super) const QUEUE: &str = "over amqp";
+/// A queue without consumers that has the same binding.
+pub(super) const COPIES: &str = "amqp copies";
 /// The exchange that the queue is bound to.
 pub(super) const EXCHANGE: &str = "amq.direct";
 /// The smallest frame size that AMQP allows, so that many bodies span several frames.
@@ -56,12 +58,17 @@ impl Channel {
         this.call(AMQPClass::Connection(Open(connection::Open { virtual_host: "/".into() })))
             .await?;
         this.call(AMQPClass::Channel(channel::AMQPMethod::Open(channel::Open {}))).await?;
-        let declare = queue::Declare { queue: QUEUE.into(), durable: true, ..Default::default() };
-        this.call(AMQPClass::Queue(queue::AMQPMethod::Declare(declare))).await?;
-        let (queue, exchange, routing_key) = (QUEUE.into(), EXCHANGE.into(), QUEUE.into());
-        let bind = queue::Bind { queue, exchange, routing_key, ..Default::default() };
-        this.call(AMQPClass::Queue(queue::AMQPMethod::Bind(bind))).await?;
+        this.declare(QUEUE).await?;
         Ok(this)
+    }
+
+    /// Declares a queue and binds it to [`EXCHANGE`].
+    pub(super) async fn declare(&mut self, name: &str) -> io::Result<()> {
+        let declare = queue::Declare { queue: name.into(), durable: true, ..Default::default() };
+        self.call(AMQPClass::Queue(queue::AMQPMethod::Declare(declare))).await?;
+        let (queue, exchange, routing_key) = (name.into(), EXCHANGE.into(), QUEUE.into());
+        let bind = queue::Bind { queue, exchange, routing_key, ..Default::default() };
+        self.call(AMQPClass::Queue(queue::AMQPMethod::Bind(bind))).await
     }
 
     async fn write(&mut self, frames: &[AMQPFrame]) -> io::Result<()> {

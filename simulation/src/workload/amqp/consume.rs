@@ -83,7 +83,7 @@ struct Consumer {
     unacked: Vec<Option<RecordName>>,
 }
 
-fn record_call(context: &Context, call: AmqpCall) {
+pub(super) fn record_call(context: &Context, call: AmqpCall) {
     context.complete(context.invoke(Call::Amqp(call)), Outcome::Ok(OpResponse::Done));
 }
 

@@ -1,9 +1,9 @@
-//! AMQP clients for the production gateway: publishers with confirms, and consumers that requeue
-//! messages or disconnect without acknowledging them.
+//! AMQP clients for the production gateway: publishers with and without confirms, and consumers
+//! that requeue messages or disconnect without acknowledging them.
 
 mod channel;
 mod consume;
 mod publish;
 
 pub(super) use self::consume::{consume, drain};
-pub(super) use self::publish::publish;
+pub(super) use self::publish::{publish, read_copies};

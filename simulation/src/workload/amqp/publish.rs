@@ -1,14 +1,18 @@
 //! An AMQP publisher that sends each message once, several at a time, and records the confirms.
+//! Half of its channels do not use confirms.
 
 use std::collections::BTreeMap;
 use std::io;
 
 use amq_protocol::protocol::{AMQPClass, basic, confirm};
+use kontiki_client::{ErrorKind, v1};
 use rand::Rng as _;
 
-use super::channel::{Channel, EXCHANGE};
+use super::channel::{COPIES, Channel, EXCHANGE};
+use super::consume::record_call;
 use crate::history::{AmqpCall, Call, OpId, OpResponse, Outcome, RecordName};
 use crate::workload::direct::REQUEST_TIMEOUT;
+use crate::workload::ledger::retry;
 use crate::workload::{Context, record};
 
 /// Unconfirmed publish operations by their delivery tag on the channel.
@@ -34,9 +38,14 @@ async fn publish_on_connection(
     unconfirmed: &mut Unconfirmed,
 ) -> io::Result<()> {
     let mut channel = Channel::open(context).await?;
-    let select = confirm::AMQPMethod::Select(confirm::Select { nowait: false });
-    channel.call(AMQPClass::Confirm(select)).await?;
+    channel.declare(COPIES).await?;
+    let confirms = context.rng.random_bool(0.5);
+    if confirms {
+        let select = confirm::AMQPMethod::Select(confirm::Select { nowait: false });
+        channel.call(AMQPClass::Confirm(select)).await?;
+    }
     let before = *number;
+    record_call(context, AmqpCall::Open(RecordName { client: context.id.0, number: before + 1 }));
     while !context.stopped() && context.rng.random_bool(0.95) {
         for _ in 0..context.rng.random_range(1..6) {
             *number += 1;
@@ -44,7 +53,11 @@ async fn publish_on_connection(
             let body = record::value(message, &mut context.rng);
             let exchange = if context.rng.random_bool(0.5) { EXCHANGE } else { "" };
             let op = context.invoke(Call::Amqp(AmqpCall::Publish(message)));
-            unconfirmed.insert(*number - before, op);
+            if confirms {
+                unconfirmed.insert(*number - before, op);
+            } else {
+                context.complete(op, Outcome::Unknown("no confirms".to_owned()));
+            }
             channel.publish(exchange, &body).await?;
         }
         while !unconfirmed.is_empty() {
@@ -53,6 +66,30 @@ async fn publish_on_connection(
         context.pause().await;
     }
     Ok(())
+}
+
+/// Records the messages of the queue [`COPIES`] in their stored order.
+pub(in crate::workload) async fn read_copies(context: &Context) -> Result<(), String> {
+    let mut from = 0;
+    loop {
+        let peek = async || {
+            let request = v1::PeekRequest { queue: COPIES.to_owned(), from, max_messages: 1_000 };
+            match context.client.admin().peek(request).await {
+                // No publisher got as far as declaring the queue.
+                Err(error) if error.kind == ErrorKind::NotFound => Ok(v1::PeekResponse::default()),
+                page => page,
+            }
+        };
+        let page = retry(COPIES, peek).await?;
+        for message in page.messages.iter().filter_map(|peeked| peeked.message.as_ref()) {
+            let name = record::name(Some(&message.body)).ok_or("a copy has an invalid body")?;
+            record_call(context, AmqpCall::Peek(name));
+        }
+        if !page.more {
+            return Ok(());
+        }
+        from = page.next;
+    }
 }
 
 fn handle_confirm(context: &Context, method: &AMQPClass, unconfirmed: &mut Unconfirmed) {
