@@ -31,6 +31,7 @@
 //!   17 batch       [partition u64][base offset u64]             refers to a payload
 //!                  partition 0 holds the batches that units of work have staged
 //!   18 producer    [partition u64][producer u64]
+//!   19 writer      [partition u64][node u32][process 16 bytes] see [`writer`]
 //!   20 position    [partition u64][subscription u64]
 //!   21 level       [] the feature level that the shard has reached
 //!   22 restore     [] progress of restoring a backup into the shard
@@ -68,6 +69,7 @@ mod partition;
 pub mod queue;
 pub mod schema;
 pub mod transaction;
+pub mod writer;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -114,6 +116,7 @@ const SUBJECT: u8 = 15;
 const PARTITION: u8 = 16;
 const BATCH: u8 = 17;
 const PRODUCER: u8 = 18;
+const WRITER: u8 = 19;
 const POSITION: u8 = 20;
 const LEVEL: u8 = 21;
 const RESTORE: u8 = 22;
@@ -232,7 +235,7 @@ pub fn all_restored(space: Space) -> KeyRange {
 pub fn is_backed_up(key: &[u8]) -> bool {
     !matches!(
         key.first(),
-        None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED | FLOOR | REFUSED))
+        None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED | FLOOR | REFUSED | WRITER))
     )
 }
 

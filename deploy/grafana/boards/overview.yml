@@ -104,6 +104,7 @@ panels:
       available: 'sum(kontiki_broker_queue_available{@})'
       leased: 'sum(kontiki_broker_queue_leased{@})'
       scheduled: 'sum(kontiki_broker_queue_scheduled{@})'
+      moving: 'sum(kontiki_broker_queue_moving{@})'
     runbook: waiting-messages
   - title: Oldest message age
     unit: s

@@ -318,6 +318,14 @@ groups:
           summary: Messages in queue {{ $labels.queue }} are being dead-lettered continuously
           runbook_url: docs/runbooks/dead-letters.md
 
+      - alert: KontikiDeadLettersWaiting
+        expr: max without (instance, pod) (kontiki_broker_queue_parked) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Queue {{ $labels.queue }} holds {{ $value }} messages that their target does not accept
+          runbook_url: docs/runbooks/dead-letters.md
+
       - alert: KontikiConsumersBehind
         expr: |
           max without (instance, pod) (kontiki_broker_subscription_behind_seconds) > 3600

@@ -443,6 +443,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'kontiki_broker_queue_parked{instance="a", queue="jobs"}', values: 7x20}
+      - {series: 'kontiki_broker_queue_parked{instance="a", queue="brief"}', values: 7x5 0x15}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: KontikiDeadLettersWaiting, exp_alerts: []}
+      - eval_time: 16m
+        alertname: KontikiDeadLettersWaiting
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: jobs}
+            exp_annotations:
+              summary: Queue jobs holds 7 messages that their target does not accept
+              runbook_url: docs/runbooks/dead-letters.md
+
+  - interval: 1m
+    input_series:
       - {series: 'kontiki_broker_subscription_behind_seconds{instance="a", subscription="audit"}', values: 0x20}
       - {series: 'kontiki_broker_subscription_behind_seconds{instance="b", subscription="audit"}', values: 5400x20}
       - {series: 'kontiki_broker_subscription_behind_seconds{instance="b", subscription="good"}', values: 3500x20}

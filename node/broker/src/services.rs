@@ -74,6 +74,9 @@ impl ReadHandler for Services {
                 }
                 Request::Lookup(query) => return self.lookups.serve(&reading, &query).await,
                 Request::Tracking(query) => return Tracking::serve(&reading, &query).await,
+                Request::PurgeRefused { queue, before } => {
+                    return self.queues.purge_refused(&reading, PartitionId(queue), before).await;
+                }
                 Request::Sizes(ids) => return Topics::sizes(&reading, &ids).await,
                 Request::Receive(receive) => QueueRequest::Receive(receive),
                 Request::Peek(peek) => QueueRequest::Peek(peek),

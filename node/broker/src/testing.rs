@@ -31,9 +31,12 @@ impl Dialer for NoPeers {
 /// Returns the configuration of a test node. Its clock starts at `begin_ms` and follows tokio's.
 #[must_use]
 pub fn start(disk: &Disk, begin_ms: i64) -> BrokerConfig {
+    // A restarted node must not draw the same random numbers again.
+    static STARTS: AtomicU64 = AtomicU64::new(0);
+    let first = (STARTS.fetch_add(1, Ordering::Relaxed) << 32) + 1;
     let mut options = Options::default();
     options.timers.topics_check_ms = 20;
-    let (started, numbers, peer) = (Instant::now(), AtomicU64::new(1), "127.0.0.1:1");
+    let (started, numbers, peer) = (Instant::now(), AtomicU64::new(first), "127.0.0.1:1");
     BrokerConfig {
         spec: NodeSpec {
             node: NodeId(1),

@@ -65,6 +65,15 @@ pub enum Request {
     /// List the redrives of a queue: tasks that move its messages to other queues.
     #[n(11)]
     Redrives(#[n(0)] u64),
+    /// Remove a queue's dead letters below the offset `before` that their target refuses. Requires
+    /// the feature level `PURGE_DEAD_LETTERS`.
+    #[n(22)]
+    PurgeRefused {
+        #[n(0)]
+        queue: u64,
+        #[n(1)]
+        before: u64,
+    },
     /// A consumer group request, in the encoding of the consumer group service. Earlier releases
     /// reject it.
     #[n(12)]
@@ -131,6 +140,7 @@ impl Request {
             | Self::Attach(_)
             | Self::FeedPauses(_)
             | Self::Redrives(_)
+            | Self::PurgeRefused { .. }
             | Self::Group { .. }
             | Self::Transaction(_)
             | Self::AppendEvents(_)
@@ -157,6 +167,7 @@ impl Request {
             | Self::Attach(_)
             | Self::FeedPauses(_)
             | Self::Redrives(_)
+            | Self::PurgeRefused { .. }
             | Self::Group { .. }
             | Self::Transaction(_)
             | Self::AppendEvents(_)
@@ -280,6 +291,14 @@ pub enum Response {
     /// The redrives with their ids, oldest first.
     #[n(11)]
     Redrives(#[n(0)] Vec<(u64, RedriveTask)>),
+    /// The result of [`Request::PurgeRefused`]. With `more`, the caller repeats the request.
+    #[n(22)]
+    Purged {
+        #[n(0)]
+        removed: u64,
+        #[n(1)]
+        more: bool,
+    },
     #[n(12)]
     Group(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     #[n(13)]

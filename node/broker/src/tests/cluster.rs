@@ -23,6 +23,8 @@ enum LinkState {
     Up,
     /// Like a paused process: connections are accepted and stay open, but carry no data.
     Stalled,
+    /// The node's requests arrive, but the responses to them do not.
+    ResponsesStalled,
     /// Open connections break, and new ones are closed immediately.
     Down,
 }
@@ -133,8 +135,8 @@ async fn run_proxy(listener: TcpListener, target: String, ends: [LinkWatch; 2]) 
         }
         let Ok(to) = TcpStream::connect(&target).await else { continue };
         let ((from_in, from_out), (to_in, to_out)) = (from.into_split(), to.into_split());
-        tokio::spawn(relay(from_in, to_out, ends.clone()));
-        tokio::spawn(relay(to_in, from_out, ends.clone()));
+        tokio::spawn(relay(from_in, to_out, ends.clone(), false));
+        tokio::spawn(relay(to_in, from_out, ends.clone(), true));
     }
 }
 
@@ -142,14 +144,20 @@ async fn relay(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     [mut one, mut other]: [LinkWatch; 2],
+    is_response: bool,
 ) {
     let mut bytes = vec![0; 64 << 10];
     let (mut first, mut second) = (one.clone(), other.clone());
     let relaying = async {
         while let Ok(count @ 1..) = from.read(&mut bytes).await {
+            if is_response {
+                let _ = first.wait_for(|state| *state != LinkState::ResponsesStalled).await;
+            }
             for end in [&mut first, &mut second] {
                 // Waiting fails only when the test ends and drops the watch channel's sender.
-                let _ = end.wait_for(|state| *state != LinkState::Stalled).await;
+                let _ = end
+                    .wait_for(|state| !matches!(state, LinkState::Stalled | LinkState::Down))
+                    .await;
             }
             if to.write_all(&bytes[..count]).await.is_err() {
                 return;
@@ -167,6 +175,11 @@ impl TestCluster {
     /// Stalls all traffic to and from a node, without closing its connections.
     pub(super) fn stall(&self, node: u32) {
         self.links[&node].send_replace(LinkState::Stalled);
+    }
+
+    /// Stalls the responses to a node's requests. It still receives the requests of other nodes.
+    pub(super) fn stall_responses(&self, node: u32) {
+        self.links[&node].send_replace(LinkState::ResponsesStalled);
     }
 
     /// Makes a node unreachable.

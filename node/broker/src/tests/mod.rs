@@ -47,6 +47,7 @@ mod isolation;
 mod last_backup;
 mod logins;
 mod lookups;
+mod lost_responses;
 mod metrics;
 mod names;
 mod node;

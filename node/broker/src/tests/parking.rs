@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::exchanges::{bind, exchange, publication, publish};
-use super::node::{TestNode, node};
+use super::node::{TestNode, eventually, node};
 use crate::exchanges::ExchangeKind;
 use crate::queues::{Action, Message, NewMessage, Redrive, Settle};
 
@@ -152,4 +152,67 @@ async fn parked_dead_letters_follow_a_changed_dead_letter_setting() {
     let reset = vec!["dead_letter".to_owned()];
     node.session.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("alter succeeds");
     node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.dropped == 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_removes_the_dead_letters_of_a_missing_or_full_target() {
+    for target in
+        [("dead_letter", "later"), ("dead_letter_exchange", "none"), ("dead_letter", "full")]
+    {
+        let node = node().await;
+        node.create_queue("full", &[("length_max", "1")]).await;
+        node.send("full", vec![message("occupied")]).await;
+        node.create_queue("jobs", &[target, ("length_max", "1"), ("overflow", "dead-letter-head")])
+            .await;
+        for _ in 0..5 {
+            publish(&node, "", vec![publication("jobs", "old"); 1_000]).await;
+        }
+        assert_eq!(node.session.purge_queue("jobs").await, Ok(5_000), "{target:?}");
+        node.until("jobs", |it| (it.moving, it.bytes, it.totals.purged) == (0, 0, 5_000)).await;
+        node.reject_sent("jobs", &["new"]).await;
+        eventually("parked", || node.metric(r#"broker_queue_parked{queue="jobs"}"#) == 1).await;
+        assert_eq!(node.metric(r#"broker_queue_moving{queue="jobs"}"#), 1);
+        if target.1 == "full" {
+            assert_eq!(
+                [node.take_one("full").await, node.take_one("full").await],
+                ["occupied", "new"]
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_keeps_parked_dead_letters_whose_target_now_accepts_them() {
+    for exists in [false, true] {
+        let node = node().await;
+        if exists {
+            node.create_queue("dead", &[("length_max", "0")]).await;
+        }
+        node.create_queue("jobs", &[("dead_letter", "dead")]).await;
+        node.reject_sent("jobs", &["1", "2", "3"]).await;
+        eventually("parked", || node.metric(r#"broker_queue_parked{queue="jobs"}"#) == 3).await;
+        match exists {
+            true => node.set("dead", "length_max", "9").await,
+            false => node.create_queue("dead", &[]).await,
+        }
+        assert_eq!(node.session.purge_queue("jobs").await, Ok(0));
+        node.until("dead", |dead| dead.available == 3).await;
+        assert_eq!(bodies(&node.receive("dead", 9, 0).await), ["1", "2", "3"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_keeps_redriven_messages_among_dead_letters() {
+    let node = node().await;
+    node.create_queue("full", &[("length_max", "1")]).await;
+    node.send("full", vec![message("occupied")]).await;
+    node.create_queue("jobs", &[("dead_letter", "full")]).await;
+    node.reject_sent("jobs", &["1"]).await;
+    node.send("jobs", vec![message("moved")]).await;
+    let (queue, target) = ("jobs".to_owned(), "full".to_owned());
+    node.session.redrive(Redrive { queue, target, ..Redrive::default() }).await.unwrap();
+    node.until("jobs", |jobs| jobs.moving == 2).await;
+    node.reject_sent("jobs", &["2"]).await;
+    assert_eq!(node.session.purge_queue("jobs").await, Ok(2));
+    assert_eq!([node.take_one("full").await, node.take_one("full").await], ["occupied", "moved"]);
 }

@@ -48,6 +48,8 @@ pub enum QueueCommand {
         queue: String,
     },
     /// Delete all messages from a queue; by default, leased messages are kept
+    ///
+    /// Also deletes the dead letters whose target is missing or full.
     Purge {
         /// Queue name
         queue: String,

@@ -19,6 +19,7 @@ use crate::statistics::Statistics;
 pub(crate) struct Status {
     trend: Trend,
     scheduled: u64,
+    moving: u64,
     consumers: u32,
 }
 
@@ -69,7 +70,7 @@ pub(crate) async fn statuses(host: &VirtualHost) -> Result<Statuses> {
         known.extend(page.into_iter().filter_map(|one| {
             let (counts, trend) = one.counts.zip(one.trend)?;
             let (scheduled, consumers) = (counts.scheduled, counts.consumers);
-            Some((one.queue_id, Status { trend, scheduled, consumers }))
+            Some((one.queue_id, Status { trend, scheduled, moving: counts.moving, consumers }))
         }));
         let Some(last) = last else { break };
         list.after = last;
@@ -102,8 +103,12 @@ pub(crate) async fn get(call: &RequestContext, host: &str, name: &str) -> Result
         let it = Box::pin(host.session().describe_queue(&found.0.native)).await?;
         details["message_bytes"] = it.bytes.into();
         details["message_stats"] = statistics.message_stats(&[&it.trend]);
-        found.1 =
-            Some(Status { trend: it.trend, scheduled: it.scheduled, consumers: it.consumers });
+        found.1 = Some(Status {
+            trend: it.trend,
+            scheduled: it.scheduled,
+            moving: it.moving,
+            consumers: it.consumers,
+        });
     }
     let (queue, status) = found;
     let status = status.map(|status| status.to_json(&statistics));
@@ -141,7 +146,7 @@ pub(crate) fn definition(host: &VirtualHost, queue: &Queue) -> Value {
 
 async fn stream_status(host: &VirtualHost, stream: &Queue) -> Option<Status> {
     let (messages, _) = Box::pin(host.counts(stream)).await.ok()?;
-    Some(Status { trend: Trend::constant(messages.into()), scheduled: 0, consumers: 0 })
+    Some(Status { trend: Trend::constant(messages.into()), scheduled: 0, moving: 0, consumers: 0 })
 }
 
 /// Counts the consumers of streams. Only the nodes that they are connected to know them.
@@ -167,6 +172,7 @@ impl Status {
     fn to_json(&self, statistics: &Statistics) -> Value {
         let more = json!({
             "state": "running", "consumers": self.consumers, "messages_delayed": self.scheduled,
+            "messages_dlx": self.moving,
         });
         merged(statistics.lengths(&[&self.trend]), more)
     }

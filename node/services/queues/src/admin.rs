@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_consumers::BreakerState;
 use kontiki_shards::wire::{QueueCounts, Request, Response};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation};
-use kontiki_state::catalog::{AlterTopic, Catalog, Topic, host};
+use kontiki_state::catalog::{AlterTopic, Catalog, FeatureLevel, Topic, host};
 use kontiki_state::queue::{Command, QueueSettings, Reply};
 use kontiki_state::rejection::{Rejection, StoreOperation};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
@@ -272,9 +272,10 @@ impl Queues {
             .map_err(|error| if error.kind == Kind::NotFound { unknown_queue(name) } else { error })
     }
 
-    /// Removes the currently available and scheduled messages. Leased messages stay, unless
-    /// `purge_scope` includes them. Returns the number removed. With `includes_read_ahead`, it also
-    /// waits for the leased messages that gateways have buffered, and removes those they return.
+    /// Removes the currently available and scheduled messages, and the dead letters whose target is
+    /// missing or refuses them. Leased messages stay, unless `purge_scope` includes them. Returns
+    /// the number removed. With `includes_read_ahead`, it also waits for the leased messages that
+    /// gateways have buffered, and removes those they return.
     ///
     /// # Errors
     /// Unknown queue, or timeout; after a timeout, some messages may have been removed.
@@ -306,11 +307,24 @@ impl Queues {
             all += removed;
             if !more {
                 if !std::mem::take(&mut awaits_buffers) {
-                    return Ok(all);
+                    break;
                 }
                 tokio::time::sleep(READ_AHEAD_WAIT).await;
             }
         }
+        let mut has_more =
+            counts.moving > 0 && self.node.supports(FeatureLevel::PURGE_DEAD_LETTERS);
+        while has_more {
+            let request = Request::PurgeRefused { queue: location.partition.0, before: before.0 };
+            let result =
+                self.node.read_shard(location.shard, request, self.node.default_deadline());
+            let (response, _) = result.await.map_err(|error| queue_error(name, error))?;
+            let Response::Purged { removed, more } = response else {
+                return Err(Error::internal("unexpected response to a purge request"));
+            };
+            (all, has_more) = (all + removed, more);
+        }
+        Ok(all)
     }
 
     async fn begin_purge(&self, location: PartitionLocation) -> Result<(), Error> {

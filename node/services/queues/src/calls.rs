@@ -9,11 +9,21 @@ use kontiki_state::queue::{self, Attributes, FailureReport, Settlement};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::attempt::AttemptPosition;
 use crate::message::SendOutcome;
 use crate::pending_calls::{BatchItem, Size};
 
 /// Delivers the result of a send to its caller.
 pub(crate) type SendResponder = oneshot::Sender<Result<Vec<SendOutcome>, Error>>;
+
+/// The parameters of a send, other than its messages and its destination.
+pub(crate) struct SendOptions {
+    pub(crate) deadline: Instant,
+    pub(crate) share: Option<Arc<Share>>,
+    /// Set if a gateway retries the send. Once proposed, it then waits for its outcome even after
+    /// the deadline.
+    pub(crate) position: Option<AttemptPosition>,
+}
 
 /// The messages of one send call.
 pub(crate) struct SendCall {
@@ -29,7 +39,17 @@ pub(crate) struct SendCall {
     pub(crate) claim: Claim,
     /// The memory reserved for the messages. It stays reserved while they exist, even if the caller
     /// stops waiting.
-    pub(crate) share: Arc<Share>,
+    pub(crate) share: Option<Arc<Share>>,
+    pub(crate) position: Option<AttemptPosition>,
+    /// Whether the destination is a topic instead of a queue.
+    pub(crate) is_stream: bool,
+}
+
+impl SendCall {
+    /// Whether the caller waits until the outcome is known, regardless of the deadline.
+    pub(crate) fn awaits_outcome(&self) -> bool {
+        self.position.is_some() && !self.responder.is_closed()
+    }
 }
 
 impl BatchItem for SendCall {

@@ -35,6 +35,8 @@ struct QueueSample {
     available: u64,
     leased: u64,
     scheduled: u64,
+    moving: u64,
+    parked: u64,
     oldest_seconds: u64,
     consumers: u64,
     breaker: u64,
@@ -43,10 +45,20 @@ struct QueueSample {
 
 type Column = (&'static str, &'static str, fn(&QueueSample) -> u64);
 
-const COLUMNS: [Column; 6] = [
+const COLUMNS: [Column; 8] = [
     ("broker_queue_available", "Messages available for delivery, by queue", |one| one.available),
     ("broker_queue_leased", "Messages leased to consumers, by queue", |one| one.leased),
     ("broker_queue_scheduled", "Scheduled messages, by queue", |one| one.scheduled),
+    (
+        "broker_queue_moving",
+        "Dead letters and redriven messages that have not reached their target, by source queue",
+        |one| one.moving,
+    ),
+    (
+        "broker_queue_parked",
+        "Moving messages whose target is missing, full or unavailable, by source queue",
+        |one| one.parked,
+    ),
     (
         "broker_queue_oldest_seconds",
         "Age of the queue's oldest message; 0 if the queue is empty",
@@ -168,6 +180,8 @@ impl Gauges {
                 available: counts.available,
                 leased: counts.leased,
                 scheduled: counts.scheduled,
+                moving: counts.moving,
+                parked: state.parked,
                 oldest_seconds: u64::try_from(oldest_ms / 1_000).unwrap_or(0),
                 consumers: known.consumers.into(),
                 breaker: known.breaker.number().into(),

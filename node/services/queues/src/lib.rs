@@ -8,6 +8,7 @@
 //! | `state` | a node's in-memory queue state, and events from its replicas |
 //! | `send`, `rates` | encode messages as a record batch with delivery attributes |
 //! | `calls`, `pending_calls`, `batcher` | coalesce sends and settlements into shared commands |
+//! | `writer`, `attempt` | retry sends and publishes without duplicates |
 //! | `receive`, `settle`, `peek` | lease and settle messages, or read without a lease |
 //! | `leased` | releases leases that a receive did not deliver |
 //! | `admin`, `info`, `list`, `lookup` | create, alter, describe, purge, list and find queues |
@@ -27,6 +28,7 @@
 
 mod admin;
 mod aliases;
+mod attempt;
 mod background;
 mod batcher;
 mod calls;
@@ -65,6 +67,7 @@ mod traffic;
 mod transfers;
 mod trend;
 mod waiter;
+mod writer;
 
 pub use kontiki_consumers::BreakerState;
 pub use kontiki_messages::origin::origin;
@@ -80,7 +83,7 @@ pub use self::cleanup::CONSUMED_LABEL;
 pub use self::consumers::attachment::Attachment;
 pub use self::consumers::change::DeleteIf;
 pub use self::consumers::gateway::Departure;
-pub use self::deaths::{Death, DeathRoute, deaths};
+pub use self::deaths::{Death, DeathRoute, death_summary, deaths, first_death};
 pub use self::info::QueueInfo;
 pub use self::limits::{CONSUMER_BYTES_MAX, ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
 pub use self::list::{Counts, List, QueueListing};

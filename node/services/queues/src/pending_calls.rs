@@ -81,6 +81,19 @@ impl<T: BatchItem> CallBuffer<T> {
         all
     }
 
+    /// Takes the buffered requests that match `condition`, in order.
+    pub(crate) fn take_if(
+        &mut self,
+        queue: PartitionId,
+        condition: impl Fn(&T) -> bool,
+    ) -> VecDeque<T> {
+        let Some(waiting) = self.queues.get_mut(&queue) else { return VecDeque::new() };
+        let (taken, kept): (VecDeque<T>, _) = waiting.drain(..).partition(condition);
+        *waiting = kept;
+        self.messages -= taken.iter().map(|request| request.size().messages).sum::<usize>();
+        taken
+    }
+
     pub(crate) fn drop_queue(&mut self, queue: PartitionId) {
         let dropped = self.queues.remove(&queue).unwrap_or_default();
         self.messages -= dropped.iter().map(|request| request.size().messages).sum::<usize>();

@@ -11,12 +11,13 @@ use kontiki_shards::batch;
 use kontiki_shards::batch::Record;
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::Validation;
-use kontiki_shards::{Claim, Error, Kind, PartitionLocation, ProposeOptions, Retries, Share};
+use kontiki_shards::{Claim, Error, Kind, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::partition::Append;
 use kontiki_state::queue::tracking::Aliases;
 use kontiki_state::queue::{
-    Attributes, Command, Deduplication, Enqueue, EnqueueReply, LimitScope, Overflow, QueueSettings,
-    Reply, Scope,
+    Attributes, Deduplication, Enqueue, EnqueueReply, LimitScope, Overflow, QueueSettings, Scope,
+    Write,
 };
 use kontiki_storage::id::{Offset, PartitionId};
 use tokio::sync::oneshot;
@@ -24,11 +25,9 @@ use tokio::time::Instant;
 
 use crate::aliases;
 use crate::batcher::BatchedCall;
-use crate::calls::SendCall;
-use crate::calls::SendResponder;
+use crate::calls::{SendCall, SendOptions};
 use crate::limits::{ID_BYTES_MAX, check_count};
 use crate::lookup::queue_error;
-use crate::lookup::unexpected_reply;
 use crate::message::DEDUPLICATION;
 use crate::message::DELIVER_AT;
 use crate::message::EXPIRES_AT;
@@ -41,6 +40,7 @@ use crate::message::{bytes_of, digest, group_hash};
 use crate::pending_calls::PendingCalls;
 use crate::receipt::Ids;
 use crate::state::Queues;
+use crate::writer::Written;
 
 /// Extra wait after a send's deadline, so that its Raft command can still report a more specific
 /// error than a timeout.
@@ -88,7 +88,8 @@ impl Queues {
                 validation.check(&[location.topic], at, &message.body, &message.headers)?;
             }
         }
-        let sent = self.enqueue(location, &settings, messages, deadline, Arc::new(share));
+        let options = SendOptions { deadline, share: Some(Arc::new(share)), position: None };
+        let sent = self.enqueue(location, &settings, messages, options);
         Ok(async move { sent.await.map_err(|error| queue_error(&queue, error)) })
     }
 
@@ -99,16 +100,46 @@ impl Queues {
         location: PartitionLocation,
         settings: &QueueSettings,
         messages: Vec<NewMessage>,
-        deadline: Instant,
-        share: Arc<Share>,
+        options: SendOptions,
     ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + std::marker::Send + use<> {
+        let bytes = messages.iter().map(bytes_of).sum();
+        let taken = self.rates.take(location.partition, settings, &messages, self.node.time_ms());
+        let records = taken.and_then(|()| self.queue_records(settings, messages));
+        self.submit_send(location, records, bytes, false, options)
+    }
+
+    /// Submits records of `bytes` in total to a queue or stream, behind its earlier sends.
+    pub(crate) fn submit_send(
+        self: &Arc<Self>,
+        location: PartitionLocation,
+        records: Result<QueueRecords, Error>,
+        bytes: usize,
+        is_stream: bool,
+        options: SendOptions,
+    ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + std::marker::Send + use<> {
+        let SendOptions { deadline, share, position } = options;
         let (responder, mut response) = oneshot::channel();
         let (claim, router) = (Claim::default(), self.node.router.clone());
-        let taken = self.rates.take(location.partition, settings, &messages, self.node.time_ms());
-        let started =
-            taken.and_then(|()| self.send_call(settings, messages, deadline, responder, share));
-        let started = started.map(|parcel| SendCall { claim: claim.clone(), ..parcel });
-        let started = started.and_then(|parcel| self.submit_call(location, parcel));
+        let started = records.and_then(|(records, attributes, aliases)| {
+            let (claim, position) = (claim.clone(), position.clone());
+            let call = SendCall {
+                records,
+                attributes,
+                aliases,
+                bytes,
+                deadline,
+                responder,
+                claim,
+                share,
+                position,
+                is_stream,
+            };
+            self.submit_call(location, call)
+        });
+        if let (Err(error), Some(position)) = (&started, &position) {
+            position.fail(location.topic, error);
+        }
+        let awaits_outcome = position.is_some();
         async move {
             started?;
             let mut result = tokio::time::timeout_at(deadline, &mut response).await;
@@ -116,29 +147,18 @@ impl Queues {
                 if claim.take() {
                     return Err(router.no_leader(location.shard));
                 }
-                // The command was already proposed. Wait a little longer for it, because its own
-                // timeout error is more specific.
-                result = tokio::time::timeout(RESULT_GRACE, response).await;
+                // The command was already proposed. Wait at least a little longer for it, because
+                // its own timeout error is more specific.
+                result = match awaits_outcome {
+                    true => Ok(response.await),
+                    false => tokio::time::timeout(RESULT_GRACE, response).await,
+                };
             }
             result
                 .ok()
                 .and_then(Result::ok)
                 .unwrap_or_else(|| Err(router.outcome_unknown(location.shard)))
         }
-    }
-
-    fn send_call(
-        &self,
-        settings: &QueueSettings,
-        messages: Vec<NewMessage>,
-        deadline: Instant,
-        responder: SendResponder,
-        share: Arc<Share>,
-    ) -> Result<SendCall, Error> {
-        let bytes = messages.iter().map(bytes_of).sum();
-        let (records, attributes, aliases) = self.queue_records(settings, messages)?;
-        let claim = Claim::default();
-        Ok(SendCall { records, attributes, aliases, bytes, deadline, responder, claim, share })
     }
 
     /// Validates messages, and converts them to records, delivery attributes and aliases.
@@ -186,30 +206,31 @@ impl Queues {
         Ok((Enqueue { queue, payload: 0, header, attributes, origin, sizes, aliases }, payload))
     }
 
-    /// Proposes a Raft command that adds messages to a queue as one batch: all are stored, or none.
-    fn store<'a>(
+    /// Builds the write that stores the messages of `calls` as one batch, and its payload.
+    fn batch_write(
         &self,
         location: PartitionLocation,
-        records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
-        attributes: Vec<Attributes>,
-        aliases: Option<Box<Aliases>>,
-        deadline: Instant,
-    ) -> Result<StoreFuture, Error> {
+        calls: &[SendCall],
+    ) -> Result<(Write, Bytes), Error> {
+        let records = calls.iter().flat_map(|call| &call.records);
+        if calls[0].is_stream {
+            let settings = self.node.catalog.settings_of(location.topic);
+            let (header, payload) =
+                batch::build_for_topic(records, &self.node.options.produce, &settings)?;
+            let append =
+                Append { partition: location.partition, payload: 0, header, leader_term: None };
+            return Ok((Write::Append { append, wall_ms: self.node.append_wall_ms() }, payload));
+        }
+        let (mut attributes, mut aliases) = (Vec::new(), None);
+        let mut count: u32 = 0;
+        for call in calls {
+            let moved = |one: &Attributes| Attributes { number: count + one.number, ..*one };
+            attributes.extend(call.attributes.iter().map(moved));
+            aliases::append(&mut aliases, call.aliases.as_deref(), count);
+            count += call.count();
+        }
         let (enqueue, payload) = self.enqueue_command(location, records, attributes, aliases)?;
-        let count = enqueue.header.record_count;
-        let retries = self.send_retries(enqueue.queue, count, &enqueue.attributes, deadline);
-        let options = ProposeOptions::applied_by(deadline).with_retries(retries);
-        let proposal = self.node.call_queue_with(
-            location.shard,
-            Command::Enqueue(enqueue),
-            vec![payload],
-            options,
-        );
-        Ok(Box::pin(async move {
-            let reply = proposal.await?;
-            let Reply::Enqueued(enqueued) = reply else { return Err(unexpected_reply(&reply)) };
-            Ok(enqueued)
-        }))
+        Ok((Write::Enqueue(enqueue), payload))
     }
 
     /// Returns the size of each record, as counted toward the queue's `bytes_max`.
@@ -244,29 +265,18 @@ impl Queues {
         self.metrics.queue.duplicates.inc_by(duplicates as u64);
     }
 
-    /// Returns whether a send may be retried. It may if every message has a deduplication id, and
-    /// the queue remembers those ids until `deadline`.
-    fn send_retries(
-        &self,
-        queue: PartitionId,
-        count: u32,
-        attributes: &[Attributes],
-        deadline: Instant,
-    ) -> Retries {
-        let known = |one: &Attributes| one.deduplication.is_some();
-        if attributes.len() < count as usize || !attributes.iter().all(known) {
-            return Retries::Unsafe;
+    /// Fails the buffered sends whose deadline has passed, so that they free their memory while the
+    /// command ahead of them is being repeated.
+    pub(crate) fn fail_expired_sends(&self, location: PartitionLocation) {
+        let now = Instant::now();
+        let expired = self.sends.lock().take_if(location.partition, |call| call.deadline <= now);
+        for call in expired {
+            call.respond(self, location, Err(&self.node.router.no_leader(location.shard)), 0);
         }
-        let window_ms = self.queue_settings(queue).map_or(0, |set| set.deduplication_window_ms);
-        let window = Duration::from_millis(u64::try_from(window_ms).unwrap_or(0));
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left <= window { Retries::Safe } else { Retries::Unsafe }
     }
 }
 
 type QueueRecords = (Vec<Record>, Vec<Attributes>, Option<Box<Aliases>>);
-type StoreFuture = BoxFuture<'static, Result<EnqueueReply, Error>>;
-type SpillFuture = BoxFuture<'static, Result<Reply, Error>>;
 
 impl BatchedCall for SendCall {
     fn pending(queues: &Queues) -> &PendingCalls<Self> {
@@ -284,35 +294,24 @@ impl BatchedCall for SendCall {
 
 async fn store_all(queues: Arc<Queues>, location: PartitionLocation, all: Vec<SendCall>) {
     let now = Instant::now();
-    let all = all.into_iter().filter(|one| one.claim.take());
-    let (all, late): (Vec<_>, Vec<_>) = all.partition(|one| one.deadline > now);
-    for parcel in late {
-        let error = queues.node.router.no_leader(location.shard);
-        parcel.respond(&queues, location, Err(&error), 0);
+    let all: Vec<_> =
+        all.into_iter().filter_map(|call| call.start(&queues, location, now)).collect();
+    if all.is_empty() {
+        return;
     }
-    let Some(deadline) = all.iter().map(|parcel| parcel.deadline).max() else { return };
-    let (mut attributes, mut aliases) = (Vec::new(), None);
-    let mut count: u32 = 0;
-    for parcel in &all {
-        let moved = |one: &Attributes| Attributes { number: count + one.number, ..*one };
-        attributes.extend(parcel.attributes.iter().map(moved));
-        aliases::append(&mut aliases, parcel.aliases.as_deref(), count);
-        count += parcel.count();
-    }
-    let records = all.iter().flat_map(|parcel| &parcel.records);
-    let stored = match queues.store(location, records, attributes, aliases, deadline) {
-        Ok(stored) => stored.await,
+    let written = match queues.batch_write(location, &all) {
+        Ok(write) => queues.write(location, vec![write], &all).await.swap_remove(0),
         Err(error) => Err(error),
     };
-    match &stored {
+    match &position_of(written) {
         // The merged batch was rejected. Retry each send request on its own, so that a bad one does
         // not fail the others.
         Err(error) if all.len() > 1 && may_be_message_error(error) => {
-            store_each(queues, location, all).await;
+            Box::pin(store_each(&queues, location, all)).await;
         }
         Err(error) => {
             let failed = all.into_iter().map(|parcel| (parcel, error.clone())).collect();
-            fail_calls(&queues, location, failed).await;
+            Box::pin(fail_calls(&queues, location, failed)).await;
         }
         Ok(enqueued) => {
             let mut first = 0;
@@ -325,28 +324,36 @@ async fn store_all(queues: Arc<Queues>, location: PartitionLocation, all: Vec<Se
     }
 }
 
-/// Proposes a separate Raft command for each send request, in order.
-async fn store_each(queues: Arc<Queues>, location: PartitionLocation, all: Vec<SendCall>) {
-    let started: Vec<_> = (all.into_iter())
-        .map(|parcel| {
-            let (attributes, aliases) = (parcel.attributes.clone(), parcel.aliases.clone());
-            let stored =
-                queues.store(location, &parcel.records, attributes, aliases, parcel.deadline);
-            (parcel, stored)
-        })
-        .collect();
+fn position_of(written: Written) -> Result<EnqueueReply, Error> {
+    written?.ok_or_else(|| Error::internal("the reply to a write has no offset"))
+}
+
+/// Proposes one write for each call, in order. Returns the result of each.
+async fn write_each(
+    queues: &Queues,
+    location: PartitionLocation,
+    calls: &[SendCall],
+    build: impl Fn(&SendCall) -> Result<(Write, Bytes), Error>,
+) -> Vec<Written> {
+    let mut writes = Vec::new();
+    let built: Vec<_> = calls.iter().map(|call| build(call).map(|it| writes.push(it))).collect();
+    let mut written = queues.write(location, writes, calls).await.into_iter();
+    let mut next = |()| written.next().expect("each write has a result");
+    built.into_iter().map(|built| built.and_then(&mut next)).collect()
+}
+
+/// Stores each send request as a separate batch, in order.
+async fn store_each(queues: &Queues, location: PartitionLocation, all: Vec<SendCall>) {
+    let build = |call: &SendCall| queues.batch_write(location, std::slice::from_ref(call));
+    let written = write_each(queues, location, &all, build).await;
     let mut failed = Vec::new();
-    for (parcel, stored) in started {
-        let stored = match stored {
-            Ok(stored) => stored.await,
-            Err(error) => Err(error),
-        };
-        match stored {
-            Ok(enqueued) => parcel.respond(&queues, location, Ok(&enqueued), 0),
-            Err(error) => failed.push((parcel, error)),
+    for (call, written) in all.into_iter().zip(written) {
+        match position_of(written) {
+            Ok(enqueued) => call.respond(queues, location, Ok(&enqueued), 0),
+            Err(error) => failed.push((call, error)),
         }
     }
-    fail_calls(&queues, location, failed).await;
+    fail_calls(queues, location, failed).await;
 }
 
 /// Returns an error to each send request. If the error is "queue full" and the overflow policy is
@@ -355,22 +362,20 @@ async fn fail_calls(queues: &Queues, location: PartitionLocation, failed: Vec<(S
     let spills = queues.queue_settings(location.partition).is_some_and(|settings| {
         settings.overflow == Overflow::RejectDeadLetter && settings.has_dead_letter()
     });
-    let started: Vec<_> = (failed.into_iter())
-        .map(|(parcel, error)| {
-            let is_full = error.kind == Kind::Throttled && may_be_message_error(&error);
-            let spilled = (spills && is_full).then(|| parcel.spill(queues, location));
-            (parcel, error, spilled)
-        })
-        .collect();
-    for (parcel, error, spilled) in started {
+    let (mut calls, mut errors) = (Vec::new(), Vec::new());
+    for (call, error) in failed {
+        if spills && error.kind == Kind::Throttled && may_be_message_error(&error) {
+            calls.push(call);
+            errors.push(error);
+        } else {
+            call.respond(queues, location, Err(&error), 0);
+        }
+    }
+    let spilled = write_each(queues, location, &calls, |call| call.spill(queues, location)).await;
+    for ((call, error), spilled) in calls.into_iter().zip(errors).zip(spilled) {
         // If dead-lettering fails, return that error instead of "queue full", which an AMQP channel
         // would take to mean that the messages were dead-lettered.
-        let failure = match spilled {
-            Some(Ok(spilling)) => spilling.await.err(),
-            Some(Err(failure)) => Some(failure),
-            None => None,
-        };
-        parcel.respond(queues, location, Err(&failure.unwrap_or(error)), 0);
+        call.respond(queues, location, Err(&spilled.err().unwrap_or(error)), 0);
     }
 }
 
@@ -397,12 +402,26 @@ impl SendCall {
         u32::try_from(self.records.len()).expect("bounded")
     }
 
-    /// Proposes a command that dead-letters the messages of this send request.
-    fn spill(&self, queues: &Queues, location: PartitionLocation) -> Result<SpillFuture, Error> {
+    /// Returns the call if it may be proposed. Fails it if it is too late, or if it would overtake
+    /// an earlier message that its gateway will retry.
+    fn start(self, queues: &Queues, location: PartitionLocation, now: Instant) -> Option<Self> {
+        let allowed = match &self.position {
+            _ if !self.claim.take() || self.deadline <= now => {
+                Err(queues.node.router.no_leader(location.shard))
+            }
+            Some(position) => position.attempt.check(Some(location.topic), position.number),
+            None => Ok(()),
+        };
+        let Err(error) = allowed else { return Some(self) };
+        self.respond(queues, location, Err(&error), 0);
+        None
+    }
+
+    /// Builds the write that dead-letters the messages of this send request.
+    fn spill(&self, queues: &Queues, location: PartitionLocation) -> Result<(Write, Bytes), Error> {
         let (enqueue, payload) =
             queues.enqueue_command(location, &self.records, Vec::new(), self.aliases.clone())?;
-        let spill = Command::Spill(Enqueue { sizes: Vec::new(), ..enqueue });
-        Ok(Box::pin(queues.node.call_queue(location.shard, spill, vec![payload], self.deadline)))
+        Ok((Write::Spill(Enqueue { sizes: Vec::new(), ..enqueue }), payload))
     }
 
     /// Responds to this send request. Several requests may share one stored batch; `first` is the
@@ -414,10 +433,15 @@ impl SendCall {
         stored: Result<&EnqueueReply, &Error>,
         first: u32,
     ) {
-        let ids = queues.ids(location.partition);
+        let ids = match self.is_stream {
+            true => Ids::without_eras(location.partition),
+            false => queues.ids(location.partition),
+        };
         let result = stored.map(|enqueued| outcomes(&ids, first, self.count(), enqueued));
-        if let Ok(sent) = &result {
-            queues.count_sent(location, sent, self.bytes);
+        match (&result, &self.position) {
+            (Ok(sent), _) if !self.is_stream => queues.count_sent(location, sent, self.bytes),
+            (Err(error), Some(position)) => position.fail(location.topic, error),
+            (Ok(_), _) | (Err(_), None) => {}
         }
         let Self { responder, records, share, .. } = self;
         // Free this request's memory before responding, so that it is available for the caller's

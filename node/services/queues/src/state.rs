@@ -17,6 +17,7 @@ use crate::consumers::attachment::Attachments;
 use crate::exchanges::compiled::CompiledRoutes;
 use crate::lookup::{find, settings_of};
 use crate::metrics::Metrics;
+use crate::outbox::ParkedAccess;
 use crate::pending_calls::PendingCalls;
 use crate::prepared::PreparedLeases;
 use crate::rates::SendRates;
@@ -26,6 +27,7 @@ use crate::timers::{PendingWork, QueueTimers};
 use crate::traffic::Traffic;
 use crate::trend::Trends;
 use crate::waiter::Dispatchers;
+use crate::writer::Writer;
 
 /// The queues and exchanges of a cluster, as seen from one node.
 pub struct Queues {
@@ -36,6 +38,8 @@ pub struct Queues {
     pub(crate) prepared: Arc<PreparedLeases>,
     pub(crate) dispatchers: Dispatchers,
     pub(crate) sends: PendingCalls<SendCall>,
+    pub(crate) writer: Writer,
+    pub(crate) parked: ParkedAccess,
     pub(crate) settlements: PendingCalls<SettleCall>,
     pub(crate) callers: Callers,
     pub(crate) consumers: Consumers,
@@ -125,6 +129,8 @@ impl Queues {
             prepared: Arc::clone(&events.prepared),
             dispatchers: Dispatchers::default(),
             sends: PendingCalls::default(),
+            writer: Writer::new(node.random()),
+            parked: ParkedAccess::default(),
             settlements: PendingCalls::default(),
             callers: Callers::new(node.options.requests.waiting_max),
             consumers: Consumers::default(),

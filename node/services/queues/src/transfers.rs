@@ -57,11 +57,20 @@ pub(super) async fn run(queues: &Arc<Queues>) {
     let mut state = TransferState::new(RetryBackoff { first, longest });
     let mut in_flight: FuturesUnordered<JobFuture<'_>> = FuturesUnordered::new();
     let mut next_scan = Instant::now();
+    let (mut catalog, mut was_changing) = (queues.node.catalog.watch(), false);
     loop {
         let now = Instant::now();
         let led = queues.node.led_shards();
         if now >= next_scan {
             next_scan = now + PAUSE_MAX;
+            // Wait until the changes have ended, because an application binds one queue at a time.
+            let is_changing = catalog.borrow_and_update().has_changed();
+            if std::mem::replace(&mut was_changing, is_changing) && !is_changing {
+                state.retries.reset_backoff(|source| has_destination(queues, source));
+            }
+            std::mem::take(&mut *queues.parked.changed())
+                .into_iter()
+                .for_each(|it| state.reload(it));
             for shard in &led {
                 state.find_parked(queues, shard).await;
             }
@@ -90,6 +99,7 @@ pub(super) async fn run(queues: &Arc<Queues>) {
             let job = TransferJob::Parked(target, source);
             in_flight.push(Box::pin(async move {
                 let Some(shard) = shard else { return (job, Ok((Step::default(), 0))) };
+                let _shared = queues.parked.retries.read().await;
                 (job, outbox::one_parked(queues, &shard, source, from).await)
             }));
         }
@@ -103,6 +113,17 @@ pub(super) async fn run(queues: &Arc<Queues>) {
             () = tokio::time::sleep_until(until) => {}
         }
     }
+}
+
+/// Whether a queue's dead-letter queue exists, or its dead-letter exchange has a binding. An early
+/// retry would otherwise drop the dead letters of an exchange that is about to be bound.
+fn has_destination(queues: &Queues, source: PartitionId) -> bool {
+    let Some(settings) = queues.queue_settings(source) else { return false };
+    queues.node.catalog.read(|catalog| {
+        let is_bound = |exchange| catalog.routes().count_from(exchange) > 0;
+        settings.dead_letter.as_deref().is_some_and(|name| catalog.topic_named(name).is_some())
+            || settings.dead_letter_exchange.as_deref().is_some_and(is_bound)
+    })
 }
 
 /// The state of a queue that has messages to retry because their target queue did not accept them.
@@ -180,8 +201,8 @@ impl TransferState {
             Ok((step, _)) => step.parked || !step.more,
             Err(_) => matches!(job, TransferJob::Outbox(_)),
         };
-        if changed && let Some(known) = self.known.get_mut(&source) {
-            known.term = None;
+        if changed {
+            self.reload(source);
         }
         match job {
             TransferJob::Outbox(queue) => {
@@ -207,6 +228,13 @@ impl TransferState {
                     self.remove_target(source);
                 }
             }
+        }
+    }
+
+    /// Makes the next scan load the targets of `source` again.
+    fn reload(&mut self, source: PartitionId) {
+        if let Some(known) = self.known.get_mut(&source) {
+            known.term = None;
         }
     }
 
@@ -252,16 +280,28 @@ impl ParkedTargets {
     /// Records that the queue `source` has messages to retry, which the queue `target` did not
     /// accept. Returns whether this pair is new.
     fn add(&mut self, target: Target, source: PartitionId) -> bool {
-        let Self { backoff: RetryBackoff { first, .. }, queues, due } = self;
+        let Self { queues, due, .. } = self;
         let queue = queues.entry(target).or_insert_with(|| {
-            // Delay the first retry: the target queue has probably just rejected these messages.
-            due.insert((Instant::now() + *first, target));
+            // Retry at once, because messages that had another target have not tried this one yet.
+            due.insert((Instant::now(), target));
             let (sources, last) = (BTreeMap::new(), PartitionId(0));
-            TargetState { sources, last, batch_size: 1, pause: *first }
+            TargetState { sources, last, batch_size: 1, pause: Duration::ZERO }
         });
         let is_new = !queue.sources.contains_key(&source);
         queue.sources.entry(source).or_insert(0);
         is_new
+    }
+
+    /// Shortens the pause to the first one for the source queues that lacked a destination and now
+    /// have one.
+    fn reset_backoff(&mut self, has_destination: impl Fn(PartitionId) -> bool) {
+        for (mut at, target) in std::mem::take(&mut self.due) {
+            if target.1.is_some_and(&has_destination) {
+                let queue = self.queues.get_mut(&target).expect("every due target has an entry");
+                at -= std::mem::take(&mut queue.pause).saturating_sub(self.backoff.first);
+            }
+            self.due.insert((at, target));
+        }
     }
 
     /// Whether the maximum number of retries to move messages between queues is already running.
@@ -345,9 +385,8 @@ mod tests {
         let mut retries = retries();
         let begin = Instant::now();
         assert!(retries.add(TARGET, ONE) && retries.add(TARGET, TWO) && !retries.add(TARGET, ONE));
-        assert_eq!(turn(&mut retries, begin), None, "a new target starts with a pause");
-        let mut at = begin + FIRST;
-        for (source, pause_s) in [(ONE, 2), (TWO, 4), (ONE, 8), (TWO, 8)] {
+        let mut at = begin;
+        for (source, pause_s) in [ONE, TWO].into_iter().cycle().zip([1, 2, 4, 8, 8, 8]) {
             assert_eq!(turn(&mut retries, at), Some((source, 1)));
             assert_eq!(turn(&mut retries, at), None, "one attempt per target at a time");
             assert!(!retries.finish(TARGET, source, Err(()), at));
@@ -366,13 +405,29 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_new_destination_ends_the_backoff_but_keeps_the_first_pause() {
+        let (mut retries, target) = (retries(), (MISSING_TARGET, Some(ONE)));
+        retries.add(target, ONE);
+        let mut at = Instant::now();
+        for _ in 0..5 {
+            at = retries.next_at().unwrap();
+            turn(&mut retries, at).unwrap();
+            retries.finish(target, ONE, Err(()), at);
+        }
+        for (has_destination, pause) in [(false, 8 * FIRST), (true, FIRST), (true, FIRST)] {
+            retries.reset_backoff(|_| has_destination);
+            assert_eq!(retries.next_at(), Some(at + pause));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn in_flight_attempts_are_limited() {
         let mut retries = retries();
         let count = 2 * PROPOSALS_MAX as u64;
         for target in 0..count {
             retries.add((PartitionId(target), None), ONE);
         }
-        let at = Instant::now() + FIRST;
+        let at = Instant::now();
         let started = std::iter::from_fn(|| retries.next(at)).count();
         assert_eq!(started, PROPOSALS_MAX);
         assert_eq!(retries.next_at(), None, "no timer while at the in-flight limit");

@@ -14,6 +14,8 @@ pub enum Mutant {
     LeaseEndsEarly,
     /// Deduplication ids are ignored.
     ForgetDeduplication,
+    /// A write that a node repeats after a lost response is stored again.
+    RepeatStoredAgain,
     /// A FIFO group delivers its next message while an earlier one is leased.
     GroupsOutOfOrder,
     /// A message that has exhausted its attempts is dropped instead of dead-lettered.
@@ -115,11 +117,12 @@ pub use self::armed::{arm, is};
 #[cfg(feature = "mutants")]
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 47] = [
         Self::DeliverEarly,
         Self::AcknowledgedComesBack,
         Self::LeaseEndsEarly,
         Self::ForgetDeduplication,
+        Self::RepeatStoredAgain,
         Self::GroupsOutOfOrder,
         Self::DropExhausted,
         Self::IgnoreLength,
@@ -172,6 +175,7 @@ impl Mutant {
             Self::AcknowledgedComesBack => "queue-acknowledged-comes-back",
             Self::LeaseEndsEarly => "queue-lease-ends-early",
             Self::ForgetDeduplication => "queue-forget-deduplication",
+            Self::RepeatStoredAgain => "amqp-repeat-stored-again",
             Self::GroupsOutOfOrder => "queue-groups-out-of-order",
             Self::DropExhausted => "queue-drop-exhausted",
             Self::IgnoreLength => "queue-ignore-length",

@@ -17,6 +17,9 @@ pub enum Command {
     /// Stores messages.
     #[n(0)]
     Enqueue(#[n(0)] Enqueue),
+    /// Stores messages in a queue or stream, unless the command is a repeat.
+    #[n(20)]
+    WriteOnce(#[n(0)] crate::WriteOnce),
     /// Leases messages to consumers, in the order of the list.
     #[n(1)]
     Acquire {
@@ -254,6 +257,7 @@ impl Command {
     pub fn consumer_wakeup(&self) -> Option<ConsumerWakeup> {
         match self {
             Self::Enqueue(enqueue) => Some(ConsumerWakeup::Messages(enqueue.queue)),
+            Self::WriteOnce(command) => command.consumer_wakeup(),
             Self::Settle { queue, .. } => Some(ConsumerWakeup::Unblocked(*queue)),
             Self::Acquire { .. }
             | Self::Tick { .. }
@@ -407,6 +411,9 @@ pub enum DropReason {
     /// An exchange routed the messages to no queue, or they are in a dead-letter cycle.
     #[n(0)]
     Unroutable,
+    /// The queue was purged. Requires the feature level `PURGE_DEAD_LETTERS`.
+    #[n(1)]
+    Purged,
 }
 
 /// The reason why a message is moved to another queue.

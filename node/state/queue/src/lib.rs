@@ -71,6 +71,7 @@ mod search;
 mod state;
 pub mod tracking;
 mod weights;
+mod write;
 
 use kontiki_partition as partition;
 use kontiki_state_core::{
@@ -103,6 +104,7 @@ pub use kontiki_state_core::queue_settings::{
 };
 
 pub use self::state::{Counts, Demand, QueueState, Reservation, Totals, TrackingState};
+pub use self::write::{Write, WriteOnce, WriteResult};
 
 #[cfg(test)]
 mod tests;

@@ -5,6 +5,7 @@ use minicbor::{Decode, Encode};
 
 use super::consumers::ConsumerOutcome;
 use super::redrive::{RedriveProgress, RedriveStatus};
+use crate::partition::BatchAppendReply;
 use crate::restore::QueueEnds;
 
 /// The reply to a queue command.
@@ -13,6 +14,9 @@ pub enum Reply {
     /// The messages are stored.
     #[n(0)]
     Enqueued(#[n(0)] EnqueueReply),
+    /// The result of each write, in request order.
+    #[n(20)]
+    Written(#[n(0)] Vec<crate::WriteResult>),
     /// The granted leases: one list per request, in request order.
     #[n(1)]
     Acquired(#[n(0)] Vec<Vec<Grant>>),
@@ -97,6 +101,12 @@ pub struct EnqueueReply {
     /// For each duplicate, its index in the batch and the offset of the original message.
     #[n(2)]
     pub duplicates: Vec<(u32, u64)>,
+}
+
+impl From<BatchAppendReply> for EnqueueReply {
+    fn from(BatchAppendReply { base_offset, append_time_ms, .. }: BatchAppendReply) -> Self {
+        Self { base_offset, append_time_ms, duplicates: Vec::new() }
+    }
 }
 
 /// A granted lease.

@@ -1,19 +1,21 @@
 //! Stores a batch of messages from one channel, in order and in as few requests as possible.
 //!
-//! AMQP cannot ask a client to retry, so the gateway retries. If a message was definitely not
-//! stored, the gateway blocks the connection and retries until it is. If the outcome is unknown,
-//! the client gets a `basic.nack`, or, without publisher confirms, the gateway retries a few times.
+//! AMQP cannot ask a client to retry, so the gateway retries. If a destination definitely lacks
+//! a message, the gateway blocks the connection and retries until it is stored. The broker resolves
+//! an unknown outcome itself, unless the node stops, the shard halts or the feature level is too
+//! low.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_broker::exchanges::{Publication, Publish};
+use kontiki_broker::exchanges::{Publication, Publish, PublishAttempt};
 use kontiki_broker::options::bounds::TIMEOUT_MS_DEFAULT;
 use kontiki_broker::queues::{MESSAGES_MAX, NewMessage};
 use kontiki_broker::requests::Reply;
-use kontiki_broker::{Code, Error, Kind};
-use tokio::time::{Instant, sleep};
+use kontiki_broker::{Code, Error, FeatureLevel, Kind};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::command::{Content, Cost};
 use crate::context::ConnectionContext;
@@ -21,7 +23,10 @@ use crate::message::inbound::{PublisherInfo, convert};
 use crate::message::reply_address;
 use crate::topology::{AmqpError, VirtualHost};
 
-/// Maximum retries of a message whose outcome is unknown. Each may create a duplicate.
+/// The timeout of one publish request.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS_DEFAULT as u64);
+/// Maximum retries of a message without confirms whose outcome is unknown, below the feature level
+/// [`FeatureLevel::IDEMPOTENT_PUBLISH`]. Each may create a duplicate.
 const DUPLICATES_MAX: u8 = 2;
 /// Minimum backoff before a retry.
 pub(super) const BACKOFF_MS_MIN: u32 = 100;
@@ -100,18 +105,26 @@ pub(super) async fn store(
     confirms: bool,
 ) -> Vec<PendingPublish> {
     let (started_at, mut blocked) = (Instant::now(), None);
-    let mut chunk_max = MESSAGES_MAX;
+    let (mut chunk_max, mut attempt) = (MESSAGES_MAX, Arc::<PublishAttempt>::default());
     loop {
-        let mut attempt = PublishAttempt { host: conn.host(), confirms, retry_cause: None };
-        let open =
-            entries.iter_mut().filter(|entry| matches!(entry.outcome, PublishOutcome::Pending));
-        let (replies, mut others): (Vec<_>, _) =
-            open.partition(|one| one.reply_address().is_some());
-        attempt.publish(&mut others, chunk_max).await;
-        for reply in replies {
-            Box::pin(attempt.reply(reply)).await;
+        let host = conn.host();
+        let may_duplicate = !host.session().has_feature_level(FeatureLevel::IDEMPOTENT_PUBLISH);
+        let mut round = StoreRound { host, confirms, may_duplicate, retry_cause: None };
+        let (replies, mut others): (Vec<_>, _) = (entries.iter_mut().enumerate())
+            .filter(|(_, entry)| matches!(entry.outcome, PublishOutcome::Pending))
+            .partition(|(_, entry)| entry.reply_address().is_some());
+        {
+            let mut published = pin!(round.publish(&attempt, &mut others, chunk_max));
+            if timeout(REQUEST_TIMEOUT + BLOCKED_THRESHOLD, &mut published).await.is_err() {
+                blocked.get_or_insert_with(|| conn.block("waiting for the leader of a queue"));
+                published.await;
+            }
         }
-        let Some(error) = attempt.retry_cause else { return entries };
+        for (_, reply) in replies {
+            Box::pin(round.reply(reply)).await;
+        }
+        let Some(error) = round.retry_cause else { return entries };
+        attempt = attempt.retry();
         let backoff = Duration::from_millis(error.retry_after_ms.max(BACKOFF_MS_MIN).into());
         if started_at.elapsed() + backoff >= BLOCKED_THRESHOLD {
             blocked.get_or_insert_with(|| conn.block(&error.detail));
@@ -122,32 +135,43 @@ pub(super) async fn store(
     }
 }
 
-struct PublishAttempt {
+struct StoreRound {
     host: Arc<VirtualHost>,
     confirms: bool,
+    /// Whether a message without confirms is retried after an unknown outcome.
+    may_duplicate: bool,
     /// The error that requires another attempt, if any.
     retry_cause: Option<Error>,
 }
 
-impl PublishAttempt {
-    async fn publish(&mut self, entries: &mut [&mut PendingPublish], chunk_max: usize) {
-        let publisher = self.host.session().publisher();
-        let timeout = Duration::from_millis(TIMEOUT_MS_DEFAULT.into());
+impl StoreRound {
+    /// Publishes messages, each with its position in the batch.
+    async fn publish(
+        &mut self,
+        attempt: &Arc<PublishAttempt>,
+        entries: &mut [(usize, &mut PendingPublish)],
+        chunk_max: usize,
+    ) {
+        let publisher = self.host.session().publisher().for_attempt(Arc::clone(attempt));
         let mut calls = Vec::new();
-        for run in entries.chunk_by_mut(|one, next| one.exchange() == next.exchange()) {
+        for run in entries.chunk_by_mut(|(_, one), (_, next)| one.exchange() == next.exchange()) {
             for call in run.chunks_mut(chunk_max) {
-                let exchange = self.host.native(call[0].exchange());
-                let messages = call.iter_mut().map(|entry| entry.publication()).collect();
-                let published = publisher.publish(Publish { exchange, messages, timeout });
-                calls.push(async move { (call, published.await) });
+                let (first, exchange) = (call[0].0, self.host.native(call[0].1.exchange()));
+                let messages = (call.iter_mut())
+                    .map(|(number, entry)| Publication { number: *number, ..entry.publication() })
+                    .collect();
+                let published =
+                    publisher.publish(Publish { exchange, messages, timeout: REQUEST_TIMEOUT });
+                // All calls run in this task, so the next one cannot start before this is recorded.
+                let record = move |error: &Error| attempt.fail_all(first, error);
+                calls.push(async move { (call, published.await.inspect_err(record)) });
             }
         }
         for (call, published) in join_all(calls).await {
-            for (at, entry) in call.iter_mut().enumerate() {
-                entry.outcome = match published.as_ref().map(|each| &each[at]) {
-                    Ok(Ok(_)) => PublishOutcome::Stored,
-                    Ok(Err(error)) => self.classify_error(entry, error, false),
-                    Err(error) => self.classify_error(entry, error, true),
+            for (at, (_, entry)) in call.iter_mut().enumerate() {
+                entry.outcome = match published.as_ref().and_then(|each| each[at].as_ref()) {
+                    Ok(_) => PublishOutcome::Stored,
+                    Err(error) => self.classify_error(entry, error),
                 };
             }
         }
@@ -165,15 +189,9 @@ impl PublishAttempt {
         };
     }
 
-    /// Maps a publish error to an outcome. `is_request_error` means that the entire request was
-    /// rejected before anything was sent to a queue.
-    fn classify_error(
-        &mut self,
-        entry: &mut PendingPublish,
-        error: &Error,
-        is_request_error: bool,
-    ) -> PublishOutcome {
-        let is_known_unstored = match error.kind {
+    /// Maps a publish error to an outcome.
+    fn classify_error(&mut self, entry: &mut PendingPublish, error: &Error) -> PublishOutcome {
+        let is_retried = match error.kind {
             Kind::NotFound if error.code == Code::RETURNED => return PublishOutcome::Returned,
             Kind::Throttled if error.code.is_state_machine_code() => {
                 return PublishOutcome::Rejected;
@@ -184,15 +202,17 @@ impl PublishAttempt {
                 );
             }
             Kind::Throttled | Kind::Unavailable | Kind::NotLeader | Kind::Fenced => {
-                (is_request_error || entry.has_single_target) && error.code != Code::STOPPING
+                // Waiting for a halted shard would also stop the exchange's other queues.
+                let is_halted = error.code == Code::SHARD_HALTED && !entry.has_single_target;
+                !is_halted && error.code != Code::STOPPING
             }
             Kind::Unknown | Kind::Internal => false,
         };
-        if !is_known_unstored {
+        if !is_retried {
             if self.confirms {
                 return PublishOutcome::Rejected;
             }
-            if entry.duplicates == DUPLICATES_MAX {
+            if !self.may_duplicate || entry.duplicates == DUPLICATES_MAX {
                 let text = format_args!("message may not have been stored: {}", error.detail);
                 return PublishOutcome::Failed(AmqpError::new(AmqpError::INTERNAL_ERROR, text));
             }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use amq_protocol::frame::{AMQPContentHeader, AMQPFrame};
 use amq_protocol::protocol::BasicProperties;
 use amq_protocol::types::AMQPValue;
+use kontiki_broker::FeatureLevel;
 use kontiki_broker::testing::eventually;
 use tokio::time::sleep;
 
@@ -195,5 +196,54 @@ async fn x_death_keeps_the_first_route_and_restarts_after_republishing() {
     assert_eq!(twice["count"], AMQPValue::LongLongInt(2));
     for field in ["time", "exchange", "routing-keys"] {
         assert_eq!(twice[field], once[field], "{field}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_headers_exchange_routes_by_the_history_and_not_by_a_republished_one() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    client.declare("work", &[(EXCHANGE, text("amq.headers"))]).await;
+    let expires = [("x-message-ttl", 1.into()), (EXCHANGE, text("")), (KEY, text("work"))];
+    client.declare("wait", &expires).await;
+    let bindings = [
+        ("x-first-death-reason", text("expired"), 1),
+        ("x-first-death-queue", text("wait"), 1),
+        ("x-first-death-exchange", text(""), 1),
+        ("x-last-death-reason", text("rejected"), 1),
+        ("x-last-death-queue", text("work"), 1),
+        ("x-death", AMQPValue::Void, 1),
+        ("x-last-death-reason", text("expired"), 0),
+        ("x-first-death-queue", text("elsewhere"), 0),
+    ];
+    for (number, (name, value, _)) in bindings.iter().enumerate() {
+        client.declare(&format!("by-{number}"), &[]).await;
+        let (queue, exchange) = (format!("by-{number}").into(), "amq.headers".into());
+        let rule = table(&[("x-match", text("all-with-x")), (name, value.clone())]);
+        send!(client, Queue, queue::Bind, queue = queue, exchange = exchange, arguments = rule);
+        recv!(client, Queue, queue::BindOk);
+    }
+    let earlier = table(&[("x-first-death-queue", text("elsewhere"))]);
+    client.publish_with("wait", BasicProperties::default().with_headers(earlier), "").await;
+    client.reject_next("work", false).await;
+    for (number, (name, _, expected)) in bindings.into_iter().enumerate() {
+        assert_eq!(settled_length(&node, &format!("by-{number}")).await, expected, "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_removes_dead_letters_without_a_route_from_its_feature_level() {
+    for (level, purged) in [(FeatureLevel(8), 0), (FeatureLevel::PURGE_DEAD_LETTERS, 1)] {
+        let node = TestNode::at_level(level).await;
+        let mut client = node.connect().await;
+        let strategy = ("x-dead-letter-strategy", text("at-least-once"));
+        let quorum = ("x-queue-type", text("quorum"));
+        client.declare("work", &[quorum, strategy, (EXCHANGE, text("amq.fanout"))]).await;
+        client.publish("work", &["m"]).await;
+        client.reject_next("work", false).await;
+        send!(client, Queue, queue::Purge, queue = "work".into());
+        assert_eq!(recv!(client, Queue, queue::PurgeOk).message_count, purged);
+        client.declare_bound("dead", "amq.fanout", "").await;
+        assert_eq!(settled_length(&node, "dead").await, u64::from(1 - purged));
     }
 }

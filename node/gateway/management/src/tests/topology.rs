@@ -131,3 +131,18 @@ async fn a_hash_exchange_routes_by_a_property() {
     let (_, queues) = node.call(ROOT, "GET queues", "").await;
     assert!((0..2).all(|at: usize| queues[at]["messages"].as_u64() > Some(0)), "{queues}");
 }
+
+#[tokio::test]
+async fn dead_letters_that_wait_for_their_exchange_are_counted_and_purged() {
+    let node = node().await;
+    let arguments = json!({ "x-max-length": 1, "x-dead-letter-exchange": "missing" });
+    node.call(ROOT, "PUT queues/%2F/q", json!({ "arguments": arguments })).await;
+    let messages = vec![Publication { routing_key: "q".to_owned(), ..Publication::default() }; 3];
+    let timeout = std::time::Duration::from_secs(60);
+    node.session().publish(Publish { exchange: String::new(), messages, timeout }).await.unwrap();
+    for waiting in [2, 0] {
+        assert_eq!(node.call(ROOT, "GET queues/%2F/q", "").await.1["messages_dlx"], waiting);
+        assert_eq!(node.call(ROOT, "GET queues", "").await.1[0]["messages_dlx"], waiting);
+        assert_eq!(node.call(ROOT, "DELETE queues/%2F/q/contents", "").await.0, 204);
+    }
+}

@@ -18,6 +18,8 @@ use kontiki_state::queue::{HORIZON_MS_MAX, QueueSettings};
 use kontiki_storage::id::TopicId;
 use tokio::time::Instant;
 
+use crate::attempt::{AttemptPosition, PublishAttempt, Unfinished, is_temporary, is_unknown};
+use crate::calls::SendOptions;
 use crate::exchanges::publisher::PublishTicket;
 use crate::exchanges::subscribers::{Diversions, Subscriber};
 use crate::limits::check_count;
@@ -50,6 +52,8 @@ pub struct Publication {
     /// Whether this is a second form of the request's previous message. If one of the two violates
     /// a schema or cannot be routed, both fail.
     pub is_variant: bool,
+    /// The message's position in a [`PublishAttempt`], which is the same in every retry.
+    pub number: usize,
     /// The message.
     pub message: NewMessage,
 }
@@ -126,7 +130,7 @@ impl Queues {
         subscribers: &[Subscriber],
     ) -> Result<Vec<Result<PublishOutcome, Error>>, Error> {
         let deadline = publish.deadline();
-        self.publish_ordered(publish, subscribers, deadline, PublishTicket::unordered()).await
+        self.publish_ordered(publish, subscribers, deadline, PublishTicket::unordered(), None).await
     }
 }
 
@@ -147,39 +151,21 @@ impl Queues {
         subscribers: &[Subscriber],
         deadline: Instant,
         mut line: PublishTicket,
+        attempt: Option<&Arc<PublishAttempt>>,
     ) -> Outcome {
         let queues = self;
         let Publish { exchange, mut messages, timeout: _ } = publish;
         check_count("messages", messages.len())?;
-        let mut router = queues.publish_router(&exchange, deadline).await?;
-        queues.metrics.published_messages.inc_by(messages.len() as u64);
-        let mut results: Vec<Result<PublishOutcome, Error>> = Vec::with_capacity(messages.len());
-        let mut deliveries: BTreeMap<TopicId, Delivery> = BTreeMap::new();
-        let (mut copies, mut validation) = (0, Validation::new(&queues.node));
         let mut diversions = Diversions::new(subscribers);
-        for (at, publication) in messages.iter_mut().enumerate() {
-            validation.renew_budget().await;
-            let routed = router.route(at, publication).await;
-            results.push(routed.and_then(|mut routed| {
-                diversions.remove_blocked(&mut routed);
-                count_copies(routed.len(), &mut copies)?;
-                let validated = queues.add_deliveries(at, routed, &mut deliveries);
-                let message = &publication.message;
-                validation.check(&validated, at, &message.body, &message.headers)?;
-                Ok(PublishOutcome::default())
-            }));
-        }
-        drop(validation);
-        if results.iter().any(Result::is_err) {
-            withdraw_failed(&messages, &mut results, &mut deliveries);
-        }
+        let (mut results, mut deliveries) =
+            queues.route_all(&exchange, &mut messages, &diversions, deadline, attempt).await?;
         let (at_once, share) = line.reserve(queues, &messages, deliveries.len(), deadline).await?;
         let share = Arc::new(share);
         // Start each queue's send only when it is pulled from this iterator, so that at most
         // `at_once` run concurrently.
         let started = std::iter::from_fn(|| {
             let (queue, delivery) = deliveries.pop_first()?;
-            let sent = queues.deliver(delivery, &messages, deadline, &share);
+            let sent = queues.deliver(delivery, &messages, deadline, &share, attempt);
             let sent = sent.map(move |sent| (queue, sent)).boxed();
             if deliveries.is_empty() {
                 line.release();
@@ -187,6 +173,7 @@ impl Queues {
             Some(sent)
         });
         let mut sent = stream::iter(started).buffer_unordered(at_once);
+        let mut retries: BTreeMap<usize, (Vec<TopicId>, Error)> = BTreeMap::new();
         while let Some((queue, sent)) = sent.next().await {
             for (at, outcome) in sent {
                 match (outcome, &mut results[at]) {
@@ -194,18 +181,80 @@ impl Queues {
                     (Err(error), _) if diversions.divert(queue, at, &error) => {}
                     // The queue was deleted meanwhile: treat it as not matched.
                     (Err(error), _) if error.kind == Kind::NotFound => {}
+                    (Err(error), _) if attempt.is_some() && is_temporary(&error) => {
+                        let (lacking, reported) =
+                            retries.entry(at).or_insert_with(|| (Vec::new(), error.clone()));
+                        lacking.push(queue);
+                        if is_unknown(&error) {
+                            *reported = error;
+                        }
+                    }
                     (Err(error), result @ Ok(_)) => *result = Err(error),
                     (Ok(_) | Err(_), Err(_)) => {}
                 }
             }
         }
         drop(sent);
+        if let Some(attempt) = attempt {
+            for (at, (destinations, error)) in retries {
+                let copies = std::mem::replace(&mut results[at], Err(error)).map(|it| it.copies);
+                attempt.defer(messages[at].number, Unfinished { destinations, copies });
+            }
+        }
         if !subscribers.is_empty() {
             Box::pin(queues.dead_letter_diverted(&diversions, &messages, &mut results, deadline))
                 .await;
         }
         let finish = |(message, result)| queues.finish_publish(&exchange, message, result);
         Ok(messages.iter().zip(results).map(finish).collect())
+    }
+
+    /// Routes and validates the messages. Returns each one's result so far, and the deliveries.
+    async fn route_all(
+        &self,
+        exchange: &str,
+        messages: &mut [Publication],
+        diversions: &Diversions<'_>,
+        deadline: Instant,
+        attempt: Option<&Arc<PublishAttempt>>,
+    ) -> Result<(Vec<Result<PublishOutcome, Error>>, BTreeMap<TopicId, Delivery>), Error> {
+        attempt.map_or(Ok(()), |attempt| attempt.check(None, messages[0].number))?;
+        let mut router = self.publish_router(exchange, deadline).await?;
+        self.metrics.published_messages.inc_by(messages.len() as u64);
+        let (count, mut deliveries) = (messages.len(), BTreeMap::new());
+        let mut results = Vec::with_capacity(count);
+        let (mut copies, mut validation) = (0, Validation::new(&self.node));
+        let unfinished = |it: &Publication| attempt?.unfinished(it.number);
+        for (at, publication) in messages.iter_mut().enumerate() {
+            validation.renew_budget().await;
+            let result = router.route(at, publication).await.and_then(|routed| {
+                let mut routed =
+                    unfinished(publication).map_or(routed, |it| it.destinations.clone());
+                diversions.remove_blocked(&mut routed);
+                count_copies(routed.len(), &mut copies)?;
+                let validated = self.add_deliveries(at, routed, &mut deliveries);
+                let message = &publication.message;
+                validation.check(&validated, at, &message.body, &message.headers)?;
+                Ok(PublishOutcome::default())
+            });
+            if let (Some(attempt), Err(error)) = (attempt, &result)
+                && is_temporary(error)
+            {
+                attempt.fail_all(publication.number, error);
+                results.resize(count, result);
+                break;
+            }
+            results.push(result);
+        }
+        if results.iter().any(Result::is_err) {
+            withdraw_failed(messages, &mut results, &mut deliveries);
+        }
+        for (publication, result) in messages.iter().zip(&mut results) {
+            if let Some(earlier) = unfinished(publication).filter(|_| result.is_ok()) {
+                *result = earlier.copies.clone().map(|copies| PublishOutcome { copies });
+            }
+        }
+        Ok((results, deliveries))
     }
 }
 
@@ -274,7 +323,7 @@ impl Queues {
         let to = to.ok_or_else(|| unknown_queue(name))?;
         let share = Arc::new(self.reserve_publish(messages, 1)?.1);
         let delivery = Delivery { to, messages: (0..messages.len()).collect() };
-        Ok(self.deliver(delivery, messages, deadline, &share).await)
+        Ok(self.deliver(delivery, messages, deadline, &share, None).await)
     }
 }
 
@@ -378,8 +427,9 @@ impl Queues {
         all: &[Publication],
         deadline: Instant,
         share: &Arc<Share>,
+        attempt: Option<&Arc<PublishAttempt>>,
     ) -> impl Future<Output = Vec<DeliveryResult>> + Send + use<> {
-        let queues = Arc::clone(self);
+        let (queues, is_retried) = (Arc::clone(self), attempt.is_some());
         let Delivery { to: Destination { name, location, settings, bytes_max, .. }, messages } =
             delivery;
         let mut outcomes = Vec::with_capacity(messages.len());
@@ -407,11 +457,14 @@ impl Queues {
         }
         let started = batches.into_iter().map(|(_, batch)| {
             let messages = batch.iter().map(|at| all[*at].message.clone()).collect();
+            let number = all[batch[0]].number;
+            let position = attempt.cloned().map(|attempt| AttemptPosition { attempt, number });
+            let options = SendOptions { deadline, share: Some(Arc::clone(share)), position };
             let sent = match &settings {
-                Some(settings) => self
-                    .enqueue(location, settings, messages, deadline, Arc::clone(share))
-                    .left_future(),
-                None => self.append(location, messages, deadline).right_future(),
+                Some(settings) => self.enqueue(location, settings, messages, options).left_future(),
+                None => self
+                    .append_records(location, self.stream_records(messages), options)
+                    .right_future(),
             };
             (batch, sent)
         });
@@ -421,17 +474,22 @@ impl Queues {
                 match sent.await {
                     Ok(sent) => outcomes.extend(batch.into_iter().zip(sent.into_iter().map(Ok))),
                     Err(error) => {
-                        let exists = || destination(&queues.node.catalog, location.topic).is_some();
-                        let error = if error.kind == Kind::NotFound && exists() {
-                            being_created(&name)
-                        } else {
-                            queue_error(&name, error)
-                        };
+                        let error = queues.delivery_error(location.topic, &name, is_retried, error);
                         outcomes.extend(batch.into_iter().map(|at| (at, Err(error.clone()))));
                     }
                 }
             }
             outcomes
+        }
+    }
+
+    /// Returns the error for a failed send. It is `NotFound` only if the queue was deleted.
+    fn delivery_error(&self, queue: TopicId, name: &str, is_retried: bool, error: Error) -> Error {
+        match (error.kind, destination(&self.node.catalog, queue)) {
+            (Kind::NotFound, Some(_)) => being_created(name),
+            // The outcome no longer matters, and reporting it would close the client's connection.
+            (Kind::Unknown, None) if is_retried => unknown_queue(name),
+            _ => queue_error(name, error),
         }
     }
 

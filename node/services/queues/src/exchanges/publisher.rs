@@ -11,6 +11,7 @@ use kontiki_shards::{Error, Share};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{Instant, timeout_at};
 
+use crate::attempt::PublishAttempt;
 use crate::exchanges::publish::{Outcome, Publication, Publish};
 use crate::state::Queues;
 
@@ -22,6 +23,7 @@ pub struct Publisher {
     turn: Arc<Mutex<()>>,
     /// Number of this publisher's calls that currently hold a memory reservation.
     holders: Arc<watch::Sender<usize>>,
+    attempt: Option<Arc<PublishAttempt>>,
 }
 
 impl Queues {
@@ -29,11 +31,18 @@ impl Queues {
     #[must_use]
     pub fn publisher(self: &Arc<Self>) -> Publisher {
         let holders = Arc::new(watch::Sender::new(0));
-        Publisher { queues: Arc::clone(self), turn: Arc::default(), holders }
+        Publisher { queues: Arc::clone(self), turn: Arc::default(), holders, attempt: None }
     }
 }
 
 impl Publisher {
+    /// Makes all calls part of `attempt`. A message that fails temporarily then also fails the
+    /// later ones, and a write with an unknown outcome is repeated even after the call's timeout.
+    #[must_use]
+    pub fn for_attempt(self, attempt: Arc<PublishAttempt>) -> Self {
+        Self { attempt: Some(attempt), ..self }
+    }
+
     /// Publishes like [`Queues::publish`], in the order in which this function is called. If the
     /// node is short of memory, waits for this publisher's earlier calls to free some, and fails if
     /// there are none.
@@ -42,7 +51,7 @@ impl Publisher {
     pub fn publish(&self, publish: Publish) -> impl Future<Output = Outcome> + Send + use<> {
         let queues = Arc::clone(&self.queues);
         let deadline = publish.deadline();
-        let holders = Arc::clone(&self.holders);
+        let (holders, attempt) = (Arc::clone(&self.holders), self.attempt.clone());
         let mut turn = Box::pin(Arc::clone(&self.turn).lock_owned());
         // Poll the lock once now, so that this call gets its place in the lock's queue before any
         // later call.
@@ -55,7 +64,7 @@ impl Publisher {
                 })?,
             };
             let line = PublishTicket { turn: Some(turn), holders: Some(holders), holds: false };
-            queues.publish_ordered(publish, &[], deadline, line).await
+            queues.publish_ordered(publish, &[], deadline, line, attempt.as_ref()).await
         }
     }
 }

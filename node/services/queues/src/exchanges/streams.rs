@@ -1,33 +1,20 @@
 //! Appends published messages and dead letters to a topic that is bound to an exchange.
 
-use std::borrow::Cow;
+use std::sync::Arc;
 
-use kontiki_shards::batch::{self, Record};
+use kontiki_records::BatchBuilder;
+use kontiki_shards::batch::Record;
 use kontiki_shards::headers::properties::{add_plain_copies, plain_copies};
-use kontiki_shards::{Error, PartitionLocation, ProposeOptions, Retries};
+use kontiki_shards::{Error, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::partition::{self, Append};
-use kontiki_state::shard::{self, decode_outcome};
 use kontiki_storage::id::{Offset, PartitionId};
-use tokio::time::{Instant, timeout_at};
 
+use crate::calls::SendOptions;
 use crate::message::{NewMessage, SendOutcome};
 use crate::receipt::Ids;
 use crate::state::Queues;
 
 impl Queues {
-    /// Appends messages to a partition as one batch. Their position relative to other appends is
-    /// fixed before the returned future is polled.
-    pub(super) fn append(
-        &self,
-        location: PartitionLocation,
-        messages: Vec<NewMessage>,
-        deadline: Instant,
-    ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + Send + use<> {
-        let records = self.stream_records(messages);
-        self.append_records(location, records.iter().collect(), deadline)
-    }
-
     /// Converts messages to the records of a stream, which have no delivery options.
     pub(crate) fn stream_records(&self, mut messages: Vec<NewMessage>) -> Vec<Record> {
         // Consumers of a topic get the stored headers.
@@ -54,40 +41,23 @@ impl Queues {
     /// Appends records to a partition as one batch. Their position relative to other appends is
     /// fixed before the returned future is polled.
     pub(crate) fn append_records(
-        &self,
+        self: &Arc<Self>,
         location: PartitionLocation,
-        records: Vec<&Record>,
-        deadline: Instant,
+        mut records: Vec<Record>,
+        options: SendOptions,
     ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + Send + use<> {
-        let count = records.len() as u64;
-        let settings = self.node.catalog.settings_of(location.topic);
-        let mut records: Vec<_> = records.into_iter().map(Cow::Borrowed).collect();
         if self.stores_plain_copies() {
             // Only dead letters lack them.
             let lacks_copies = |it: &Record| plain_copies(&it.headers).iter().any(Option::is_some);
             for record in records.iter_mut().filter(|record| lacks_copies(record)) {
-                add_plain_copies(&mut record.to_mut().headers);
+                add_plain_copies(&mut record.headers);
             }
         }
-        let records = records.iter().map(|record| &**record);
-        let batch = batch::build_for_topic(records, &self.node.options.produce, &settings);
-        let partition = location.partition;
-        let proposed = batch.map(|(header, payload)| {
-            let append = Append { partition, payload: 0, header, leader_term: None };
-            let command = shard::Command::from(self.node.append_command(append)).encode();
-            let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Unsafe);
-            self.node.router.propose(location.shard, command, vec![payload], options)
-        });
-        async move {
-            let mut proposed = proposed?;
-            let result = timeout_at(deadline, &mut proposed).await;
-            let reply =
-                decode_outcome(&result.unwrap_or_else(|_| Err(proposed.timeout_error()))?)??;
-            let shard::Reply::Partition(partition::Reply::Appended(appended)) = reply else {
-                return Err(Error::internal(format!("unexpected reply to Append: {reply:?}")));
-            };
-            Ok(stream_outcomes(partition, appended.base_offset, count))
-        }
+        let size = |Record { key, value, headers, .. }: &Record| {
+            BatchBuilder::record_bytes_max(key.as_deref(), value.as_deref(), headers)
+        };
+        let bytes = records.iter().map(size).sum();
+        self.submit_send(location, Ok((records, Vec::new(), None)), bytes, true, options)
     }
 }
 

@@ -5,6 +5,7 @@
 //! * `plan`: loads the records and resolves their targets
 //! * `transfer`: sends them to the targets and removes them from the source
 //! * `parked`: retries the messages parked for one target
+//! * `purge`: removes the dead letters that their target still refuses
 //! * `rules`: the dead-letter rules of AMQP queues
 //!
 //! Messages to move are processed in order. If one cannot be moved, it is parked for a later retry,
@@ -13,6 +14,7 @@
 
 mod parked;
 mod plan;
+mod purge;
 pub(crate) mod rules;
 mod transfer;
 
@@ -32,6 +34,7 @@ use kontiki_storage::id::{PartitionId, TopicId};
 use tokio::time::Instant;
 
 pub(super) use self::parked::{ParkedCursor, retry_parked as one_parked};
+pub(super) use self::purge::ParkedAccess;
 use crate::lookup::unexpected_reply;
 use crate::outbox::plan::DeadLetterHeaders;
 use crate::state::Queues;

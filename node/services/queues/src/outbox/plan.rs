@@ -275,7 +275,7 @@ async fn routed(
     turn: &mut YieldBudget,
 ) -> Result<Vec<Target>, Error> {
     let content = Content {
-        headers: &record.headers,
+        headers: &crate::deaths::routing_headers(&record.headers),
         key: record.key.as_deref(),
         body: record.value.as_deref().unwrap_or_default(),
         timestamp_ms: record.timestamp_ms,

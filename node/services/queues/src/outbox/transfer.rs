@@ -18,6 +18,7 @@ use kontiki_state::queue::{
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 
+use crate::calls::SendOptions;
 use crate::limits::PROPOSALS_MAX;
 use crate::limits::STEP_TIMEOUT;
 use crate::lookup::unexpected_reply;
@@ -232,7 +233,7 @@ async fn aliases(
 }
 
 async fn append_to_topic(
-    queues: &Queues,
+    queues: &Arc<Queues>,
     run: &TransferBatch,
     target: &Target,
     deadline: Instant,
@@ -242,7 +243,8 @@ async fn append_to_topic(
     for record in &mut records {
         take_bcc(&mut record.headers);
     }
-    let appended = queues.append_records(target.location, records.iter().collect(), deadline).await;
+    let options = SendOptions { deadline, share: None, position: None };
+    let appended = queues.append_records(target.location, records, options).await;
     appended.map(drop).map_err(|it| it.about(format_args!("topic {}", target.name)))
 }
 

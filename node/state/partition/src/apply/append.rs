@@ -27,7 +27,8 @@ const OFFSET_MAX: u64 = i64::MAX.cast_unsigned();
 /// append after lowering `producers_max` could be very slow.
 const EVICTIONS_PER_APPEND_MAX: usize = 8;
 
-pub(super) fn apply(
+/// Validates a batch and appends it to a topic's partition.
+pub fn apply(
     machine: &mut Partitions,
     mut context: Context<'_>,
     append: &Append,

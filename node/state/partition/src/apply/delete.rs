@@ -63,6 +63,7 @@ pub(super) fn apply(
             state.phase = Phase::Deleting { since_ms: now_ms };
             state.transactions = None;
             queues.clear(view, batch, key::positions(machine.space, partition))?;
+            queues.clear(view, batch, key::writer::all(machine.space, partition))?;
             queues.clear(view, batch, IndexKeys { space: machine.space, partition }.all())?;
             if queues.delete(view, batch, partition, state.log_end_offset)? {
                 effects.push(Effect::QueueChanged { queue: partition });

@@ -21,22 +21,20 @@ use crate::partition::{Append, AppendCheck, AppendSource, append};
 use crate::rejection::{Rejection, TransferOverlap};
 use crate::search;
 use crate::settings::UNLIMITED;
-use crate::{
-    Attributes, Enqueue, EnqueueReply, Message, Origin, QueueSettings, Reply, SparseRange,
-};
+use crate::{Attributes, Enqueue, EnqueueReply, Message, Origin, QueueSettings, SparseRange};
 
 pub(super) fn apply(
     machine: &mut Machine<'_>,
     mut context: Context<'_>,
     enqueue: &Enqueue,
-) -> Result<Reply, ApplyError> {
+) -> Result<EnqueueReply, ApplyError> {
     let checked = check(machine, &mut context, enqueue)?;
     if let Some(origin) = enqueue.origin
         && is_already_transferred(machine, &mut context, enqueue, origin)?
     {
         complete_local_transfer(machine, context.reborrow(), enqueue, origin)?;
         let reply = enqueued_reply(Offset(0), context.stamp.time_ms, &BTreeMap::new());
-        return Ok(Reply::Enqueued(reply));
+        return Ok(reply);
     }
     let mut duplicates = find_duplicates(machine, &mut context, enqueue)?;
     let new = match checked {
@@ -46,11 +44,11 @@ pub(super) fn apply(
             duplicates
                 .retain(|number, offset| offset.0 != original.base_offset.0 + u64::from(*number));
             let reply = enqueued_reply(original.base_offset, original.append_time_ms, &duplicates);
-            return Ok(Reply::Enqueued(reply));
+            return Ok(reply);
         }
         AppendCheck::New(new) => new,
     };
-    store(machine, context, enqueue, new, &duplicates).map(Reply::Enqueued)
+    store(machine, context, enqueue, new, &duplicates)
 }
 
 /// Validates a batch and its attributes, but not against the queue's length and size limits.

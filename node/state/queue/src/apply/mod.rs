@@ -26,6 +26,7 @@ mod tick;
 mod track;
 mod transferred;
 mod transition;
+mod write_once;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -65,7 +66,10 @@ impl Queues {
 impl Machine<'_> {
     fn dispatch(&mut self, context: Context<'_>, command: &Command) -> Result<Reply, ApplyError> {
         match command {
-            Command::Enqueue(enqueue) => enqueue::apply(self, context, enqueue),
+            Command::Enqueue(enqueue) => {
+                enqueue::apply(self, context, enqueue).map(Reply::Enqueued)
+            }
+            Command::WriteOnce(command) => write_once::apply(self, context, command),
             Command::Acquire { queue, requests, recipients } => {
                 let messages = requests.iter().map(|request| u64::from(request.max)).sum();
                 check_list_len("the number of requested messages", messages)?;

@@ -9,6 +9,7 @@ use super::{LIST_MAX, QueueUpdate, park, redrive};
 use crate::machine::Machine;
 use crate::message::OutboxRow;
 use crate::search::{self, Detached};
+use crate::tracking::StepKind;
 use crate::tracking::page::NewStep;
 use crate::{DropReason, ParkedRange, Reply, Transfer};
 
@@ -104,10 +105,12 @@ pub(super) fn finish_transfer(
     let row = search::read_row(&mut update.ctx, offset)?;
     let row = row.ok_or_else(|| update.ctx.corrupt("outbox", "a message row is missing"))?;
     search::remove_row(update.queue, &mut update.ctx, offset, &row);
-    match dropped {
-        None => update.queue.state.totals.moved += 1,
-        Some(DropReason::Unroutable) => update.queue.state.totals.dropped += 1,
-    }
-    let step = dropped.map(|DropReason::Unroutable| NewStep::dropped("unroutable"));
+    let totals = &mut update.queue.state.totals;
+    let (total, step) = match dropped {
+        None => (&mut totals.moved, None),
+        Some(DropReason::Unroutable) => (&mut totals.dropped, Some(NewStep::dropped("unroutable"))),
+        Some(DropReason::Purged) => (&mut totals.purged, Some(NewStep::of(StepKind::Purged))),
+    };
+    *total += 1;
     update.settle_moved(&Detached { offset, message: row.message, base: None }, step.as_ref())
 }

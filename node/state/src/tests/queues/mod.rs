@@ -30,6 +30,7 @@ mod sqs;
 mod staging;
 mod tracking;
 mod transfers;
+mod write_once;
 mod zero_ttl;
 
 use bytes::Bytes;

@@ -1,0 +1,143 @@
+//! Proposes the writes of send calls, and repeats them after a lost response.
+//!
+//! Only a partition's batch task (see `batcher`) may call [`Queues::write`], because a
+//! [`WriteOnce`] command supersedes the node's earlier ones for that partition.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use kontiki_shards::{Code, Error, Kind, PartitionLocation, ProposeOptions, Retries};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::{
+    Attributes, Command, ConsumerWakeup, Enqueue, EnqueueReply, Reply, Write, WriteOnce,
+};
+use kontiki_state::{partition, shard};
+use tokio::time::{Instant, sleep};
+
+use crate::calls::SendCall;
+use crate::lookup::destination;
+use crate::state::Queues;
+
+/// Pause before a command with an unknown outcome is proposed again.
+const REPEAT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The source of the ids of this process's commands.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    process: [u8; 16],
+    sequence: AtomicU64,
+}
+
+impl Writer {
+    pub(crate) fn new(process: [u8; 16]) -> Self {
+        Self { process, sequence: AtomicU64::new(0) }
+    }
+}
+
+/// The position of a stored batch; `None` if it was spilled.
+pub(crate) type Written = Result<Option<EnqueueReply>, Error>;
+
+impl Queues {
+    /// Proposes the writes of `calls` in order, each with its payload. Returns one result for each.
+    pub(crate) async fn write(
+        &self,
+        location: PartitionLocation,
+        writes: Vec<(Write, Bytes)>,
+        calls: &[SendCall],
+    ) -> Vec<Written> {
+        let deadline = calls.iter().map(|call| call.deadline).max();
+        let Some(deadline) = deadline.filter(|_| !writes.is_empty()) else { return Vec::new() };
+        if !self.node.supports(FeatureLevel::IDEMPOTENT_PUBLISH) {
+            let propose = |(write, payload)| self.write_plain(location, write, payload, deadline);
+            return join_all(writes.into_iter().map(propose)).await;
+        }
+        let (writes, payloads): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
+        let command = Command::WriteOnce(WriteOnce {
+            partition: location.partition,
+            node: self.node.id,
+            process: self.writer.process,
+            sequence: self.writer.sequence.fetch_add(1, Ordering::Relaxed),
+            writes,
+        });
+        let brings = command.consumer_wakeup();
+        let command = shard::Command::from(command).encode();
+        let propose = |deadline| {
+            let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
+            let options = ProposeOptions { brings, ..options };
+            self.node.call(location.shard, command.clone(), payloads.clone(), options)
+        };
+        let mut reply = propose(deadline).await;
+        while reply.as_ref().is_err_and(|error| error.kind == Kind::Unknown)
+            && calls.iter().any(SendCall::awaits_outcome)
+            && !self.node.is_stopping()
+            && destination(&self.node.catalog, location.topic).is_some()
+        {
+            self.fail_expired_sends(location);
+            sleep(REPEAT_PAUSE).await;
+            // The failure of a repeat says nothing about the first proposal.
+            match propose(self.node.default_deadline()).await {
+                Ok(repeated) => reply = Ok(repeated),
+                Err(error) if error.code == Code::SHARD_HALTED => break,
+                Err(_) => {}
+            }
+        }
+        match reply {
+            Ok(shard::Reply::Queue(Reply::Written(results))) => {
+                results.into_iter().map(|result| result.map_err(Error::from)).collect()
+            }
+            Ok(other) => vec![Err(unexpected(&other)); payloads.len()],
+            Err(error) => vec![Err(error); payloads.len()],
+        }
+    }
+
+    /// Proposes a write as a command that all releases know. Its order in the shard is fixed when
+    /// this function returns.
+    fn write_plain(
+        &self,
+        location: PartitionLocation,
+        write: Write,
+        payload: Bytes,
+        deadline: Instant,
+    ) -> impl Future<Output = Written> + Send + use<> {
+        let mut options = ProposeOptions::applied_by(deadline);
+        let command: shard::Command = match write {
+            Write::Enqueue(enqueue) => {
+                options.retries = self.plain_retries(&enqueue, deadline);
+                options.brings = Some(ConsumerWakeup::Messages(enqueue.queue));
+                Command::Enqueue(enqueue).into()
+            }
+            Write::Spill(enqueue) => Command::Spill(enqueue).into(),
+            Write::Append { append, .. } => self.node.append_command(append).into(),
+        };
+        let reply = self.node.call(location.shard, command.encode(), vec![payload], options);
+        async move {
+            match reply.await {
+                Ok(shard::Reply::Queue(Reply::Enqueued(enqueued))) => Ok(Some(enqueued)),
+                Ok(shard::Reply::Queue(Reply::Diverted { .. })) => Ok(None),
+                Ok(shard::Reply::Partition(partition::Reply::Appended(at))) => Ok(Some(at.into())),
+                Ok(other) => Err(unexpected(&other)),
+                Err(error) => Err(error),
+            }
+        }
+    }
+
+    /// Returns whether a plain `Enqueue` may be retried. It may if every message has a
+    /// deduplication id, and the queue remembers those ids until `deadline`.
+    fn plain_retries(&self, enqueue: &Enqueue, deadline: Instant) -> Retries {
+        let Enqueue { queue, header, attributes, .. } = enqueue;
+        let known = |one: &Attributes| one.deduplication.is_some();
+        if attributes.len() < header.record_count as usize || !attributes.iter().all(known) {
+            return Retries::Unsafe;
+        }
+        let window_ms = self.queue_settings(*queue).map_or(0, |set| set.deduplication_window_ms);
+        let window = Duration::from_millis(u64::try_from(window_ms).unwrap_or(0));
+        let left = deadline.saturating_duration_since(Instant::now());
+        if left <= window { Retries::Safe } else { Retries::Unsafe }
+    }
+}
+
+fn unexpected(reply: &shard::Reply) -> Error {
+    Error::internal(format!("unexpected reply to a write: {reply:?}"))
+}

@@ -1,0 +1,96 @@
+//! Tests that a repeated or delayed `WriteOnce` command stores nothing.
+
+use kontiki_storage::engine::{Order, ScanLimit};
+use kontiki_storage::id::NodeId;
+use kontiki_storage::{Family, View as _, key};
+
+use super::*;
+use crate::queue::{Write, WriteOnce};
+use crate::tests::frozen::{compare, hex};
+
+impl Fixture {
+    /// Writes batches with these message counts. Returns each one's offset; `None` if it is
+    /// rejected.
+    fn write_once(
+        &mut self,
+        process: u8,
+        sequence: u64,
+        counts: &[u32],
+    ) -> Result<Vec<Option<u64>>, Rejection> {
+        let write = |count: &u32| Write::Enqueue(batch_of(header(*count, self.now()), Vec::new()));
+        let (process, writes) = ([process; 16], counts.iter().map(write).collect());
+        let command = WriteOnce { partition: QUEUE, node: NodeId(1), process, sequence, writes };
+        let payloads = vec![PayloadRef::Inline(Bytes::from(vec![b'x'; 100])); counts.len()];
+        let reply = self.apply(Command::WriteOnce(command), &payloads)?;
+        let Reply::Written(results) = reply else { panic!("{reply:?}") };
+        Ok(results.into_iter().map(|result| Some(result.ok()??.base_offset.0)).collect())
+    }
+
+    fn writer_rows(&mut self) -> usize {
+        self.shard.write();
+        let range = key::writer::all(self.shard.space, QUEUE);
+        let rows = self.shard.rows.scan(Family::State, range, Order::Forward, ScanLimit::rows(99));
+        let rows = rows.unwrap();
+        assert!(rows.iter().all(|(row_key, _)| !key::is_backed_up(key::strip_space(row_key))));
+        rows.len()
+    }
+}
+
+#[test]
+fn a_repeat_gets_the_original_results_even_if_the_queue_has_room_by_then() {
+    for reload in [false, true] {
+        let settings = QueueSettings { length_max: 3, ..QueueSettings::default() };
+        let mut fixture = Fixture { reload, ..Fixture::new(settings) };
+        let results = Ok(vec![Some(0), None, Some(2)]);
+        assert_eq!(fixture.write_once(1, 5, &[2, 2, 1]), results);
+        for grant in fixture.receive(3) {
+            fixture.settle(&grant, Action::Acknowledge);
+        }
+        assert_eq!(fixture.write_once(1, 5, &[2, 2, 1]), results);
+        assert_eq!(fixture.write_once(1, 9, &[1]), Ok(vec![Some(3)]));
+        for delayed in [5, 7] {
+            assert!(fixture.write_once(1, delayed, &[1]).is_err());
+        }
+        assert_eq!(fixture.offsets(9), [3]);
+    }
+}
+
+#[test]
+fn restarts_repeat_no_id_and_leave_a_bounded_number_of_rows() {
+    let mut fixture = Fixture::new(QueueSettings::default());
+    for (offset, process) in (0..).zip((1..=10).rev()) {
+        assert_eq!(fixture.write_once(process, 0, &[1]), Ok(vec![Some(offset)]));
+    }
+    // A delayed command of an earlier process does not hide the running one's last command.
+    assert_eq!(fixture.write_once(99, 0, &[1]), Ok(vec![Some(10)]));
+    assert_eq!(fixture.write_once(1, 0, &[1]), Ok(vec![Some(9)]));
+    assert_eq!(fixture.writer_rows(), 4);
+    let delete = partition::Command::DeletePartition { partition: QUEUE, limit: 99 };
+    fixture.shard.apply(delete, &[]).unwrap();
+    assert!(fixture.write_once(1, 1, &[1]).is_err());
+    assert_eq!(fixture.writer_rows(), 0);
+}
+
+#[test]
+fn the_command_and_its_row_are_frozen() {
+    let mut fixture = Fixture::new(QueueSettings::default());
+    let batch = batch_of(header(1, 1_000), Vec::new());
+    let append =
+        partition::Append { partition: QUEUE, payload: 0, header: batch.header, leader_term: None };
+    let writes = vec![
+        Write::Enqueue(batch.clone()),
+        Write::Spill(batch),
+        Write::Append { append, wall_ms: Some(5) },
+    ];
+    let (node, process) = (NodeId(1), [2; 16]);
+    let command = WriteOnce { partition: QUEUE, node, process, sequence: 3, writes };
+    let command = shard::Command::from(Command::WriteOnce(command)).encode();
+    let payloads = vec![PayloadRef::Inline(Bytes::from(vec![b'x'; 100])); 3];
+    let reply = fixture.shard.apply_bytes(&command, &payloads);
+    fixture.shard.write();
+    let row_key = key::writer::row(fixture.shard.space, QUEUE, node, process);
+    let row = fixture.shard.rows.get(Family::State, &row_key).unwrap().unwrap();
+    let lines = [("command", command), ("reply", reply), ("key", row_key), ("row", row)];
+    let text = lines.map(|(name, bytes)| format!("{name} {}\n", hex(&bytes))).concat();
+    compare("write_once", &text, include_str!("frozen/write_once.txt"));
+}
