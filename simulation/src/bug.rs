@@ -77,6 +77,7 @@ impl Bug {
             Self::Queues(bug) if bug.name().starts_with("amqp-") => Profile::Amqp,
             Self::Queues(bug) if bug.name().starts_with("events-") => Profile::Events,
             Self::Queues(bug) if bug.name().starts_with("schemas-") => Profile::Schemas,
+            Self::Queues(bug) if bug.name().starts_with("consumers-") => Profile::Consumers,
             Self::Raft(_) | Self::Queues(_) => Profile::Nemesis,
         }
     }

@@ -1,6 +1,7 @@
 //! Profiles, and the parameters derived from a seed before a run starts: cluster size, settings,
 //! network and disk speeds, clients and fault kinds.
 
+mod consumers;
 mod growth;
 mod scenario;
 mod settings;
@@ -38,6 +39,8 @@ pub enum Profile {
     Groups,
     /// AMQP clients only, with every kind of fault.
     Amqp,
+    /// Connected queue consumers, while leaders change and nodes fail.
+    Consumers,
     /// Checks what happens to every message under queue limits, queue deletions, new bindings and
     /// leader-only acknowledgments.
     Conservation,
@@ -88,6 +91,7 @@ impl Profile {
             Self::Leases => "leases",
             Self::Groups => "groups",
             Self::Amqp => "amqp",
+            Self::Consumers => "consumers",
             Self::Conservation => "conservation",
             Self::Identity => "identity",
             Self::Restore => "restore",
@@ -114,6 +118,7 @@ impl Profile {
             Self::Leases => "election attempts while a leader's lease is valid",
             Self::Groups => "consumer groups only, with node failures and partitions",
             Self::Amqp => "AMQP clients only, with every kind of fault",
+            Self::Consumers => "connected queue consumers, while leaders change and nodes fail",
             Self::Conservation => {
                 "queue limits, deletions and new bindings, with every message accounted for"
             }
@@ -130,7 +135,7 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -140,6 +145,7 @@ impl Profile {
         Self::Leases,
         Self::Groups,
         Self::Amqp,
+        Self::Consumers,
         Self::Conservation,
         Self::Identity,
         Self::Restore,
@@ -185,15 +191,13 @@ impl Profile {
         .find_map(|(profile, suite)| (profile == self).then_some(suite))
     }
 
-    /// Whether a seed adds the suites of [`Suite::ADDED`]. The remainders are ones that no older
-    /// regression seed has, so that those seeds keep their clients.
+    /// Whether a seed adds the suites of [`Suite::ADDED`].
     fn adds_suites(self, seed: u64) -> bool {
         matches!(seed % 20, 10 | 18)
             && (FAULT_PROFILES.contains(&self) || self == Self::Conservation)
     }
 
-    /// Whether a seed adds the suites of [`Suite::RESTARTABLE`]. No regression seed or mutant of
-    /// these profiles has one of the remainders.
+    /// Whether a seed adds the suites of [`Suite::RESTARTABLE`].
     fn adds_restartable_suites(self, seed: u64) -> bool {
         matches!(self, Self::Restore | Self::Liveness)
             && matches!(seed % 20, 10 | 12 | 14 | 16 | 18)
@@ -235,6 +239,8 @@ pub struct SeedParams {
     pub sync_ms: u64,
     /// Size of a payload segment.
     pub segment_bytes: u32,
+    /// Lease duration of AMQP deliveries.
+    pub amqp_lease_ms: u32,
     /// Raft settings.
     pub raft: kontiki_raft::Options,
     /// Broker settings.
@@ -276,6 +282,7 @@ impl SeedParams {
             Profile::Liveness => params.with_scenario(Scenario::for_seed(seed)),
             Profile::Leases => params.with_long_leases(node_count),
             Profile::Amqp => Self { clients: Suite::Amqp.clients().to_vec(), ..params },
+            Profile::Consumers => params.with_connected_consumers(),
             Profile::Groups => Self { clients: Suite::Groups.clients().to_vec(), ..params },
             Profile::Compaction => Self { clients: vec![Workload::KeyedWriter; 3], ..params },
             Profile::Conservation => Self { work_ms: work_ms(15_000), ..params.with_ledgers() },
@@ -315,6 +322,7 @@ impl SeedParams {
             Profile::Nemesis | Profile::Liveness => 1_000,
             Profile::Disk | Profile::Membership | Profile::Leases | Profile::Restore => 3_000,
             Profile::Groups
+            | Profile::Consumers
             | Profile::Amqp
             | Profile::Conservation
             | Profile::Identity
@@ -347,6 +355,8 @@ impl SeedParams {
             segment_bytes: *[128 << 10, 256 << 10, 1 << 20]
                 .choose(&mut rng)
                 .expect("the list is not empty"),
+            // The shortest allowed lease, so that leases are renewed and expire often.
+            amqp_lease_ms: 3_000,
             raft: settings::raft(&mut rng),
             broker: settings::broker(seed, has_streams, &mut rng),
             cluster: kontiki_broker::cluster::Options {
@@ -466,6 +476,7 @@ impl SeedParams {
             | Profile::Membership
             | Profile::Swarm
             | Profile::Groups
+            | Profile::Consumers
             | Profile::Amqp
             | Profile::Conservation
             | Profile::Identity
@@ -496,6 +507,7 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
             "remove-node",
             "transfer-leadership",
         ],
+        Profile::Consumers => consumers::KINDS.to_vec(),
         Profile::Liveness => vec![SCENARIO.name],
         Profile::Restore => vec!["partition", "restart", "power-loss"],
         Profile::Default
@@ -562,8 +574,6 @@ fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Workload> {
         Workload::RecordDeleter,
     ];
     clients.extend(others.into_iter().filter(|_| rng.random_bool(0.6)));
-    // Choose the optional sets of clients with their own random generator, so that adding one does
-    // not change the other choices for a seed.
     let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "sides"));
     let suites = Suite::DRAWN.into_iter().filter(|_| rng.random_bool(0.25));
     clients.extend(suites.flat_map(|suite| suite.clients().iter().copied()));

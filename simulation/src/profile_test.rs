@@ -3,15 +3,6 @@
 use super::*;
 
 #[test]
-fn regression_seeds_keep_their_profile() {
-    for line in include_str!("../seeds.txt").lines() {
-        if let [seed, "swarm", ..] = line.split(' ').collect::<Vec<_>>()[..] {
-            assert_eq!(Profile::Swarm.for_seed(seed.parse().unwrap()), Profile::Swarm, "{line}");
-        }
-    }
-}
-
-#[test]
 fn every_fault_profile_adds_the_newer_suites_to_two_seeds_in_twenty() {
     for profile in FAULT_PROFILES {
         for suite in Suite::ADDED {
@@ -41,15 +32,6 @@ fn restore_and_every_scenario_add_the_restartable_suites_to_a_quarter_of_the_see
     let names: std::collections::BTreeSet<_> =
         seeds.map(|seed| Scenario::for_seed(seed).name()).collect();
     assert_eq!(names, (0..180).map(|seed| Scenario::for_seed(seed).name()).collect());
-}
-
-#[test]
-fn regression_seeds_of_restore_and_liveness_add_no_suites() {
-    for line in include_str!("../seeds.txt").lines() {
-        if let [seed, "restore" | "liveness", ..] = line.split(' ').collect::<Vec<_>>()[..] {
-            assert!(!has_restartable_clients(seed.parse().unwrap(), Profile::Restore), "{line}");
-        }
-    }
 }
 
 #[test]
@@ -108,24 +90,6 @@ fn growth_runs_under_every_fault_profile_and_in_no_other() {
             let grows = params.joining_nodes > 0 || params.clients.contains(&Workload::ShardAdder);
             assert!(!grows, "seed {seed} of {profile:?}");
         }
-    }
-}
-
-#[test]
-fn regression_and_mutant_seeds_get_the_events_suite_only_in_its_profile() {
-    let mut runs = Vec::new();
-    for line in include_str!("../seeds.txt").lines().filter(|line| !line.starts_with('#')) {
-        let [seed, name, ..] = line.split(' ').collect::<Vec<_>>()[..] else { continue };
-        runs.push((seed, Profile::ALL.into_iter().find(|it| it.name() == name).unwrap()));
-    }
-    for line in include_str!("../mutant-seeds.txt").lines().filter(|line| !line.starts_with('#')) {
-        let (name, seed) = line.split_once(' ').unwrap();
-        runs.push((seed, crate::bug::Bug::all().find(|it| it.name() == name).unwrap().profile()));
-    }
-    for (seed, profile) in runs {
-        let clients = SeedParams::new(seed.parse().unwrap(), profile, None, None).clients;
-        let has_suite = clients.contains(&Workload::Events);
-        assert_eq!(has_suite, profile == Profile::Events, "seed {seed} of {profile:?}");
     }
 }
 

@@ -175,6 +175,7 @@ impl Run {
         self.evidence.history = self.recorder.history();
         let probes = std::mem::take(&mut *self.probes());
         self.evidence.probes = probes;
+        self.evidence.outages = std::mem::take(&mut self.cluster.outages);
         self.evidence.replicas = std::mem::take(&mut self.samples);
         self.evidence.replicas.extend(self.cluster.replicas(true));
         self.forget_replaced_groups();

@@ -46,6 +46,19 @@ pub const BULKY_ATTEMPTS_MAX: u32 = 4;
 /// The dead-letter queue of [`BULKY`].
 pub const BULKY_DEAD: &str = "bulky-dead";
 
+/// An AMQP queue with a single active consumer.
+pub const SINGLE_ACTIVE: &str = "single-active";
+/// An AMQP queue whose consumers are mostly exclusive.
+pub const EXCLUSIVE: &str = "exclusive";
+/// An AMQP queue that is deleted when its last consumer leaves.
+pub const AUTO_DELETE: &str = "auto-delete";
+/// An AMQP queue that a client keeps deleting with `if-unused`.
+pub const IF_UNUSED: &str = "if-unused";
+/// Time after which a node closes a silent AMQP connection: two heartbeat timeouts.
+pub const AMQP_SILENCE_MS: u64 = 6_000;
+/// Time limit for detaching a consumer that has ended. RabbitMQ's Java client reconnects after it.
+pub const DETACHED_WITHIN_MS: u64 = 5_000;
+
 /// The topic that the durable subscription reads.
 pub const SUBSCRIBED_TOPIC: &str = "log";
 /// The lease duration of received messages.

@@ -122,6 +122,7 @@ pub fn call(call: &Call) -> String {
         }
         Call::Kafka(call) => truncate(&format!("Kafka {call:?}"), TEXT_CHARS_MAX),
         Call::Amqp(call) => format!("{call:?} over AMQP"),
+        Call::Consumer(call) => format!("{call:?}"),
         Call::Ledger(call) => truncate(&format!("{call:?}"), TEXT_CHARS_MAX),
         Call::Compaction(call) => format!("{call:?} on a compacted topic"),
         Call::Unit(call) => truncate(&format!("{call:?}"), TEXT_CHARS_MAX),
@@ -208,6 +209,7 @@ fn response(response: &OpResponse) -> String {
         }
         OpResponse::Settings(settings) => format!("{settings:?}"),
         OpResponse::Partitions(partitions) => format!("{partitions} partitions"),
+        OpResponse::Consumers(count) => format!("{count} consumers"),
         OpResponse::Done => "done".to_owned(),
         OpResponse::Published { queues } => format!("stored in {queues} queues"),
         OpResponse::Redrives { under_way, failed, stranded } => {

@@ -6,15 +6,40 @@ use std::time::Duration;
 
 use super::{Cluster, host};
 
-/// The cut link directions (from, to), each with the numbers of the faults that cut it.
+/// Above this latency, a round trip can outlast the keepalive timeout and break its connection.
+const RELIABLE_LATENCY_MAX: Duration = Duration::from_millis(250);
+
+/// The faults of the network's links.
 #[derive(Debug, Default)]
-pub(super) struct Links(BTreeMap<(String, String), BTreeSet<usize>>);
+pub(super) struct Links {
+    /// The cut link directions (from, to), each with the numbers of the faults that cut it.
+    cut: BTreeMap<(String, String), BTreeSet<usize>>,
+    /// Whether each host's latency exceeds [`RELIABLE_LATENCY_MAX`].
+    slow: BTreeMap<String, bool>,
+    /// Whether each host loses messages.
+    lossy: BTreeMap<String, bool>,
+}
+
+impl Links {
+    /// Whether the link between two nodes is cut in either direction.
+    pub(super) fn is_cut(&self, one: u32, other: u32) -> bool {
+        let is_cut = |from, to| self.cut.contains_key(&(host(from), host(to)));
+        is_cut(one, other) || is_cut(other, one)
+    }
+
+    /// Whether connections between two nodes can break.
+    pub(super) fn is_unreliable(&self, one: u32, other: u32) -> bool {
+        let is_degraded =
+            |node| [&self.slow, &self.lossy].iter().any(|it| it.get(&host(node)) == Some(&true));
+        self.is_cut(one, other) || is_degraded(one) || is_degraded(other)
+    }
+}
 
 impl Cluster {
     /// Drops all traffic from one host to another, on behalf of a fault.
     pub fn cut(&mut self, from: &str, to: &str, fault: usize) {
         let direction = (from.to_owned(), to.to_owned());
-        let faults = self.links.0.entry(direction).or_default();
+        let faults = self.links.cut.entry(direction).or_default();
         if faults.is_empty() {
             self.sim.partition_oneway(from, to);
         }
@@ -24,7 +49,7 @@ impl Cluster {
     /// Undoes the link cuts of `fault`. A link stays cut if another fault has also cut it.
     pub fn heal_links(&mut self, fault: usize) {
         let sim = &self.sim;
-        self.links.0.retain(|(from, to), faults| {
+        self.links.cut.retain(|(from, to), faults| {
             if faults.remove(&fault) && faults.is_empty() {
                 sim.repair_oneway(from.as_str(), to.as_str());
             }
@@ -34,6 +59,7 @@ impl Cluster {
 
     /// Sets the maximum message latency between a host and `others`.
     pub fn set_latency(&mut self, host: &str, others: &[String], max: Duration) {
+        self.links.slow.insert(host.to_owned(), max > RELIABLE_LATENCY_MAX);
         for other in others.iter().filter(|other| *other != host) {
             self.sim.set_link_max_message_latency(host, other.as_str(), max);
         }
@@ -50,6 +76,7 @@ impl Cluster {
     /// Sets the probability that a message between a host and `others` causes a brief failure of
     /// their link.
     pub fn set_loss(&mut self, host: &str, others: &[String], rate: f64) {
+        self.links.lossy.insert(host.to_owned(), rate > 0.0);
         for other in others.iter().filter(|other| *other != host) {
             self.sim.set_link_fail_rate(host, other.as_str(), rate);
         }
@@ -60,7 +87,7 @@ impl Cluster {
     pub(super) fn set_isolated(&mut self, host: &str, others: &[String], isolated: bool) {
         for other in others {
             for (from, to) in [(host, other.as_str()), (other.as_str(), host)] {
-                if self.links.0.contains_key(&(from.to_owned(), to.to_owned())) {
+                if self.links.cut.contains_key(&(from.to_owned(), to.to_owned())) {
                     continue;
                 }
                 if isolated {
@@ -74,7 +101,7 @@ impl Cluster {
 
     /// Reopens all links and resets their latency and loss rate.
     pub(super) fn repair_links(&mut self) {
-        for (from, to) in std::mem::take(&mut self.links.0).into_keys() {
+        for (from, to) in std::mem::take(&mut self.links.cut).into_keys() {
             self.sim.repair_oneway(from.as_str(), to.as_str());
         }
         for node in self.nodes.keys().copied().collect::<Vec<_>>() {

@@ -3,7 +3,8 @@
 //!
 //! Modules: `node` (one node), `net` (its connections), `clock` (its clock), `operator` (admin
 //! requests), `links` (network partitions), `health` (health checks), `dump` (disk contents),
-//! `logs` (log capture) and `addresses` (peer address resolution).
+//! `logs` (log capture), `outages` (when nodes were down or cut off) and `addresses` (peer address
+//! resolution).
 
 mod addresses;
 mod clock;
@@ -14,6 +15,7 @@ mod logs;
 mod net;
 mod node;
 mod operator;
+mod outages;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +29,7 @@ pub use self::logs::capture as capture_logs;
 pub use self::net::{Connector, TracedStream};
 pub use self::node::{AMQP_PORT, CLIENT_PORT, KAFKA_PORT, Node, PEER_PORT, Probes, host};
 pub use self::operator::{AdminCommand, Operator};
-use crate::check::{Incident, Observation, ScenarioRecord};
+use crate::check::{Incident, Observation, Outage, ScenarioRecord};
 use crate::entropy::{EPOCH_S, derive_seed};
 use crate::history::Ms;
 use crate::profile::SeedParams;
@@ -86,6 +88,8 @@ pub struct Cluster {
     /// Facts for the check that only one cluster exists, such as the cluster id that each node
     /// reports. Each is listed once, with its time.
     pub observations: Vec<(Ms, Observation)>,
+    /// The periods in which nodes were down or cut off.
+    pub outages: Vec<Outage>,
     /// The peer addresses of the nodes.
     pub addresses: Addresses,
     /// The result of the run's scripted fault, if it has one. Set once that fault scenario has
@@ -127,6 +131,7 @@ impl Cluster {
             corrupted: BTreeSet::new(),
             full_disk_incidents: Vec::new(),
             observations: Vec::new(),
+            outages: Vec::new(),
             addresses: Addresses::default(),
             scenario: None,
             lingering: params.keeps_removed_nodes.then(Vec::new),
@@ -172,6 +177,7 @@ impl Cluster {
         crate::entropy::set_now(now);
         self.trace.set_now(u64::try_from(now.as_millis()).expect("simulated time fits in u64"));
         self.sim.step().map_err(|error| error.to_string())?;
+        self.observe_outages();
         let exiting: Vec<(u32, String)> = self
             .running_nodes()
             .filter_map(|node| Some((node, self.nodes[&node].take_exit_reason()?)))
@@ -290,6 +296,7 @@ impl Cluster {
             self.set_isolated(&name, &others, false);
         }
         self.down.insert(id, Ms::MAX);
+        self.record_outage(id, true);
     }
 
     /// Schedules a stopped node to start at the given time.

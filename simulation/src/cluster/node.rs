@@ -213,8 +213,9 @@ impl Node {
             result = client_server.add_routes(clients).serve_with_incoming(clients_in) => {
                 result.map_err(text)
             }
-            () = serve_amqp(broker.clone(), amqp_in) => Err("the AMQP listener exited \
-                 unexpectedly".to_owned()),
+            () = serve_amqp(broker.clone(), self.params.amqp_lease_ms, amqp_in) => {
+                Err("the AMQP listener exited unexpectedly".to_owned())
+            }
         }
     }
 
@@ -268,10 +269,12 @@ impl Node {
     }
 }
 
-async fn serve_amqp(broker: Broker, incoming: impl Stream<Item = std::io::Result<TracedStream>>) {
-    // Use the shortest allowed lease on delivered messages, so that leases are renewed and expire
-    // often in a run.
-    let options = kontiki_amqp::Options { lease_ms: 3_000, ..kontiki_amqp::Options::default() };
+async fn serve_amqp(
+    broker: Broker,
+    lease_ms: u32,
+    incoming: impl Stream<Item = std::io::Result<TracedStream>>,
+) {
+    let options = kontiki_amqp::Options { lease_ms, ..kontiki_amqp::Options::default() };
     let gateway = Gateway::new(broker, &options, None, Registry::default());
     let mut incoming = std::pin::pin!(incoming);
     while let Some(accepted) = incoming.next().await {

@@ -81,6 +81,7 @@ pub(super) async fn execute(client: &Client, call: Call) -> Result<OpResponse, E
         | Call::Count { .. }
         | Call::Kafka(_)
         | Call::Amqp(_)
+        | Call::Consumer(_)
         | Call::Ledger(_)
         | Call::Compaction(_)
         | Call::Unit(_)

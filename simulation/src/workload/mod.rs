@@ -44,6 +44,7 @@ use rand::seq::IndexedRandom as _;
 use tokio::sync::watch;
 use tonic::transport::Endpoint;
 
+use self::amqp::connected;
 pub use self::direct::DirectClient;
 pub use self::groups::{DrainProgress, drain_groups};
 pub use self::load::BALLAST_RECORDS;
@@ -113,6 +114,12 @@ pub enum Workload {
     AmqpPublisher,
     /// Consumes over AMQP.
     AmqpConsumer,
+    /// Stays attached to the named queue over AMQP, often without credit.
+    ConnectedConsumer(&'static str),
+    /// Sends messages to the queues of the connected consumers.
+    ConsumerFeeder,
+    /// Counts the connected consumers, and deletes a queue if it has none.
+    ConsumerCounter,
     /// Appends to one partition through all nodes concurrently.
     AllNodesWriter,
     /// Requests one partition's latest offset from all nodes concurrently.
@@ -345,6 +352,9 @@ pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
         Workload::GroupReader => groups::read(context).await,
         Workload::AmqpPublisher => amqp::publish(context).await,
         Workload::AmqpConsumer => amqp::consume(context).await,
+        Workload::ConnectedConsumer(queue) => Box::pin(connected::consume(context, queue)).await,
+        Workload::ConsumerFeeder => Box::pin(connected::feed(context)).await,
+        Workload::ConsumerCounter => Box::pin(connected::count(context)).await?,
         Workload::AllNodesWriter => all_nodes::write(context).await,
         Workload::AllNodesReader => all_nodes::read(context).await,
         Workload::Overfiller => Box::pin(ledger::limits::run(context)).await?,

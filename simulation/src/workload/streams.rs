@@ -19,7 +19,7 @@ use v1::settlement::{Acknowledged, Extended, Rejected, Released};
 use super::direct::{self, REQUEST_TIMEOUT, failure};
 use super::queue_receive::{delivery, settle};
 use super::{BULKY, BULKY_DEAD, Context, LEASE_MS, outcome, record};
-use crate::history::{Action, Call, Delivery, OpId, OpResponse, Outcome, RecordName};
+use crate::history::{Action, Call, ConsumerCall, Delivery, OpId, OpResponse, Outcome, RecordName};
 
 /// Timeout for the next response on a stream.
 const WAIT: Duration = Duration::from_millis(500);
@@ -85,7 +85,10 @@ pub(super) async fn run(mut context: Context) -> Result<(), String> {
         if context.rng.random_bool(0.3) {
             receive_unary(&mut context).await;
         } else {
-            receive_streaming(&mut context).await?;
+            let node = context.direct.random_node(&mut context.rng);
+            let op = context.invoke(Call::Consumer(ConsumerCall::Stream { node }));
+            receive_streaming(&mut context, node).await?;
+            context.complete(op, Outcome::Ok(OpResponse::Done));
         }
         context.pause().await;
     }
@@ -137,8 +140,7 @@ async fn receive_unary(context: &mut Context) {
     }
 }
 
-async fn receive_streaming(context: &mut Context) -> Result<(), String> {
-    let node = context.direct.random_node(&mut context.rng);
+async fn receive_streaming(context: &mut Context, node: u32) -> Result<(), String> {
     let credit = context.rng.random_range(0..6);
     let Some(mut session) = Session::open(context, node, credit).await else { return Ok(()) };
     for _ in 0..context.rng.random_range(1..30) {

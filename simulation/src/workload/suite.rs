@@ -52,12 +52,11 @@ impl Suite {
         Self::Amqp,
     ];
 
-    /// The suites that the fault profiles add to fixed seeds, so that a new suite does not change
-    /// the runs of the regression seeds.
+    /// The suites that the fault profiles add to a tenth of their seeds.
     pub const ADDED: &[Self] =
         &[Self::Compaction, Self::Units, Self::KafkaTransactions, Self::Events];
 
-    /// The suites that `restore` and `liveness` add to fixed seeds. A restore kills their clients
+    /// The suites that `restore` and `liveness` add to some seeds. A restore kills their clients
     /// and starts new ones, which must continue with the same topics and queues.
     pub const RESTARTABLE: &[Self] = &[Self::Units, Self::KafkaTransactions, Self::Events];
 
@@ -203,6 +202,7 @@ impl Workload {
             | Self::DirectPublisher
             | Self::AmqpPublisher
             | Self::AmqpConsumer
+            | Self::ConsumerCounter
             | Self::BulkSender
             | Self::UnitWriter
             | Self::UnitPreparer
@@ -210,6 +210,7 @@ impl Workload {
             | Self::SuiteSender(_)
             | Self::SuiteWorker(_) => (100, 100 + 2 * base_max_ms),
             Self::Binder
+            | Self::ConnectedConsumer(_)
             | Self::Overfiller
             | Self::QueueDeleter
             | Self::BindingPublisher
@@ -231,6 +232,7 @@ impl Workload {
             | Self::QueueWorker
             | Self::StreamWorker
             | Self::Subscriber
+            | Self::ConsumerFeeder
             | Self::GroupFeeder
             | Self::GroupMember
             | Self::GroupReader

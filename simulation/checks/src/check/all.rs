@@ -6,6 +6,9 @@ use super::attempts_exact::{ATTEMPTS_EXACT, NO_MORE_THAN_ASKED};
 use super::catalog_linearizable::CATALOG_LINEARIZABLE;
 use super::channels::{CONFIRMED_UNTIL_ACKED, PUBLISHED_ONCE_IN_ORDER, REDELIVERED_SAYS_SO};
 use super::compaction_keeps_latest::COMPACTION_KEEPS_LATEST;
+use super::consumers::{
+    CONSUMERS_KEPT, CONSUMERS_REMOVED, EXCLUSIVE_CONSUMER_ALONE, STANDBY_WAITS, TAKEOVER_IN_ORDER,
+};
 use super::dead_lettered_everywhere::DEAD_LETTERED_EVERYWHERE;
 use super::deleted_stay_deleted::DELETED_STAY_DELETED;
 use super::events::{
@@ -106,6 +109,11 @@ pub const ALL: &[&Check] = &[
     &ATTEMPTS_EXACT,
     &NO_MORE_THAN_ASKED,
     &ONE_ACTIVE_CONSUMER,
+    &STANDBY_WAITS,
+    &EXCLUSIVE_CONSUMER_ALONE,
+    &CONSUMERS_KEPT,
+    &TAKEOVER_IN_ORDER,
+    &CONSUMERS_REMOVED,
     &LENGTH_RESPECTED,
     &COUNTS_EXACT,
     &CONFIRMED_UNTIL_ACKED,

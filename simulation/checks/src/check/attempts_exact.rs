@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::outages::{LostStream, lost_streams};
 use super::queues::{received, violation};
 use super::{Check, Evidence, Violation};
 use crate::history::{Call, DeadLetter, Ms, Op, OpResponse, RecordName};
@@ -49,11 +50,17 @@ struct AttemptCount<'e> {
 }
 
 /// Returns the maximum number of deliveries between `from` and `to` that no client saw: one per
-/// lease period, plus one per receive that got no response.
-fn unseen_max(evidence: &Evidence, from: &AttemptCount<'_>, to: &AttemptCount<'_>) -> u64 {
+/// lease period, plus one per receive that got no response, plus one per stream that was lost
+/// with its node and has no such receive.
+fn unseen_max(
+    evidence: &Evidence,
+    streams: &[LostStream<'_>],
+    from: &AttemptCount<'_>,
+    to: &AttemptCount<'_>,
+) -> u64 {
     let lease_ms = i64::try_from(LEASE_MS).expect("small");
     let leases = u64::try_from((to.at_ms - from.at_ms) / lease_ms).unwrap_or(0);
-    let returned = to.op.returned.as_ref().map_or(Ms::MAX, |(at, _)| *at);
+    let returned = to.op.returned_at();
     let is_lost = |op: &&Op| {
         let has_no_response = matches!(&op.call, Call::Receive { queue, .. } if queue == BULKY)
             && op.response().is_none()
@@ -64,7 +71,13 @@ fn unseen_max(evidence: &Evidence, from: &AttemptCount<'_>, to: &AttemptCount<'_
             .map_or(Ms::MAX, |(at, _)| at.saturating_add(DISCONNECT_DETECTION_MS));
         has_no_response && op.invoked <= returned && ends >= from.op.invoked
     };
-    leases + evidence.history.ops.iter().filter(is_lost).count() as u64
+    let lost: Vec<&Op> = evidence.history.ops.iter().filter(is_lost).collect();
+    let detached = streams.iter().filter(|stream| {
+        stream.from <= returned
+            && stream.ended.saturating_add(DISCONNECT_DETECTION_MS) >= from.op.invoked
+            && !lost.iter().any(|op| stream.contains(op))
+    });
+    leases + (lost.len() + detached.count()) as u64
 }
 
 fn check_attempts(evidence: &Evidence) -> Result<(), Violation> {
@@ -76,7 +89,7 @@ fn check_attempts(evidence: &Evidence) -> Result<(), Violation> {
             sent.entry(*message).or_insert(op);
         }
     }
-    let all = received(evidence);
+    let (all, streams) = (received(evidence), lost_streams(evidence));
     let mut dead: BTreeMap<RecordName, (&Op, &DeadLetter)> = BTreeMap::new();
     for recv in all.values().flatten() {
         if let (Some(letter), Some(message)) = (&recv.delivery.dead, recv.delivery.message)
@@ -101,7 +114,7 @@ fn check_attempts(evidence: &Evidence) -> Result<(), Violation> {
         });
         for (next, observed) in seen.chain(letter) {
             let unseen = u64::from(next.count.saturating_sub(previous.count + observed));
-            let allowed = unseen_max(evidence, &previous, &next);
+            let allowed = unseen_max(evidence, &streams, &previous, &next);
             if unseen > allowed {
                 let text = format!(
                     "{id} of {queue} had {} attempts at time {} and {} at time {}; no client saw \

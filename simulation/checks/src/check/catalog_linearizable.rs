@@ -85,6 +85,7 @@ fn topic_of(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
         | Call::Count { .. }
         | Call::Kafka(_)
         | Call::Amqp(_)
+        | Call::Consumer(_)
         | Call::Ledger(_)
         | Call::Compaction(_)
         | Call::Unit(_)

@@ -9,6 +9,7 @@ mod attempts_exact;
 mod catalog_linearizable;
 mod channels;
 mod compaction_keeps_latest;
+mod consumers;
 mod dead_lettered_everywhere;
 mod deleted_stay_deleted;
 mod events;
@@ -38,6 +39,7 @@ mod one_cluster;
 mod one_commit_per_key;
 mod one_leader_per_term;
 mod one_record_per_offset;
+mod outages;
 mod pipelines_exact;
 mod producer_order;
 mod published_everywhere;
@@ -73,6 +75,7 @@ use serde::{Deserialize, Serialize};
 pub use self::all::{ALL, first_violation};
 pub use self::liveness_during_faults::{LIVENESS_DURING_FAULTS, ScenarioRecord};
 pub use self::one_cluster::{ONE_CLUSTER, Observation};
+pub use self::outages::Outage;
 use crate::history::{FetchedRecord, History, Ms, OpId, PartitionName};
 
 /// The final contents of a partition, as read by a client after the cluster has recovered.
@@ -224,6 +227,8 @@ pub struct Evidence {
     /// Observations that show whether the nodes stayed one cluster, such as the cluster id that
     /// each node reports. In chronological order.
     pub observations: Vec<(Ms, Observation)>,
+    /// The periods in which nodes were down or cut off.
+    pub outages: Vec<Outage>,
     /// The record of the scripted fault scenario. Only simulations with the `liveness` profile have
     /// one.
     pub scenario: Option<ScenarioRecord>,

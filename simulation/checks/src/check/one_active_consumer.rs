@@ -1,7 +1,7 @@
 //! A queue with a single active consumer delivers to one consumer at a time.
 
 use super::queues::{received, settlements, violation};
-use super::{Check, Evidence, ReplicaEvent, Violation};
+use super::{Check, Evidence, Violation};
 use crate::history::{Action, ClientId, Ms, OpId, OpResponse};
 use crate::names::SINGLE;
 
@@ -9,22 +9,17 @@ use crate::names::SINGLE;
 /// same time.
 pub const ONE_ACTIVE_CONSUMER: Check = Check {
     name: "one_active_consumer",
-    guarantee: "while the leader is unchanged, a queue with a single active consumer delivers \
-              nothing to another consumer as long as the active one has a leased message",
+    guarantee: "a queue with a single active consumer delivers nothing to another consumer as \
+                long as the active one has a leased message",
     run,
 };
-
-/// Maximum delay between a leader's election and the simulation noticing it.
-const LEADER_PROBE_DELAY_MS: Ms = 2_000;
 
 /// A lease that a client received.
 struct Lease<'e> {
     client: ClientId,
     id: &'e str,
     op: OpId,
-    /// When the client sent the receive request, by its own clock. `returned` is when it got the
-    /// message, and `settled` when it settled it.
-    invoked: Ms,
+    /// When the client got the message, by its own clock. `settled` is when it settled it.
     returned: Ms,
     settled: Ms,
     /// When the lease started, by the clock of the queue's shard. `until_ms` is when it expires.
@@ -49,7 +44,6 @@ fn leases(evidence: &Evidence) -> Vec<Lease<'_>> {
                 client: recv.op.client,
                 id: key.1,
                 op: recv.op.id,
-                invoked: recv.op.invoked,
                 returned,
                 settled: ends.map(|(op, _)| op.invoked).min().unwrap_or(Ms::MAX),
                 granted_ms: recv.delivery.granted_ms,
@@ -65,15 +59,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     let leases = leases(evidence);
     for (index, next) in leases.iter().enumerate() {
         for earlier in leases[..index].iter().filter(|earlier| earlier.client != next.client) {
-            let overlaps = next.granted_ms < earlier.until_ms && next.returned < earlier.settled;
-            let (from, to) =
-                (earlier.invoked.min(next.invoked), next.returned + LEADER_PROBE_DELAY_MS);
-            // A leader change excuses overlapping leases. The queue's shard is not known here, so
-            // accept a change on any shard.
-            let leader_changed = evidence.probes.iter().any(|probe| {
-                matches!(probe.deed, ReplicaEvent::Leads { .. }) && (from..=to).contains(&probe.at)
-            });
-            if overlaps && !leader_changed {
+            if next.granted_ms < earlier.until_ms && next.returned < earlier.settled {
                 let text = format!(
                     "c{} had leased {} of {SINGLE} until {} by the shard's clock, but c{} received \
                      {} at {}",
@@ -93,8 +79,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Probe;
     use super::super::queues::tests::Sample;
+    use super::super::{Probe, ReplicaEvent};
     use super::*;
 
     fn two_leases() -> Sample {
@@ -117,7 +103,7 @@ mod tests {
         let probe =
             Probe { at: 12, node: 1, shard: 1, replica: 1, deed: ReplicaEvent::Leads { term: 2 } };
         sample.0.probes.push(probe);
-        assert_eq!(run(&sample.0), Ok(()), "a new leader does not know the active consumer");
+        assert!(run(&sample.0).is_err(), "a leader change excuses nothing");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::outages::lost_streams;
 use super::{Check, Evidence, Violation};
 use crate::history::{Action, Call, Delivery, Op, OpId, OpResponse, RecordName};
 use crate::names::{
@@ -150,6 +151,7 @@ fn check_settled(evidence: &Evidence) -> Result<(), Violation> {
 
 fn check_one_lease(evidence: &Evidence) -> Result<(), Violation> {
     let settlements = settlements(evidence);
+    let lost = lost_streams(evidence);
     for (key, deliveries) in received(evidence) {
         for pair in deliveries.windows(2) {
             let [former, next] = pair else { continue };
@@ -170,7 +172,12 @@ fn check_one_lease(evidence: &Evidence) -> Result<(), Violation> {
                 return Err(violation(ONE_LEASE_AT_A_TIME.name, text, &ops));
             }
             let is_released = requests.iter().any(|(op, action)| {
-                matches!(action, Action::Release | Action::Fail) && op.may_take_effect()
+                // A client records the end of a stream only when it notices it, without a response.
+                let is_in_time = op.invoked <= next.op.returned_at()
+                    || key.0 == BULKY && op.response().is_none();
+                matches!(action, Action::Release | Action::Fail)
+                    && op.may_take_effect()
+                    && is_in_time
             });
             let until_ms = requests
                 .iter()
@@ -179,7 +186,9 @@ fn check_one_lease(evidence: &Evidence) -> Result<(), Violation> {
                     _ => None,
                 })
                 .fold(before.until_ms, i64::max);
-            if !is_released && after.granted_ms < until_ms {
+            let is_detached =
+                lost.iter().any(|it| it.contains(former.op) && it.from <= next.op.returned_at());
+            if !is_released && !is_detached && after.granted_ms < until_ms {
                 let text = format!(
                     "{key:?}: delivery {} was leased until {until_ms}, but delivery {} began at \
                      {}",

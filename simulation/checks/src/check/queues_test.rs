@@ -123,6 +123,8 @@ fn leases_do_not_overlap() {
     sample.settle("jobs", "1-0", 1, Action::Extend, 150);
     assert!(text(check_one_lease(&sample.0)).contains("leased until 150"));
     sample.settle("jobs", "1-0", 1, Action::Fail, 0);
+    assert!(check_one_lease(&sample.0).is_err(), "the release came after the redelivery");
+    sample.0.history.ops[3].invoked = 12;
     assert_eq!(check_one_lease(&sample.0), Ok(()));
     sample.receive("jobs", &[(0, "1-0", 2, 300)]);
     assert!(text(check_one_lease(&sample.0)).contains("two deliveries have number 2"));

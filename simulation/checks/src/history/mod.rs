@@ -6,6 +6,7 @@
 
 mod amqp;
 mod compaction;
+mod consumer;
 pub mod events;
 mod group;
 pub mod kafka;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::amqp::AmqpCall;
 pub use self::compaction::{CompactionCall, KeyedRecord, Scan};
+pub use self::consumer::ConsumerCall;
 pub use self::group::{Assignment, GroupCall, GroupResponse};
 pub use self::ledger::{LedgerCall, Limit};
 pub use self::recorder::Recorder;
@@ -216,6 +218,8 @@ pub enum Call {
     },
     /// An operation on an AMQP channel.
     Amqp(AmqpCall),
+    /// An operation of a connected queue consumer.
+    Consumer(ConsumerCall),
     /// An operation of a test client that tracks what happens to each message it sends.
     Ledger(LedgerCall),
     /// An operation on a compacted topic.
@@ -333,6 +337,7 @@ impl Call {
             Self::Unsubscribe { .. } => "unsubscribe",
             Self::Count { .. } => "count",
             Self::Amqp(call) => call.name(),
+            Self::Consumer(call) => call.name(),
             Self::Ledger(call) => call.name(),
             Self::Compaction(call) => call.name(),
             Self::Unit(call) => call.name(),
@@ -430,6 +435,8 @@ pub enum OpResponse {
     Followed(Option<(PartitionName, Vec<FetchedRecord>)>),
     /// Response to [`Call::Count`].
     Counted(Counts),
+    /// Response to [`ConsumerCall::Count`].
+    Consumers(u32),
     /// Response to [`Call::Group`].
     Group(GroupResponse),
     /// The messages that a [`Call::Ledger`] operation reports, for example those that it received.
@@ -512,6 +519,12 @@ impl Op {
             Some((at, Outcome::Ok(response))) => Some((*at, response)),
             Some((_, Outcome::Rejected(_) | Outcome::Unknown(_))) | None => None,
         }
+    }
+
+    /// Returns when the operation completed, with any outcome; `Ms::MAX` if it never did.
+    #[must_use]
+    pub fn returned_at(&self) -> Ms {
+        self.returned.as_ref().map_or(Ms::MAX, |(at, _)| *at)
     }
 
     /// Whether the operation may have taken effect, or still may.

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use amq_protocol::frame::{AMQPContentHeader, AMQPFrame, ProtocolVersion, gen_frame, parse_frame};
 use amq_protocol::protocol::{AMQPClass, basic, channel, connection, queue};
+use amq_protocol::types::{AMQPValue, FieldTable};
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::cluster::{AMQP_PORT, TracedStream};
-use crate::workload::Context;
 use crate::workload::direct::REQUEST_TIMEOUT;
+use crate::workload::{AMQP_SILENCE_MS, Context};
 
 /// The queue's name, which is also its binding key.
 pub(super) const QUEUE: &str = "over amqp";
@@ -24,30 +25,44 @@ pub(super) const EXCHANGE: &str = "amq.direct";
 const FRAME_BYTES_MAX: u32 = 4_096;
 /// Size of a frame's header and end marker.
 const FRAMING_BYTES: usize = 8;
-const HEARTBEAT_S: u16 = 3;
+const HEARTBEAT_S: u16 = (AMQP_SILENCE_MS / 2_000) as u16;
 
 /// An open channel on its own connection. It must not be used after an error.
 pub(super) struct Channel {
     stream: TracedStream,
     input: BytesMut,
+    pub(super) node: u32,
+    /// The reply code with which the node closed the channel.
+    pub(super) close_code: Option<u16>,
 }
 
 impl Channel {
     /// Connects to a random node and declares the queue and its binding, as applications do.
     pub(super) async fn open(context: &mut Context) -> io::Result<Self> {
+        let mut this = Self::connect(context).await?;
+        let declare = queue::Declare { queue: QUEUE.into(), durable: true, ..Default::default() };
+        this.call(AMQPClass::Queue(queue::AMQPMethod::Declare(declare))).await?;
+        let (queue, exchange, routing_key) = (QUEUE.into(), EXCHANGE.into(), QUEUE.into());
+        let bind = queue::Bind { queue, exchange, routing_key, ..Default::default() };
+        this.call(AMQPClass::Queue(queue::AMQPMethod::Bind(bind))).await?;
+        Ok(this)
+    }
+
+    /// Connects to a random node.
+    pub(super) async fn connect(context: &mut Context) -> io::Result<Self> {
         use connection::AMQPMethod::{Open, StartOk, TuneOk};
         let node = context.direct.random_node(&mut context.rng);
         let stream = context.direct.stream(node, AMQP_PORT).await?;
-        let mut this = Self { stream, input: BytesMut::new() };
+        let mut this = Self { stream, input: BytesMut::new(), node, close_code: None };
         this.write(&[AMQPFrame::ProtocolHeader(ProtocolVersion::amqp_0_9_1())]).await?;
         this.method(REQUEST_TIMEOUT).await?;
         let (mechanism, response) = ("PLAIN".into(), "\0guest\0guest".into());
-        let login = connection::StartOk {
-            mechanism,
-            response,
-            locale: "en_US".into(),
-            ..Default::default()
-        };
+        let (mut capabilities, mut client_properties) =
+            (FieldTable::default(), FieldTable::default());
+        capabilities.insert("consumer_cancel_notify".into(), AMQPValue::Boolean(true));
+        client_properties.insert("capabilities".into(), AMQPValue::FieldTable(capabilities));
+        let login =
+            connection::StartOk { mechanism, response, locale: "en_US".into(), client_properties };
         this.call(AMQPClass::Connection(StartOk(login))).await?;
         let tune = connection::TuneOk {
             channel_max: 1,
@@ -58,7 +73,6 @@ impl Channel {
         this.call(AMQPClass::Connection(Open(connection::Open { virtual_host: "/".into() })))
             .await?;
         this.call(AMQPClass::Channel(channel::AMQPMethod::Open(channel::Open {}))).await?;
-        this.declare(QUEUE).await?;
         Ok(this)
     }
 
@@ -88,9 +102,9 @@ impl Channel {
 
     /// Sends a synchronous method and waits for its response, which must be the next method
     /// received.
-    pub(super) async fn call(&mut self, method: AMQPClass) -> io::Result<()> {
+    pub(super) async fn call(&mut self, method: AMQPClass) -> io::Result<AMQPClass> {
         self.send(method).await?;
-        self.method(REQUEST_TIMEOUT).await.map(drop)
+        self.method(REQUEST_TIMEOUT).await
     }
 
     pub(super) async fn publish(&mut self, exchange: &str, body: &[u8]) -> io::Result<()> {
@@ -136,6 +150,9 @@ impl Channel {
     pub(super) async fn method(&mut self, wait: Duration) -> io::Result<AMQPClass> {
         let frame = timeout(wait, self.frame()).await??;
         let AMQPFrame::Method(_, method) = frame else { panic!("expected a method, got {frame}") };
+        if let AMQPClass::Channel(channel::AMQPMethod::Close(close)) = &method {
+            self.close_code = Some(close.reply_code);
+        }
         if let AMQPClass::Connection(connection::AMQPMethod::Close(_))
         | AMQPClass::Channel(channel::AMQPMethod::Close(_)) = method
         {

@@ -2,6 +2,7 @@
 //! that requeue messages or disconnect without acknowledging them.
 
 mod channel;
+pub(super) mod connected;
 mod consume;
 mod publish;
 

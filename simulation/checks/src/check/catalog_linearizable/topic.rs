@@ -110,6 +110,7 @@ impl<'a> TopicOp<'a> {
             | Call::Count { .. }
             | Call::Kafka(_)
             | Call::Amqp(_)
+            | Call::Consumer(_)
             | Call::Ledger(_)
             | Call::Compaction(_)
             | Call::Unit(_)
