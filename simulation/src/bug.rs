@@ -77,7 +77,14 @@ impl Bug {
             Self::Queues(bug) if bug.name().starts_with("amqp-") => Profile::Amqp,
             Self::Queues(bug) if bug.name().starts_with("events-") => Profile::Events,
             Self::Queues(bug) if bug.name().starts_with("schemas-") => Profile::Schemas,
-            Self::Queues(bug) if bug.name().starts_with("consumers-") => Profile::Consumers,
+            Self::Queues(bug)
+                if matches!(
+                    bug.name(),
+                    "queue-consumers-forgotten" | "queue-detach-keeps-leases"
+                ) =>
+            {
+                Profile::Consumers
+            }
             Self::Raft(_) | Self::Queues(_) => Profile::Nemesis,
         }
     }
