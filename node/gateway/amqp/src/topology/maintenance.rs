@@ -21,8 +21,10 @@ const INTERVAL_FACTOR: u32 = 50;
 /// Number of maintenance passes to wait before applying a changed policy. Normally the request that
 /// changed it applies it in that time.
 const GRACE_PASSES: u8 = 3;
-/// A node's connections are considered lost once it has been unreachable for this long.
-const NODE_LOST_MS: i64 = 10_000;
+/// A node's connections are considered lost once it has been unreachable for more than this many
+/// consecutive passes. Passes are counted instead of time, because a node that regains a quorum
+/// has not yet reached the nodes that it lost through its own isolation.
+const NODE_LOST_PASSES: u32 = 10;
 
 #[derive(Default)]
 struct MaintenanceState {
@@ -35,6 +37,9 @@ struct MaintenanceState {
     /// The exclusive queues of each node, as (connection id, queue id). Nodes that have none are
     /// omitted.
     owned: BTreeMap<u32, BTreeSet<(String, u64)>>,
+    /// For each unreachable node in `owned`, the number of consecutive passes in which this node
+    /// led the catalog and could not reach it.
+    unreachable_passes: BTreeMap<u32, u32>,
     scan_duration: Duration,
     policies: [Vec<Arc<Parameter>>; 2],
     limits_ready: bool,
@@ -43,6 +48,28 @@ struct MaintenanceState {
 }
 
 impl MaintenanceState {
+    /// Returns the lost nodes that own exclusive queues. Must be called once per pass.
+    fn lost_nodes(&mut self, cluster: &ClusterDescription) -> Vec<u32> {
+        let (previous, mut lost) = (std::mem::take(&mut self.unreachable_passes), Vec::new());
+        // Only the catalog leader may declare a node lost. Otherwise an isolated node would
+        // consider all others lost.
+        if !leads_catalog(cluster) {
+            return lost;
+        }
+        for &node in self.owned.keys().filter(|node| **node != cluster.observer.0) {
+            match cluster.nodes.iter().find(|known| known.node.0 == node && !known.is_removed()) {
+                None => lost.push(node),
+                Some(known) if known.unreachable_since_ms.is_some() => {
+                    let passes = previous.get(&node).map_or(1, |passes| passes.saturating_add(1));
+                    self.unreachable_passes.insert(node, passes);
+                    lost.extend((passes > NODE_LOST_PASSES).then_some(node));
+                }
+                Some(_) => {}
+            }
+        }
+        lost
+    }
+
     fn remove_queue(&mut self, queue: u64) {
         let Some((node, connection)) = self.owners.remove(&queue) else { return };
         let Some(owned) = self.owned.get_mut(&node) else { return };
@@ -186,7 +213,7 @@ impl Hosts {
     }
 
     /// Returns the ids of the exclusive queues whose connection has closed.
-    fn orphans(&self, state: &MaintenanceState, cluster: &ClusterDescription) -> Vec<u64> {
+    fn orphans(&self, state: &mut MaintenanceState, cluster: &ClusterDescription) -> Vec<u64> {
         let mut orphans = Vec::new();
         let unchecked = std::mem::take(&mut *lock(&self.0.unchecked));
         for connection in unchecked {
@@ -203,22 +230,11 @@ impl Hosts {
                 lock(&self.0.unchecked).insert(connection);
             }
         }
-        for (_, owned) in state.owned.iter().filter(|(node, _)| is_lost(**node, cluster)) {
-            orphans.extend(owned.iter().map(|(_, queue)| *queue));
+        for node in state.lost_nodes(cluster) {
+            orphans.extend(state.owned[&node].iter().map(|(_, queue)| *queue));
         }
         orphans
     }
-}
-
-fn is_lost(node: u32, cluster: &ClusterDescription) -> bool {
-    // Only the catalog leader may declare a node lost. Otherwise an isolated node would consider
-    // all others lost.
-    node != cluster.observer.0
-        && leads_catalog(cluster)
-        && cluster.nodes.iter().find(|known| known.node.0 == node).is_none_or(|known| {
-            let since_ms = known.unreachable_since_ms;
-            known.is_removed() || since_ms.is_some_and(|ms| cluster.time_ms - ms >= NODE_LOST_MS)
-        })
 }
 
 fn leads_catalog(cluster: &ClusterDescription) -> bool {
@@ -234,6 +250,26 @@ mod tests {
     use crate::topology::DeclareQueue;
 
     #[tokio::test(start_paused = true)]
+    async fn time_without_a_quorum_does_not_make_a_node_lost() {
+        let broker = testing::run(testing::start(&Disk::new(), 1_800_000_000_000)).await;
+        let (hosts, mut state) = (Hosts::default(), MaintenanceState::default());
+        let mut cluster = ClusterDescription::clone(&broker.overview());
+        let mut owner = cluster.nodes[0].clone();
+        owner.node.0 += 1;
+        owner.unreachable_since_ms = Some(cluster.time_ms - 60_000);
+        state.owned.insert(owner.node.0, [("connection".to_owned(), 7)].into());
+        cluster.nodes.push(owner);
+        cluster.shards[0].leader = Some(cluster.observer);
+        for (has_quorum, passes) in [(false, 60), (true, 5), (false, 1), (true, 10)] {
+            cluster.shards[0].has_quorum = has_quorum;
+            for _ in 0..passes {
+                assert!(hosts.orphans(&mut state, &cluster).is_empty(), "the owner may reconnect");
+            }
+        }
+        assert_eq!(hosts.orphans(&mut state, &cluster), [7]);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn only_changed_queues_are_read_and_orphans_are_found() {
         let broker = testing::run(testing::start(&Disk::new(), 1_800_000_000_000)).await;
         let (hosts, session) = (Hosts::default(), system_session(&broker));
@@ -247,15 +283,15 @@ mod tests {
         let _idle = [connect("a").await, connect("b").await, connect("c").await];
         let mut state = MaintenanceState::default();
         assert_eq!(hosts.scan(&broker, &session, &mut state).unwrap(), 3);
-        assert!(hosts.orphans(&state, &broker.overview()).is_empty());
+        assert!(hosts.orphans(&mut state, &broker.overview()).is_empty());
         assert!(lock(&hosts.0.unchecked).is_empty());
 
         state.version = Some(session.catalog_version());
         let temporary = connect("temporary").await;
         assert_eq!(hosts.scan(&broker, &session, &mut state).unwrap(), 1);
-        assert!(hosts.orphans(&state, &broker.overview()).is_empty());
+        assert!(hosts.orphans(&mut state, &broker.overview()).is_empty());
         drop(temporary);
-        assert_eq!(hosts.orphans(&state, &broker.overview()).len(), 1);
+        assert_eq!(hosts.orphans(&mut state, &broker.overview()).len(), 1);
         for _ in 0..2 {
             Box::pin(hosts.run_pass(&broker, &session, &mut state)).await.unwrap();
         }
