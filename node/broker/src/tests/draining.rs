@@ -200,3 +200,25 @@ async fn a_new_leader_continues_draining() {
     eventually("leaders move", || led().iter().filter(|one| one.id().0 > 0).count() == 3).await;
     node.expect_bodies("dead").await;
 }
+
+#[tokio::test]
+async fn time_without_a_quorum_does_not_count_toward_discarding() {
+    const LIMIT: Duration = Duration::from_secs(8);
+    let mut options = Options::default();
+    options.timers.drain_missing_ms = LIMIT.as_secs() * 1_000;
+    // A discard that is proposed during the outage waits for the next leader.
+    options.route.quorum_wait_ms = 20_000;
+    let cluster = three_nodes(options).await;
+    let node = &cluster.nodes[&1];
+    node.rejecting_queue("jobs", &[("dead_letter", "missing")]).await;
+    node.session.delete_queue("jobs").await.expect("delete succeeds");
+    // Let the leader start its timeout.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    (1..=3).for_each(|id| cluster.cut(id));
+    tokio::time::sleep(LIMIT).await;
+    let healed = tokio::time::Instant::now();
+    (1..=3).for_each(|id| cluster.heal(id));
+    node.drained().await;
+    let waited = healed.elapsed();
+    assert!(waited >= LIMIT * 3 / 4, "discarded {waited:?} after the outage");
+}

@@ -1,15 +1,16 @@
 //! Draining: a deleted queue finishes moving its messages to other queues (such as dead letters),
 //! unless it makes no progress for too long.
 //!
-//! Only the time for which the current leader has seen no progress counts toward that timeout. An
-//! outage or a restore from an old backup therefore does not cause messages to be discarded.
+//! Only the time for which the current leader has had a quorum and seen no progress counts toward
+//! that timeout. An outage or a restore from an old backup therefore discards no messages.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::Node;
+use kontiki_shards::leader_read::ReadContext;
 use kontiki_state::catalog::{Cluster, FeatureLevel};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Command, Phase, read};
@@ -18,6 +19,9 @@ use kontiki_storage::Error;
 use kontiki_storage::id::{PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
+
+/// Time for a leader to confirm its term, in addition to two round trips.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the command that deletes a partition. If the cluster's feature level supports it, a
 /// deleted queue first finishes moving messages (such as dead letters) to other queues.
@@ -80,12 +84,32 @@ impl Drains {
     /// Returns a shard's deleted queues that are still moving messages to other queues. If the
     /// shard has too many (`drain_queues_max` / number of shards), those stalled longest are marked
     /// to discard their messages.
-    pub(crate) fn poll(&self, node: &Node, shard: ShardId) -> Vec<PartitionId> {
+    ///
+    /// Returns none, and restarts their timeouts, unless this node still leads in `term`. Without a
+    /// quorum no queue can make progress, and a deposed leader does not see that of its successor.
+    pub(crate) async fn poll(
+        &self,
+        node: &Arc<Node>,
+        replica: &Shard,
+        term: u64,
+    ) -> Vec<PartitionId> {
+        let queues = (replica.id(), PartitionId(0))..=(replica.id(), PartitionId(u64::MAX));
+        if self.lock().range(queues.clone()).next().is_none() {
+            return Vec::new();
+        }
+        let started = Instant::now();
+        let deadline = started + CONFIRM_TIMEOUT + node.raft.round_trips(2);
+        let reading = ReadContext { node, replica, deadline, started };
+        if reading.confirm_term(term).await.is_err() {
+            let now = Instant::now();
+            self.lock().range_mut(queues).for_each(|(_, progress)| progress.at = now);
+            return Vec::new();
+        }
         // Added shards do not count: a smaller share would discard messages of the existing ones.
         let shards = node.catalog.read(|it| it.cluster().map_or(1, Cluster::hashed_shards));
         let share = (node.options.timers.drain_queues_max / shards.max(1)).max(1);
         let mut all = self.lock();
-        let of_shard = all.range_mut((shard, PartitionId(0))..=(shard, PartitionId(u64::MAX)));
+        let of_shard = all.range_mut(queues);
         let mut waiting: Vec<_> = of_shard.map(|((_, queue), it)| (*queue, it)).collect();
         waiting.sort_unstable_by_key(|(queue, progress)| (progress.at, *queue));
         let excess = waiting.len().saturating_sub(share as usize);

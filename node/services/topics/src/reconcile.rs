@@ -96,7 +96,7 @@ impl Reconciler {
         });
         let mut settled = true;
         for shard in &shards {
-            let waiting = drains.poll(node, shard.id());
+            let waiting = drains.poll(node, shard, self.terms[&shard.id()]).await;
             let mut items = changed.remove(&shard.id()).unwrap_or_default();
             items.retain(|item| !drains.is_tracked(shard.id(), item.partition));
             items.extend(node.catalog.read(|catalog| draining(catalog, &waiting)));
