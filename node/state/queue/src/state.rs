@@ -137,6 +137,10 @@ pub struct QueueState {
     /// The queue's consumers.
     #[cbor(n(35), with = "crate::codec::unset", has_nil)]
     pub consumers: ConsumerSummary,
+    /// Until when no message is dropped for the queue's limits, because the consumers that waited
+    /// at the previous leader are repeating their receives. In milliseconds since 1970.
+    #[n(36)]
+    pub keeps_excess_until_ms: Option<i64>,
 }
 
 /// The state of a queue's [`tracking`](crate::tracking) rows.

@@ -20,6 +20,7 @@ use kontiki_storage::id::PartitionId;
 use super::QueueUpdate;
 use super::enqueue::{IncomingMessage, due_ms};
 use super::overflow::{EvictionFinder, exceeds};
+use crate::level::FeatureLevel;
 use crate::machine::Machine;
 use crate::mutant::{self, Mutant};
 use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
@@ -32,6 +33,8 @@ pub(super) const DROPPED_MAX: u32 = 4_096;
 /// How often an overfull queue is checked again while it keeps its excess messages for waiting
 /// consumers.
 const RECHECK_MS: i64 = 1_000;
+/// Time for the consumers that waited at the previous leader to repeat their receives.
+const HANDOVER_MS: i64 = 5_000;
 
 /// The messages and bytes that count toward a queue's limits.
 #[derive(Debug, Clone, Copy)]
@@ -79,6 +82,19 @@ fn demand(update: &QueueUpdate<'_>) -> Option<(Demand, u64)> {
     let can_lease = update.queue.deliveries.len() < settings.in_flight_max as usize;
     (settings.exempts_demand() && can_lease)
         .then(|| (demand, update.queue.state.counts().available))
+}
+
+/// Replaces the demand of a previous leader with a period in which nothing is dropped. The new
+/// leader learns of the waiting consumers one by one, so its first reports are too low.
+fn inherit_demand(update: &mut QueueUpdate<'_>) {
+    if update.ctx.level < FeatureLevel::STORED_CONSUMERS {
+        return;
+    }
+    let (stamp, state) = (update.ctx.stamp, &mut update.queue.state);
+    state.keeps_excess_until_ms.take_if(|until_ms| *until_ms <= stamp.time_ms);
+    if state.demand.take_if(|it| it.term != stamp.term && stamp.time_ms < it.until_ms).is_some() {
+        state.keeps_excess_until_ms = Some(stamp.time_ms.saturating_add(HANDOVER_MS));
+    }
 }
 
 /// Checks that each message of a batch would be accepted if sent individually, in order.
@@ -187,6 +203,7 @@ impl Admission {
         update: &mut QueueUpdate<'_>,
         incoming: &IncomingMessage,
     ) -> Result<(), Error> {
+        inherit_demand(update);
         if let Some((mut demand, available)) = demand(update) {
             let is_due = due_ms(update, &incoming.attributes).is_none();
             if available == 0 {
@@ -199,6 +216,9 @@ impl Admission {
             if is_due || available > 0 {
                 return Ok(());
             }
+        }
+        if is_deferred(update) {
+            return Ok(());
         }
         // Dropping cannot free enough space for a message that exceeds the limit by itself.
         let can_fit = !exceeds(incoming.size, update.settings.bytes_max);
@@ -256,7 +276,8 @@ fn drop_while(
 /// Whether an overfull queue must postpone dropping messages, because waiting consumers are about
 /// to receive them.
 fn is_deferred(update: &QueueUpdate<'_>) -> bool {
-    demand(update).is_some_and(|(_, available)| available > 0)
+    update.queue.state.keeps_excess_until_ms.is_some()
+        || demand(update).is_some_and(|(_, available)| available > 0)
 }
 
 /// Whether the queue already exceeds its limits and must drop messages.
@@ -280,6 +301,7 @@ fn recheck_later(update: &mut QueueUpdate<'_>) {
 /// at which to continue.
 pub(super) fn trim(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<Option<i64>, Error> {
     let now_ms = update.ctx.stamp.time_ms;
+    inherit_demand(update);
     if !has_excess(update) {
         return Ok(None);
     }
@@ -311,6 +333,7 @@ pub(super) fn restore_demand(update: &mut QueueUpdate<'_>, next: &Detached) -> R
     let (size, stamp) = (update.size(next)?, update.ctx.stamp);
     // Count the consumer as waiting only briefly, because it may already be gone.
     let until_ms = stamp.time_ms.saturating_add(RECHECK_MS);
+    inherit_demand(update);
     let known = update.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms));
     let mut demand = known.unwrap_or(Demand { messages: 0, bytes: 0, term: stamp.term, until_ms });
     demand.messages += 1;
@@ -336,6 +359,7 @@ pub(super) fn set_demand(
 ) -> Result<Reply, ApplyError> {
     let mut update = QueueUpdate::of(machine, context, id)?;
     if update.ctx.has_sizes() {
+        inherit_demand(&mut update);
         let bytes = demand(&update).map_or(0, |(demand, _)| demand.bytes);
         let (term, now_ms) = (update.ctx.stamp.term, update.ctx.stamp.time_ms);
         let until_ms = now_ms.saturating_add(Demand::VALID_MS);
@@ -358,6 +382,7 @@ impl Machine<'_> {
         let Ok(mut update) = QueueUpdate::of(self, context, id) else { return Ok(()) };
         if update.ctx.has_sizes() && is_ready_scope(&update) && has_excess(&update) {
             update.queue.state.demand = None;
+            update.queue.state.keeps_excess_until_ms = None;
             trim_ready(&mut update, &mut { DROPPED_MAX })?;
             update.finish();
         }

@@ -140,18 +140,57 @@ fn a_waiting_consumer_gets_the_start_of_a_burst_and_the_end_stays_queued() {
 }
 
 #[test]
-fn demand_ends_on_reset_leader_change_or_timeout() {
-    let ends: [fn(&mut Fixture); 3] = [
-        |fixture| fixture.set_demand(0),
-        |fixture| fixture.shard.stamp.term += 1,
-        |fixture| fixture.advance(Demand::VALID_MS),
-    ];
+fn demand_ends_on_reset_or_timeout() {
+    let ends: [fn(&mut Fixture); 2] =
+        [|fixture| fixture.set_demand(0), |fixture| fixture.advance(Demand::VALID_MS)];
     for end in ends {
         let mut fixture = ready_scoped(1, -1, Overflow::DeadLetterHead);
         fixture.set_demand(9);
         assert!(fixture.try_send(&[1; 3]) && !fixture.tick());
         assert!(fixture.dead_letters().is_empty() && fixture.state().due_ms.is_some());
         end(&mut fixture);
+        fixture.tick();
+        assert_eq!(fixture.dead_letters(), [0, 1]);
+    }
+}
+
+/// Returns a queue of length 1 that has stored three messages for waiting consumers, and then got
+/// a new leader.
+fn overfull_at_new_leader(level: FeatureLevel) -> Fixture {
+    let settings = limited(1, -1, Overflow::DeadLetterHead);
+    let mut fixture =
+        Fixture::by_batches(QueueSettings { limit_scope: LimitScope::Ready, ..settings });
+    fixture.raise_level(level);
+    fixture.reload = true;
+    fixture.set_demand(9);
+    assert!(fixture.try_send(&[1; 3]));
+    fixture.shard.stamp.term += 1;
+    fixture
+}
+
+#[test]
+fn a_new_leader_drops_nothing_while_waiting_consumers_return() {
+    let firsts: [fn(&mut Fixture); 3] =
+        [|_| {}, |fixture| assert!(!fixture.tick()), |fixture| fixture.set_demand(0)];
+    for first in firsts {
+        let mut fixture = overfull_at_new_leader(FeatureLevel::STORED_CONSUMERS);
+        first(&mut fixture);
+        assert!(fixture.try_send(&[1; 2]));
+        fixture.set_demand(1);
+        assert_eq!(fixture.offsets(1), [0]);
+        fixture.set_demand(8);
+        assert_eq!(fixture.offsets(8), [1, 2, 3, 4], "the second consumer returns later");
+    }
+}
+
+#[test]
+fn a_new_leader_drops_the_excess_if_no_consumer_returns() {
+    for (level, wait_ms) in
+        [(FeatureLevel::MESSAGE_LIMITS, 0), (FeatureLevel::STORED_CONSUMERS, 5_000)]
+    {
+        let mut fixture = overfull_at_new_leader(level);
+        fixture.tick();
+        fixture.advance(wait_ms);
         fixture.tick();
         assert_eq!(fixture.dead_letters(), [0, 1]);
     }
