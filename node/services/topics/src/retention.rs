@@ -17,6 +17,7 @@ use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
+use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::{Node, check_corruption, is_ready_leader};
 
 use crate::CONCURRENT_PROPOSALS;
@@ -214,11 +215,20 @@ async fn apply_retention(
 ) {
     let limit = node.options.timers.retention_batches;
     while is_ready_leader(shard) {
+        let term = shard.role().term;
         let Some(command) =
             check_corruption(shard, retention_command(node, shard, partition, limit)).await
         else {
             return;
         };
+        // `apply` cannot verify an explicit offset, and a deposed leader may have old settings.
+        if matches!(command, partition::Command::DeleteRecords { .. }) {
+            let (started, deadline) = (Instant::now(), node.default_deadline());
+            let reading = ReadContext { node, replica: shard, deadline, started };
+            if reading.confirm_term(term).await.is_err() {
+                return;
+            }
+        }
         match node.call_partitions_default(shard.id(), command).await {
             Ok(partition::Reply::Retained(trimmed) | partition::Reply::RecordsDeleted(trimmed)) => {
                 retained.inc_by(trimmed.batches.into());
