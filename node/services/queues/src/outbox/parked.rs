@@ -65,6 +65,11 @@ pub(crate) async fn retry_parked(
         (message, (is_manual, sequence.is_none(), shared.is_some()))
     });
     let Some(same) = source.leading_group(messages.collect())? else {
+        // A new leader's catalog may be older than the setting that made this a dead letter.
+        queues.node.catalog_barrier(Instant::now() + STEP_TIMEOUT).await?;
+        if Source::of(queues, shard, queue).is_none_or(|it| it.goal(&head.outgoing).is_some()) {
+            return Ok((Step::done(), number));
+        }
         source.drop_parked(queues, from.target, number).await?;
         return Ok((Step::done(), number + 1));
     };
