@@ -33,6 +33,8 @@ pub const LOST_RECEIVES_MAX: u32 = 3;
 /// Maximum time that one receive request waits for messages. It also limits how long a consumer
 /// takes to notice that its node has lost the quorum.
 const WAIT_MS_MAX: u32 = 30_000;
+/// How long a detached consumer without a row waits for its pending receive to end.
+pub const FINAL_RECEIVE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Backoff after a receive that was throttled or had an unknown outcome.
 const RECEIVE_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -352,13 +354,27 @@ impl<Q: QueueOperations> Consumer<Q> {
     pub async fn leave(mut self, failed: bool) {
         // The detach would otherwise overtake acknowledgements.
         while self.drain_settlement().await.is_some() {}
-        (self.receiving, self.pending_heartbeat) = (None, None);
+        self.pending_heartbeat = None;
+        if !self.attachment.is_stored() {
+            // Its detach releases nothing, so a standby consumer would overtake these messages.
+            self.release_unsettled(failed).await;
+        }
         let departure = if failed { Departure::closed(None, true) } else { Departure::INTERRUPTED };
         match self.queues.detach(&self.attachment, departure).await {
             Ok(true) => return,
             Ok(false) => {}
             Err(error) => tracing::debug!(%error, "failed to detach consumer; it will time out"),
         }
+        self.release_unsettled(failed).await;
+        if let Some(receiving) = self.receiving.take()
+            && let Ok(Ok(messages)) = tokio::time::timeout(FINAL_RECEIVE_TIMEOUT, receiving).await
+        {
+            self.unsettled.extend(messages.into_iter().map(|it| (it.receipt, it.lease_until_ms)));
+            self.release_unsettled(false).await;
+        }
+    }
+
+    async fn release_unsettled(&mut self, failed: bool) {
         let action =
             if failed { Action::Release { delay_ms: None, failed } } else { Action::Return };
         let settle = |receipt| Settle { receipt, action, cause: None };

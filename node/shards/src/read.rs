@@ -72,9 +72,7 @@ impl Node {
     ) -> Result<(Response, Result<Vec<Bytes>, Error>), Error> {
         // During shutdown, allow only consumer requests, so that departing queue consumers can be
         // reported and replaced.
-        if self.is_stopping()
-            && !matches!(request, Request::Consumer(_) | Request::GatewayHeartbeat { .. })
-        {
+        if self.is_stopping() && !matches!(request, Request::Consumer(_)) {
             return Err(Error::stopping());
         }
         let handler = self.read_handler();

@@ -305,7 +305,11 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
-    pub async fn detach(&self, consumer: &Attachment, departure: Departure) -> Result<bool, Error> {
+    pub async fn detach(
+        &self,
+        consumer: &Arc<Attachment>,
+        departure: Departure,
+    ) -> Result<bool, Error> {
         // An AMQP consumer never comes back, so its queue may be auto-deleted. Consumers of other
         // protocols may reconnect with the same id.
         let permanent = self.caller.protocol == Protocol::Amqp;

@@ -184,6 +184,17 @@ async fn a_closed_queue_is_deleted_although_its_request_was_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn declaring_a_closed_queue_creates_a_new_one() {
+    let node = node().await;
+    node.declare("q", &[AUTO_DELETE]).await;
+    let queues = &node.broker.services.queues;
+    let topic = queues.queue("q").unwrap().0.topic;
+    queues.close_if(topic, DeleteIf { unused: true, empty: false }).await.unwrap();
+    node.declare("q", &[AUTO_DELETE]).await;
+    assert_ne!(node.describe("q").await.queue_id, topic.0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn consumers_keep_their_roles_when_the_feature_level_is_raised() {
     let (disk, old) =
         (Disk::new(), FeatureRange { newest: FeatureLevel(8), ..FeatureRange::THIS_RELEASE });

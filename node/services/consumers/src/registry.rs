@@ -68,8 +68,9 @@ impl ConsumerRules {
 struct Consumer {
     priority: i32,
     since: Instant,
-    /// Whether the consumer has sent a receive to this leader.
-    has_requested: bool,
+    /// One more than the number of the consumer's last lease, as its last receive reported it.
+    /// `None` if it has sent only heartbeats.
+    unseen_from: Option<u64>,
     /// Number of pending receives.
     waiting: usize,
     /// Time of the consumer's last request or response.
@@ -246,11 +247,22 @@ impl ConsumerRegistry {
     }
 
     /// Returns the consumer that was active under an earlier leader and still holds its messages.
-    /// Unlike a standby consumer, it sends only heartbeats.
+    /// Unlike a standby consumer, it sends only heartbeats, or has received the latest lease.
     fn busy_consumer(&self) -> Option<&Arc<str>> {
         let may_exist = self.rules.single_active && self.has_leases == Some(true);
-        let busy = self.consumers.iter().filter(|(_, consumer)| !consumer.has_requested);
-        self.incomplete_until.filter(|_| may_exist).and_then(|_| busy.map(|(id, _)| id).min())
+        let progress =
+            self.consumers.iter().map(|(id, it)| (it.unseen_from.unwrap_or(u64::MAX), id));
+        self.incomplete_until.filter(|_| may_exist)?;
+        progress.max().filter(|(unseen_from, _)| *unseen_from > 0).map(|(_, id)| id)
+    }
+
+    /// Records that a consumer has received the leases below `unseen_from`.
+    pub fn record_progress(&mut self, id: &str, unseen_from: u64) {
+        if self.incomplete_until.is_some()
+            && let Some(consumer) = self.consumers.get_mut(id)
+        {
+            consumer.unseen_from = Some(unseen_from);
+        }
     }
 
     /// Returns the time of a consumer's last request or response; `now` if a receive is pending.
@@ -289,7 +301,7 @@ impl ConsumerRegistry {
         let consumer = self.consumers.entry(Arc::clone(id)).or_insert_with(|| Consumer {
             priority,
             since: now,
-            has_requested: false,
+            unseen_from: None,
             waiting: 0,
             last_seen: now,
             leases: VecDeque::new(),
@@ -298,7 +310,7 @@ impl ConsumerRegistry {
         if waits {
             consumer.priority = priority;
             consumer.waiting += 1;
-            consumer.has_requested = true;
+            consumer.unseen_from.get_or_insert(0);
         }
         Ok(())
     }
@@ -443,6 +455,7 @@ impl ConsumerRegistry {
             recheck_at = waits_until.filter(|until| now < *until && self.has_leases == Some(true));
             if recheck_at.is_none() {
                 self.active = self.busy_consumer().or(first.map(|(id, _)| id)).cloned();
+                self.incomplete_until.take_if(|_| self.active.is_some());
             }
         }
         recheck_at

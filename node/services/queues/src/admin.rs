@@ -144,11 +144,10 @@ impl Queues {
             if_not_exists: create.if_not_exists,
             queue: Some(queue),
         };
-        let (if_not_exists, validate_only) = (create.if_not_exists, create.validate_only);
-        let (id, _) = self.topics.create_located(create, locator).await?;
-        if if_not_exists && !validate_only {
+        if create.if_not_exists && !create.validate_only {
             self.redeclare(&name).await;
         }
+        let (id, _) = self.topics.create_located(create, locator).await?;
         Ok((id, name))
     }
 

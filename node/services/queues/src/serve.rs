@@ -523,7 +523,8 @@ fn count(
     queue: PartitionId,
     partition: &PartitionState,
 ) -> StorageResult<Option<QueueCounts>> {
-    let Some(state) = rows::queue(view, space, queue)? else { return Ok(None) };
+    let state = rows::queue(view, space, queue)?.filter(|state| !state.consumers.is_closed);
+    let Some(state) = state else { return Ok(None) };
     let oldest = rows::batches(view, space, queue, partition.first_base_offset, 1)?;
     let counts = state.counts();
     let Totals { enqueued, acquired, acknowledged, leases_ended, dropped, .. } = state.totals;

@@ -28,13 +28,13 @@ pub(super) enum Traffic {
     Short,
     /// Receives, fetches and subscriptions that may wait for data.
     LongPoll,
-    /// Consumer group requests, kept apart so that other traffic cannot delay heartbeats.
+    /// Consumer group requests and gateways' heartbeats, which other traffic must not delay.
     Group,
 }
 
 impl Traffic {
     pub(super) fn of(request: &Request) -> Self {
-        if matches!(request, Request::Group { .. }) {
+        if matches!(request, Request::Group { .. } | Request::GatewayHeartbeat { .. }) {
             Self::Group
         } else if request.wait_ms() > 0 {
             Self::LongPoll

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_proto::node::StatusRequest;
 use kontiki_raft::{Role, Shard};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
@@ -162,7 +162,9 @@ impl Router {
             requests.ok()?.ok()
         });
         let mut newest: BTreeMap<ShardId, (u64, NodeId)> = BTreeMap::new();
-        for response in join_all(requests).await.into_iter().flatten() {
+        let mut responses: FuturesUnordered<_> = requests.collect();
+        while let Some(response) = responses.next().await {
+            let Some(response) = response else { continue };
             for status in response.into_inner().shards {
                 let shard = ShardId(status.shard);
                 if status.leader == 0 || !absent.contains(&shard) {
@@ -172,11 +174,11 @@ impl Router {
                 let known = newest.entry(shard).or_insert(found);
                 *known = (*known).max(found);
             }
+            self.0.hints.send_if_modified(|hints| {
+                newest.iter().fold(false, |changed, (shard, (_, leader))| {
+                    hints.insert(*shard, *leader) != Some(*leader) || changed
+                })
+            });
         }
-        self.0.hints.send_if_modified(|hints| {
-            newest.into_iter().fold(false, |changed, (shard, (_, leader))| {
-                hints.insert(shard, leader) != Some(leader) || changed
-            })
-        });
     }
 }

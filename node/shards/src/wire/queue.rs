@@ -50,9 +50,9 @@ pub struct Receive {
     /// The number of messages beyond `max` that may be leased if the queue has a deep backlog.
     #[n(14)]
     pub read_ahead: Option<u32>,
-    /// The key and epoch of a connected consumer.
+    /// The key, epoch and [`unseen_from`](Attachment::unseen_from) of a connected consumer.
     #[n(15)]
-    pub attachment: Option<(u64, u32)>,
+    pub attachment: Option<(u64, u32, u64)>,
 }
 
 /// A report on a queue's consumer; see [`Request::Consumer`](super::Request::Consumer).

@@ -91,6 +91,10 @@ pub struct ConsumerSummary {
     /// leader removes it from the catalog.
     #[cbor(n(6), with = "crate::codec::unset", has_nil)]
     pub is_closed: bool,
+    /// The key of the former active consumer while it still holds leases, and the time until which
+    /// its successor waits for them to end.
+    #[n(7)]
+    pub handover: Option<(u64, i64)>,
 }
 
 /// A change of a queue's consumers. Repeating one has no further effect.

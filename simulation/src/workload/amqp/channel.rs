@@ -40,11 +40,7 @@ impl Channel {
     /// Connects to a random node and declares the queue and its binding, as applications do.
     pub(super) async fn open(context: &mut Context) -> io::Result<Self> {
         let mut this = Self::connect(context).await?;
-        let declare = queue::Declare { queue: QUEUE.into(), durable: true, ..Default::default() };
-        this.call(AMQPClass::Queue(queue::AMQPMethod::Declare(declare))).await?;
-        let (queue, exchange, routing_key) = (QUEUE.into(), EXCHANGE.into(), QUEUE.into());
-        let bind = queue::Bind { queue, exchange, routing_key, ..Default::default() };
-        this.call(AMQPClass::Queue(queue::AMQPMethod::Bind(bind))).await?;
+        this.declare(QUEUE).await?;
         Ok(this)
     }
 

@@ -73,6 +73,12 @@ impl Attachment {
         Arc::new(Self { queue: queue.into(), id: id.into(), priority, is_exclusive, turn, state })
     }
 
+    /// Whether the consumer has a row, so that its detach also releases its messages.
+    #[must_use]
+    pub fn is_stored(&self) -> bool {
+        self.state().is_stored()
+    }
+
     /// Whether a detach was attempted.
     #[must_use]
     pub fn is_detached(&self) -> bool {

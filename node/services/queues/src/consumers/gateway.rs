@@ -23,6 +23,8 @@ use crate::state::Queues;
 const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// The interval of a node's heartbeats to each shard on which it has consumers.
 const GATEWAY_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a failed detach is repeated.
+const DETACH_RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// How a connected consumer ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -162,13 +164,13 @@ impl Queues {
         Ok(*state)
     }
 
-    /// Runs a connected consumer's receive. `receive` takes its key and epoch, and also returns the
+    /// Runs a connected consumer's receive. `receive` takes its identity, and also returns the
     /// highest lease number in its result.
     pub(crate) async fn receive_as<T, F>(
         &self,
         consumer: &Arc<Attachment>,
         location: PartitionLocation,
-        receive: impl FnOnce((u64, u32)) -> F,
+        receive: impl FnOnce((u64, u32, u64)) -> F,
     ) -> Result<Option<T>, Error>
     where
         F: Future<Output = Result<(T, Option<u64>), Error>>,
@@ -182,7 +184,8 @@ impl Queues {
             consumer.state().was_in_memory = true;
         }
         let checked = async {
-            let (received, last_lease) = receive((state.key, state.epoch)).await?;
+            let (received, last_lease) =
+                receive((state.key, state.epoch, state.unseen_from)).await?;
             let Some(last_lease) = last_lease else { return Ok(received) };
             // If this node was paused or cut off, another consumer may have these messages by now.
             let is_unconfirmed = state.is_stored() && !consumer.state().is_confirmed();
@@ -212,8 +215,8 @@ impl Queues {
     /// # Errors
     /// Unknown queue, or no leader in time.
     pub async fn detach(
-        &self,
-        consumer: &Attachment,
+        self: &Arc<Self>,
+        consumer: &Arc<Attachment>,
         departure: Departure,
         is_permanent: bool,
     ) -> Result<bool, Error> {
@@ -232,8 +235,11 @@ impl Queues {
         let cancels = is_permanent && self.node.supports(FeatureLevel::SQS_AMQP);
         let event = if cancels { ConsumerEvent::Cancelled } else { ConsumerEvent::Disconnected };
         let response = self.send_event(location, &consumer.id, event, Some(wire)).await;
-        // If the request failed, the next heartbeat finds the row.
-        self.attachments.remove(location.shard, state.key);
+        if state.is_stored() && response.as_ref().is_err_and(Error::is_retryable) {
+            tokio::spawn(Arc::clone(self).retry_detach(Arc::clone(consumer), location, wire));
+        } else {
+            self.attachments.remove(location.shard, state.key);
+        }
         let response = response.map_err(|error| queue_error(&consumer.queue, error))?;
         let (Response::ConsumerStored { released }, Some(action)) = (response, release) else {
             return Ok(false);
@@ -245,10 +251,31 @@ impl Queues {
         Ok(!state.was_in_memory)
     }
 
-    /// Resets the `expires_ms` timer of an existing queue that a client has declared again.
+    /// Repeats a failed detach. The heartbeats keep the consumer meanwhile, because detaching it as
+    /// unresponsive would release messages that a canceled consumer is still processing.
+    async fn retry_detach(
+        self: Arc<Self>,
+        consumer: Arc<Attachment>,
+        location: PartitionLocation,
+        wire: wire::Attachment,
+    ) {
+        let deadline = Instant::now() + DETACH_RETRY_MAX;
+        while Instant::now() < deadline && !self.node.is_stopping() {
+            tokio::time::sleep(GATEWAY_HEARTBEAT_INTERVAL).await;
+            let sent =
+                self.send_event(location, &consumer.id, ConsumerEvent::Disconnected, Some(wire));
+            if !sent.await.is_err_and(|error| error.is_retryable()) {
+                break;
+            }
+        }
+        self.attachments.remove(location.shard, wire.key);
+    }
+
+    /// Resets the `expires_ms` timer of an existing queue that a client declares again, or
+    /// completes its automatic deletion if that is already decided.
     pub async fn redeclare(self: &Arc<Self>, name: &str) {
         let Ok((location, settings)) = self.queue(name) else { return };
-        if settings.expires_ms.is_some()
+        if settings.is_transient()
             && let Err(error) = self.send_event(location, "", ConsumerEvent::Declared, None).await
         {
             tracing::debug!(queue = name, %error, "failed to reset the queue's expiry timer");

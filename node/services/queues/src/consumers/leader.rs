@@ -40,12 +40,13 @@ struct LedQueue<'a> {
 }
 
 impl<'a> LedQueue<'a> {
-    /// Reads a queue. If it is from an earlier feature level, first stores the consumers that this
-    /// leader has in memory.
+    /// Reads a queue. If it is from an earlier feature level and `adopts` is set, first stores the
+    /// consumers that this leader has in memory.
     async fn open(
         queues: &Queues,
         reading: &'a ReadContext<'a>,
         id: PartitionId,
+        adopts: bool,
     ) -> Result<Self, Error> {
         let partition = reading.states(&[id.0]).await?.pop().ok_or_else(deleted_error)??;
         let settings = partition.kind.queue().cloned().ok_or(Rejection::NotAQueue(id))?;
@@ -53,7 +54,7 @@ impl<'a> LedQueue<'a> {
         let state = reading.check_corruption(state).await?.ok_or_else(deleted_error)?;
         let (term, now) = (reading.replica.role().term, Instant::now());
         let tracker = queues.consumers.get_or_create(id, reading.replica.id(), term);
-        let may_store = queues.node.supports(FeatureLevel::STORED_CONSUMERS);
+        let may_store = adopts && queues.node.supports(FeatureLevel::STORED_CONSUMERS);
         let adoption = {
             let mut registry = tracker.lock_term(term);
             tracker.apply_settings(&mut registry, &settings);
@@ -112,7 +113,7 @@ pub(crate) async fn identify(
     if id.is_empty() && !has_setting(QueueSettings::is_transient) {
         return plain();
     }
-    let (key, epoch) = receive.attachment.unwrap_or_else(|| (polling_key(id), 0));
+    let (key, epoch, unseen_from) = receive.attachment.unwrap_or_else(|| (polling_key(id), 0, 0));
     let find = || {
         queues.index.with(shard, |all| {
             let (row, revision) = all.find((queue, key), epoch)?;
@@ -120,8 +121,12 @@ pub(crate) async fn identify(
             Some((revision, is_current))
         })
     };
-    let identity =
-        |found: Option<(u64, bool)>| Identity { key, epoch, revision: found.map(|it| it.0) };
+    let identity = |found: Option<(u64, bool)>| Identity {
+        key,
+        epoch,
+        unseen_from,
+        revision: found.map(|it| it.0),
+    };
     let found = find();
     // Only the choice of the single active consumer uses the stored priority.
     if found
@@ -130,7 +135,7 @@ pub(crate) async fn identify(
     {
         return Ok(identity(found));
     }
-    let queue = Box::pin(LedQueue::open(queues, reading, queue)).await?;
+    let queue = Box::pin(LedQueue::open(queues, reading, queue, true)).await?;
     if !queue.summary.is_stored {
         return Ok(identity(None));
     }
@@ -152,7 +157,13 @@ pub(crate) async fn serve_event(
     request: Consumer,
 ) -> Result<Response, Error> {
     let Consumer { queue, consumer: id, event, attachment } = request;
-    let queue = LedQueue::open(queues, reading, PartitionId(queue)).await?;
+    let adopts = matches!(event, ConsumerEvent::Alive | ConsumerEvent::Sole);
+    let queue = LedQueue::open(queues, reading, PartitionId(queue), adopts).await?;
+    if event == ConsumerEvent::Declared && queue.summary.is_closed {
+        // Complete the deletion, so that the client's declaration creates a new queue.
+        Box::pin(queues.delete_unused(queue.id, "no longer used")).await;
+        return Err(deleted_error());
+    }
     let released = match (event, attachment.filter(|_| queue.summary.is_stored)) {
         (ConsumerEvent::Alive | ConsumerEvent::Sole, Some(attachment)) => {
             attach(queues, &queue, id, event == ConsumerEvent::Sole, attachment)
@@ -227,7 +238,7 @@ async fn record_in_memory(
     id: &str,
     event: ConsumerEvent,
 ) -> Result<(), Error> {
-    let LedQueue { reading, id: queue, term, settings, tracker, summary } = queue;
+    let LedQueue { reading, id: queue, term, settings, tracker, .. } = queue;
     let leaves = matches!(event, ConsumerEvent::Disconnected | ConsumerEvent::Cancelled);
     {
         let (mut registry, now) = (tracker.lock_term(term), Instant::now());
@@ -238,7 +249,6 @@ async fn record_in_memory(
             ConsumerEvent::Alive => registry.register(now, &Arc::from(id), 0, false)?,
             ConsumerEvent::Sole => registry.register_sole(now, &Arc::from(id))?,
             ConsumerEvent::Disconnected | ConsumerEvent::Cancelled => registry.detach(now, id),
-            ConsumerEvent::Declared if summary.is_closed => return Err(deleted_error()),
             ConsumerEvent::Declared => registry.record_declare(now),
         }
     }

@@ -303,6 +303,7 @@ impl Dispatcher {
                 if waiter.sole { registry.register_sole(now, &waiter.consumer) } else { Ok(()) };
             alone.and_then(|()| registry.register(now, &waiter.consumer, waiter.priority, true))
         };
+        registry.record_progress(&waiter.consumer, waiter.identity.unseen_from);
         drop(registry);
         if let Err(error) = may {
             // The caller may have gone.

@@ -486,7 +486,10 @@ impl Queues {
     /// Returns the error for a failed send. It is `NotFound` only if the queue was deleted.
     fn delivery_error(&self, queue: TopicId, name: &str, is_retried: bool, error: Error) -> Error {
         match (error.kind, destination(&self.node.catalog, queue)) {
-            (Kind::NotFound, Some(_)) => being_created(name),
+            // A closed queue stays in the catalog until its deletion is complete.
+            (Kind::NotFound, Some(_)) if error.code != Code::PARTITION_DELETED => {
+                being_created(name)
+            }
             // The outcome no longer matters, and reporting it would close the client's connection.
             (Kind::Unknown, None) if is_retried => unknown_queue(name),
             _ => queue_error(name, error),

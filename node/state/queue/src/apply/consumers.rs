@@ -16,6 +16,10 @@ use crate::mutant::{self, Mutant};
 use crate::rejection::Rejection;
 use crate::{Acquire, Action, Reply, Settlement};
 
+/// How long a standby waits for a canceled consumer's messages. Clients cancel just before they close
+/// their channel, which requeues them.
+const HANDOVER_MS: i64 = 1_000;
+
 pub(super) fn apply(
     machine: &mut Machine<'_>,
     context: Context<'_>,
@@ -54,6 +58,16 @@ fn adopt(
         for (key, row) in consumers {
             let sequence = update.next_sequence();
             update.put_consumer(*key, ConsumerRow { sequence, ..row.clone() });
+        }
+        if update.settings.auto_delete && update.queue.state.leased > 0 {
+            // The leader does not know a polling consumer that has been busy since before its term.
+            let last = update
+                .queue
+                .deliveries
+                .values()
+                .filter(|it| matches!(it.state, DeliveryState::Leased { .. }));
+            update.queue.state.consumers.reconnect_until_ms =
+                last.filter_map(DeliveryRow::deadline_ms).max();
         }
         if let Some(active) = active.filter(|key| update.queue.consumers.rows.contains_key(key)) {
             update.queue.state.consumers.active = Some(active);
@@ -127,7 +141,7 @@ fn detach(mut update: QueueUpdate<'_>, request: &Detach) -> Result<ConsumerOutco
     // An adopted consumer's earlier leases do not name it.
     let may_hold_others = settings.is_transient()
         && update.queue.state.leased > update.queue.consumers.leases.len() as u64;
-    let mut removed = Vec::new();
+    let (mut removed, active) = (Vec::new(), update.queue.state.consumers.active);
     for &key in &request.keys {
         if is_timeout && (may_hold_others || update.holds_lease(key)) {
             continue;
@@ -137,6 +151,16 @@ fn detach(mut update: QueueUpdate<'_>, request: &Detach) -> Result<ConsumerOutco
         if settings.exclusive && !is_timeout {
             let (gateway, is_exclusive, is_disconnected) = (None, false, true);
             update.put_consumer(key, ConsumerRow { gateway, is_exclusive, is_disconnected, ..row });
+        }
+    }
+    if let Some(former) = active.filter(|key| removed.contains(key) && update.holds_lease(*key))
+        && !mutant::is(Mutant::DetachKeepsLeases)
+    {
+        // After a release only pinned leases remain, whose transactions may still abort.
+        let until_ms = request.release.map_or(now_ms.saturating_add(HANDOVER_MS), |_| i64::MAX);
+        update.queue.state.consumers.handover = Some((former, until_ms));
+        if request.release.is_none() {
+            update.queue.state.wake_at(until_ms);
         }
     }
     let summary = &mut update.queue.state.consumers;
@@ -284,8 +308,12 @@ impl QueueUpdate<'_> {
                 Some(requesting.find(|(_, it)| it.id == row.id).map_or(active, |(key, _)| key))
             }
         };
-        self.queue.state.consumers.active = active;
-        active
+        let handover = self.queue.state.consumers.handover.filter(|(former, until_ms)| {
+            self.ctx.stamp.time_ms < *until_ms && self.holds_lease(*former)
+        });
+        let summary = &mut self.queue.state.consumers;
+        (summary.active, summary.handover) = (active, handover);
+        active.filter(|_| handover.is_none())
     }
 
     /// Whether a request may lease messages, given the result of [`Self::select_active`].

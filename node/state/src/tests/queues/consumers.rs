@@ -101,6 +101,34 @@ fn a_canceled_consumer_keeps_its_messages() {
 }
 
 #[test]
+fn the_standby_waits_briefly_for_the_messages_of_a_canceled_consumer() {
+    for (requeues, expected) in [(true, [0, 1]), (false, [1, 2])] {
+        let mut queue = queue(single());
+        queue.attach(1, connected("a"));
+        queue.attach(3, connected("b"));
+        let held = queue.lease_to(1, 1);
+        queue.leave(1, None, u64::MAX);
+        assert_eq!(offsets(&queue.lease_to(3, 2)), NONE);
+        if requeues {
+            queue.settle(&held[0], Action::Release { delay_ms: None, failed: false });
+        } else {
+            queue.advance(1_000);
+        }
+        assert_eq!(offsets(&queue.lease_to(3, 2)), expected);
+    }
+}
+
+#[test]
+fn an_adopted_queue_waits_for_the_holders_of_earlier_leases() {
+    let mut queue = Fixture::at_level(FeatureLevel(8));
+    queue.create(QUEUE, auto_delete());
+    queue.send(10);
+    queue.receive(1);
+    queue.change(ConsumerChange::Adopt { consumers: vec![(2, polling("idle"))], active: None });
+    assert_eq!(queue.detach(2, DetachCause::Left), DONE);
+}
+
+#[test]
 fn a_higher_priority_takes_over_once_the_active_consumer_has_settled() {
     let mut queue = queue(single());
     queue.attach(1, connected("low"));

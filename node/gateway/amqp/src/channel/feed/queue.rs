@@ -2,15 +2,14 @@
 //! has detached or forgotten it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use kontiki_broker::queues::{
     Attachment, Departure, MESSAGES_MAX, Message, Receive, Recipient, WAIT_MS_MAX,
 };
-use kontiki_broker::{Error, FeatureLevel, Session};
-use kontiki_gateway::consumer::staggered_wait_ms;
+use kontiki_broker::{Error, Session};
+use kontiki_gateway::consumer::{FINAL_RECEIVE_TIMEOUT, staggered_wait_ms};
 use tokio::time::{sleep, timeout};
 
 use super::{Demand, FeedSink};
@@ -18,9 +17,6 @@ use crate::channel::settler::RETRY_BACKOFF;
 use crate::channel::unacked::DeliveryOrigin;
 use crate::message::outbound::OutboundMessage;
 
-/// After unregistering a consumer, how long to wait for its pending receive request to end before
-/// unregistering it again.
-const FINAL_RECEIVE_TIMEOUT: Duration = Duration::from_millis(100);
 const DETACH_ATTEMPTS_MAX: usize = 20;
 /// Wait time of the first receive that is made with reduced credit. Doubles while no message
 /// arrives.
@@ -100,7 +96,7 @@ impl QueueConsumer {
             sink.send(Err(error)).await;
         }
         // The channel detaches a stored consumer, which returns the pending receive's messages too.
-        if !sink.conn.host().session().has_feature_level(FeatureLevel::STORED_CONSUMERS) {
+        if !self.attachment.is_stored() {
             Box::pin(self.detach(&sink)).await;
         }
     }
