@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use amq_protocol::protocol::{AMQPClass, basic, confirm};
-use kontiki_client::{ErrorKind, v1};
+use kontiki_client::v1::{self, ErrorKind};
 use rand::Rng as _;
 
 use super::channel::{COPIES, Channel, EXCHANGE};
