@@ -40,7 +40,7 @@ use crate::message::{bytes_of, digest, group_hash};
 use crate::pending_calls::PendingCalls;
 use crate::receipt::Ids;
 use crate::state::Queues;
-use crate::writer::Written;
+use crate::writer::{Written, write_each};
 
 /// Extra wait after a send's deadline, so that its Raft command can still report a more specific
 /// error than a timeout.
@@ -264,16 +264,6 @@ impl Queues {
         self.traffic.add_in(location.topic, bytes);
         self.metrics.queue.duplicates.inc_by(duplicates as u64);
     }
-
-    /// Fails the buffered sends whose deadline has passed, so that they free their memory while the
-    /// command ahead of them is being repeated.
-    pub(crate) fn fail_expired_sends(&self, location: PartitionLocation) {
-        let now = Instant::now();
-        let expired = self.sends.lock().take_if(location.partition, |call| call.deadline <= now);
-        for call in expired {
-            call.respond(self, location, Err(&self.node.router.no_leader(location.shard)), 0);
-        }
-    }
 }
 
 type QueueRecords = (Vec<Record>, Vec<Attributes>, Option<Box<Aliases>>);
@@ -326,20 +316,6 @@ async fn store_all(queues: Arc<Queues>, location: PartitionLocation, all: Vec<Se
 
 fn position_of(written: Written) -> Result<EnqueueReply, Error> {
     written?.ok_or_else(|| Error::internal("the reply to a write has no offset"))
-}
-
-/// Proposes one write for each call, in order. Returns the result of each.
-async fn write_each(
-    queues: &Queues,
-    location: PartitionLocation,
-    calls: &[SendCall],
-    build: impl Fn(&SendCall) -> Result<(Write, Bytes), Error>,
-) -> Vec<Written> {
-    let mut writes = Vec::new();
-    let built: Vec<_> = calls.iter().map(|call| build(call).map(|it| writes.push(it))).collect();
-    let mut written = queues.write(location, writes, calls).await.into_iter();
-    let mut next = |()| written.next().expect("each write has a result");
-    built.into_iter().map(|built| built.and_then(&mut next)).collect()
 }
 
 /// Stores each send request as a separate batch, in order.
@@ -426,7 +402,7 @@ impl SendCall {
 
     /// Responds to this send request. Several requests may share one stored batch; `first` is the
     /// index of this one's first message in it.
-    fn respond(
+    pub(crate) fn respond(
         self,
         queues: &Queues,
         location: PartitionLocation,

@@ -92,6 +92,16 @@ impl Queues {
         }
     }
 
+    /// Fails the buffered sends whose deadline has passed, so that they free their memory while the
+    /// command ahead of them is being repeated.
+    fn fail_expired_sends(&self, location: PartitionLocation) {
+        let now = Instant::now();
+        let expired = self.sends.lock().take_if(location.partition, |call| call.deadline <= now);
+        for call in expired {
+            call.respond(self, location, Err(&self.node.router.no_leader(location.shard)), 0);
+        }
+    }
+
     /// Proposes a write as a command that all releases know. Its order in the shard is fixed when
     /// this function returns.
     fn write_plain(
@@ -136,6 +146,20 @@ impl Queues {
         let left = deadline.saturating_duration_since(Instant::now());
         if left <= window { Retries::Safe } else { Retries::Unsafe }
     }
+}
+
+/// Proposes one write for each call, in order. Returns the result of each.
+pub(crate) async fn write_each(
+    queues: &Queues,
+    location: PartitionLocation,
+    calls: &[SendCall],
+    build: impl Fn(&SendCall) -> Result<(Write, Bytes), Error>,
+) -> Vec<Written> {
+    let mut writes = Vec::new();
+    let built: Vec<_> = calls.iter().map(|call| build(call).map(|it| writes.push(it))).collect();
+    let mut written = queues.write(location, writes, calls).await.into_iter();
+    let mut next = |()| written.next().expect("each write has a result");
+    built.into_iter().map(|built| built.and_then(&mut next)).collect()
 }
 
 fn unexpected(reply: &shard::Reply) -> Error {
