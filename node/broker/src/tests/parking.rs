@@ -182,6 +182,17 @@ async fn a_purge_removes_the_dead_letters_of_a_missing_or_full_target() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_purge_removes_the_dead_letters_of_a_target_that_was_just_deleted() {
+    let node = node().await;
+    node.create_queue("dead", &[("length_max", "0")]).await;
+    node.create_queue("jobs", &[("dead_letter", "dead")]).await;
+    node.reject_sent("jobs", &["1", "2", "3"]).await;
+    eventually("parked", || node.metric(r#"broker_queue_parked{queue="jobs"}"#) == 3).await;
+    node.session.delete_queue("dead").await.unwrap();
+    assert_eq!(node.session.purge_queue("jobs").await, Ok(3));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_purge_keeps_parked_dead_letters_whose_target_now_accepts_them() {
     for exists in [false, true] {
         let node = node().await;

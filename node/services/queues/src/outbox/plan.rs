@@ -75,14 +75,14 @@ pub(super) async fn transfer_batch(
     let mut loaded = load(queues, source, route, messages, mode).await?;
     // Route with an up-to-date catalog: a stale one may lack recently added bindings.
     queues.node.ensure_current_catalog(Instant::now() + STEP_TIMEOUT).await?;
-    let mut run = plan(queues, source, route, loaded.clone()).await?;
+    let mut run = plan(queues, source, route, mode, loaded.clone()).await?;
     let keeps = rules::keeps_unroutable(&source.settings)
         && matches!(route.goal, TransferGoal::Exchange { .. })
         && !route.shared;
     if run.targets.is_empty() && !run.is_cycle && !keeps {
         // Before dropping messages, make sure that the local catalog is up to date.
         queues.node.catalog_barrier(Instant::now() + STEP_TIMEOUT).await?;
-        run = plan(queues, source, route, loaded.clone()).await?;
+        run = plan(queues, source, route, mode, loaded.clone()).await?;
     }
     // Skip the kept dead letters that still have no route, because later ones may have one.
     while keeps && run.targets.is_empty() && route.parked == Some(NO_ROUTE) {
@@ -91,7 +91,7 @@ pub(super) async fn transfer_batch(
             let detail = format!("the dead letters of queue {:?} have no route", source.name);
             return Err(Error::new(Kind::NotFound, Code::RETURNED, detail));
         }
-        run = plan(queues, source, route, loaded.clone()).await?;
+        run = plan(queues, source, route, mode, loaded.clone()).await?;
     }
     if keeps && run.targets.is_empty() {
         let messages: Vec<OutboxMessage> = run.messages.into_iter().map(|(one, _)| one).collect();
@@ -171,6 +171,7 @@ async fn plan(
     queues: &Queues,
     source: &Source<'_>,
     route: &TransferRoute,
+    mode: DeadLetterHeaders,
     loaded: Vec<(OutboxMessage, Record)>,
 ) -> Result<TransferBatch, Error> {
     let mut run = TransferBatch { messages: Vec::new(), targets: Vec::new(), is_cycle: false };
@@ -188,7 +189,12 @@ async fn plan(
     let fixed = fixed.transpose()?;
     for (message, mut record) in loaded {
         let is_first = run.messages.is_empty();
-        let own = route.parked.filter(|_| route.shared).and_then(|queue| target_at(queues, queue));
+        // Without its dead-letter headers, a message could match other bindings or none.
+        let is_bare = mode == DeadLetterHeaders::Omit && fixed.is_none();
+        let own = route
+            .parked
+            .filter(|_| route.shared || is_bare)
+            .and_then(|queue| target_at(queues, queue));
         let mut targets: Vec<Target> = fixed.iter().cloned().chain(own).collect();
         if let TransferGoal::Exchange { name, key } = &route.goal {
             // Binding filters must not see the BCC keys. The queue's own key replaces them.
@@ -196,7 +202,7 @@ async fn plan(
             let bcc = if key.is_some() { Vec::new() } else { bcc };
             let mut all = set_routing_headers(source, (name, key.as_deref()), &mut record);
             all.extend_from_slice(&bcc);
-            if !route.shared {
+            if !route.shared && targets.is_empty() {
                 targets = routed(queues, source, (name, &all), &record, &mut turn).await?;
             }
             keys::store_bcc(&mut record.headers, &bcc);

@@ -18,8 +18,8 @@ use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep};
 
 use crate::lookup::unexpected_reply;
-use crate::outbox::is_missing;
 use crate::outbox::parked::{ParkedCursor, retry_parked};
+use crate::outbox::{Step, is_missing};
 use crate::send::may_be_message_error;
 use crate::state::Queues;
 
@@ -28,6 +28,8 @@ const OUTBOX_WAIT: Duration = Duration::from_secs(2);
 const OUTBOX_POLL: Duration = Duration::from_millis(10);
 /// Maximum number of messages that one command removes.
 const BATCH_MAX: usize = 4_096;
+/// Maximum number of messages per target and request that are parked for a new target.
+const REROUTED_MAX: usize = 256;
 /// A request ends after it has removed this many messages, so that it meets its deadline.
 const REQUEST_MAX: u64 = 65_536;
 
@@ -78,30 +80,49 @@ impl Queues {
             let (view, space) = shard.view();
             rows::parked_targets(view.as_ref(), space, queue, None, usize::MAX)?
         };
-        let mut removed = 0;
+        let (mut removed, mut is_rerouted) = (0, false);
         for target in targets {
-            if removed < REQUEST_MAX && Box::pin(self.is_refusing(shard, queue, target)).await {
-                removed += purge_target(reading, queue, target, Offset(before)).await?;
+            if removed >= REQUEST_MAX {
+                break;
+            }
+            match Box::pin(self.retry_target(shard, queue, target)).await {
+                Some(step) => is_rerouted |= step.parked,
+                None => removed += purge_target(reading, queue, target, Offset(before)).await?,
             }
         }
         // A node that has lost the leadership finds no refusal, which must not count as success.
         reading.confirm_term(term).await?;
-        Ok(Response::Purged { removed, more: removed >= REQUEST_MAX }.into())
+        Ok(Response::Purged { removed, more: removed >= REQUEST_MAX || is_rerouted }.into())
     }
 
-    async fn is_refusing(
+    /// Retries the oldest messages that are parked for `target`; `None` if it refuses them. They may
+    /// be parked for another target instead, which the next request tries.
+    async fn retry_target(
         self: &Arc<Self>,
         shard: &Shard,
         queue: PartitionId,
         target: PartitionId,
-    ) -> bool {
+    ) -> Option<Step> {
         let _exclusive = self.parked.retries.write().await;
         let oldest = ParkedCursor { target, number: 0, batch_size: 1 };
         let retried = retry_parked(self, shard, queue, oldest).await;
+        if retried.as_ref().is_ok_and(|(step, _)| step.parked) {
+            // An error shows again in the next request.
+            let _ = retry_parked(
+                self,
+                shard,
+                queue,
+                ParkedCursor { batch_size: REROUTED_MAX, ..oldest },
+            )
+            .await;
+        }
         self.parked.changed().insert(queue);
         // A target that the catalog lists but its shard does not is still being created.
         let is_listed = self.node.catalog.read(|catalog| catalog.partition(target).is_some());
-        retried.is_err_and(|error| is_missing(&error) && !is_listed || may_be_message_error(&error))
+        match retried {
+            Err(error) if is_missing(&error) && !is_listed || may_be_message_error(&error) => None,
+            retried => Some(retried.unwrap_or_default().0),
+        }
     }
 }
 

@@ -78,22 +78,36 @@ fn is_ready_scope(update: &QueueUpdate<'_>) -> bool {
 /// `None` unless the messages that they will take are exempt from the queue's limits.
 fn demand(update: &QueueUpdate<'_>) -> Option<(Demand, u64)> {
     let (stamp, settings) = (update.ctx.stamp, &update.settings);
-    let demand = update.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms))?;
+    // The consumers that waited at the previous leader are about to repeat their receives.
+    let inherits =
+        update.ctx.level >= FeatureLevel::STORED_CONSUMERS && !settings.overflow.evicts();
+    let demand = update
+        .queue
+        .state
+        .demand
+        .filter(|it| it.is_valid(if inherits { it.term } else { stamp.term }, stamp.time_ms))?;
     let can_lease = update.queue.deliveries.len() < settings.in_flight_max as usize;
     (settings.exempts_demand() && can_lease)
         .then(|| (demand, update.queue.state.counts().available))
 }
 
 /// Replaces the demand of a previous leader with a period in which nothing is dropped. The new
-/// leader learns of the waiting consumers one by one, so its first reports are too low.
+/// leader learns of the waiting consumers one by one, so its first reports are too low. A
+/// queue that rejects on overflow keeps the demand for that period instead.
 fn inherit_demand(update: &mut QueueUpdate<'_>) {
     if update.ctx.level < FeatureLevel::STORED_CONSUMERS {
         return;
     }
     let (stamp, state) = (update.ctx.stamp, &mut update.queue.state);
     state.keeps_excess_until_ms.take_if(|until_ms| *until_ms <= stamp.time_ms);
-    if state.demand.take_if(|it| it.term != stamp.term && stamp.time_ms < it.until_ms).is_some() {
-        state.keeps_excess_until_ms = Some(stamp.time_ms.saturating_add(HANDOVER_MS));
+    let inherited = state.demand.take_if(|it| it.term != stamp.term && stamp.time_ms < it.until_ms);
+    let until_ms = stamp.time_ms.saturating_add(HANDOVER_MS);
+    match inherited {
+        Some(_) if update.settings.overflow.evicts() => {
+            state.keeps_excess_until_ms = Some(until_ms)
+        }
+        Some(demand) => state.demand = Some(Demand { term: stamp.term, until_ms, ..demand }),
+        None => {}
     }
 }
 

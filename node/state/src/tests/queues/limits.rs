@@ -184,6 +184,14 @@ fn a_new_leader_drops_nothing_while_waiting_consumers_return() {
 }
 
 #[test]
+fn a_new_leader_accepts_the_messages_that_waiting_consumers_had_credit_for() {
+    let mut fixture = ready_scoped(1, -1, Overflow::Reject);
+    fixture.set_demand(5);
+    fixture.shard.stamp.term += 1;
+    assert_eq!([3, 3, 1].map(|count| fixture.try_send(&vec![1; count])), [true, true, false]);
+}
+
+#[test]
 fn a_new_leader_drops_the_excess_if_no_consumer_returns() {
     for (level, wait_ms) in
         [(FeatureLevel::MESSAGE_LIMITS, 0), (FeatureLevel::STORED_CONSUMERS, 5_000)]
