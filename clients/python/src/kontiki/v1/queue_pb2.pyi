@@ -251,9 +251,8 @@ class CreateQueueRequest(google.protobuf.message.Message):
                           half_open_probes messages are delivered: delivery resumes once that many
                           are acknowledged, and pauses again at the first failure. Defaults: 0
                           (disabled), 60,000, 20, 30,000 and 5.
-      Consumer and circuit breaker state is kept only on the queue's leader. A new leader starts with
-      no consumers, a closed breaker and restarted timers. Consumers have at least 10 s to reconnect
-      before it deletes a queue for lack of consumers.
+      From feature level 9 on, consumers are stored with the queue. A new leader closes the breaker
+      and restarts the timers. Consumers have at least 10 s to reconnect before it deletes a queue.
       message_bytes_max, durability
                           Same as for topics.
     """

@@ -27,7 +27,8 @@ class CreateTopicRequest(google.protobuf.message.Message):
       durability          quorum-fsync (the default) | quorum-memory | leader.
       timestamp_type      create-time (the default) | log-append-time.
       cleanup_policy      delete (by age and size; the default) | compact (keep the newest record of
-                          each key; every record needs a key) | compact,delete (both).
+                          each key; every record needs a key) | compact,delete (both) | none (keep all
+                          records; needs feature level 9).
       delete_retention_ms Keep a tombstone (a record with a null value) for this long after
                           compaction first passed it. Default 86,400,000 (1 day).
       compaction_lag_ms_min
