@@ -66,6 +66,7 @@ pub struct TargetFinder {
     indexes: HashMap<String, BindingIndex>,
     /// Number of patterns tested and bindings followed.
     steps: usize,
+    exchanges: BTreeSet<String>,
 }
 
 impl TargetFinder {
@@ -84,6 +85,11 @@ impl TargetFinder {
             }
         }
         found
+    }
+
+    /// Returns the exchanges that routes have passed through since the previous call.
+    pub fn take_exchanges(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.exchanges)
     }
 
     fn walk(
@@ -134,6 +140,7 @@ impl TargetFinder {
                 }
             }
         }
+        self.exchanges.extend(visited);
     }
 }
 

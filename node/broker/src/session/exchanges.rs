@@ -14,7 +14,7 @@ use crate::counters::Verb;
 use crate::headers;
 use crate::session::audit::Call;
 use crate::session::caller::{Caller, ItemResults, first_failure};
-use crate::session::{Destination, Session, spans};
+use crate::session::{Destination, Protocol, Session, spans};
 
 impl Session {
     /// Creates an exchange. Returns false if it already existed.
@@ -43,6 +43,7 @@ impl Session {
         let call =
             call.ensure(self.check_route(verb, source, requested.map(Destination::exchange)))?;
         let call = call.ensure(self.check_labels(create.labels.keys().map(String::as_str)))?;
+        let call = call.ensure(self.caller.refuse_placeholder("alternate", requested))?;
         let result = Box::pin(self.services.queues.create_exchange(create)).await;
         call.finish(result)
     }
@@ -51,11 +52,19 @@ impl Session {
     ///
     /// # Errors
     /// The exchange does not exist, a value is invalid, or the catalog is unavailable.
-    pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
+    pub async fn alter_exchange(&self, mut alter: AlterExchange) -> Result<(), Error> {
         let (verb, named) = (Verb::AlterExchange, alter.alternate.as_deref());
         let call = self.caller.start_with(verb, &alter.name, || alternate(named))?;
         let source = (Kind::Exchange, alter.name.as_str());
+        let is_kept = named.is_some_and(|it| self.caller.is_placeholder(it));
+        let named = named.filter(|_| !is_kept);
         let call = call.ensure(self.check_route(verb, source, named.map(Destination::exchange)))?;
+        if is_kept {
+            match self.services.queues.describe_exchange(&alter.name).await {
+                Ok(found) => alter.alternate.clone_from(&found.exchange.alternate),
+                Err(error) => return call.finish(Err(error)),
+            }
+        }
         let result = self.services.queues.alter_exchange(alter).await;
         call.finish(result)
     }
@@ -158,7 +167,11 @@ impl Session {
         let call = self.caller.start(Verb::ListBindings, "")?;
         let is_visible = |binding: &BindingSpec| {
             let (kind, name, _) = destination_of(binding);
-            self.caller.may_see(Kind::Exchange, &binding.source) && self.caller.may_see(kind, name)
+            // A queue's policy can also grant access, and only the SQS gateway can evaluate it.
+            let is_left_to_gateway = self.caller.protocol == Protocol::Sqs
+                && !self.client().is_denied(Right::Describe, kind, name);
+            self.caller.may_see(Kind::Exchange, &binding.source)
+                && (is_left_to_gateway || self.caller.may_see(kind, name))
         };
         let result = self.services.queues.list_bindings(filter, is_visible);
         call.finish(result)
@@ -201,6 +214,11 @@ impl Session {
         let (kind, name, destination) = destination_of(binding);
         let detail = || format!("{kind}={name:?} key={:?}", binding.key);
         let call = self.caller.start_with(verb, &binding.source, detail)?;
+        let call = if matches!(verb, Verb::Unbind) {
+            call.ensure(self.check_unbind(&binding.source, kind, name))?
+        } else {
+            call
+        };
         call.ensure(self.check_route(verb, (Kind::Exchange, &binding.source), Some(destination)))
     }
 

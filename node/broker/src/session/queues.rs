@@ -18,6 +18,7 @@ use crate::counters::Verb;
 use crate::headers;
 use crate::session::audit::{self, Call};
 use crate::session::caller::first_failure;
+use crate::session::redaction::REDACTED_SETTINGS;
 use crate::session::{Destination, Protocol, Session, spans};
 
 /// Setting values as strings, by name.
@@ -71,6 +72,9 @@ impl Session {
         let call = self.caller.start_with(Verb::CreateQueue, &name, detail)?;
         let call = call.ensure(self.check_labels(labels(&create.settings)))?;
         let call = call.ensure(self.check_schema_subject(Verb::CreateQueue, &create.settings))?;
+        let call = call.ensure(REDACTED_SETTINGS.into_iter().try_for_each(|key| {
+            self.caller.refuse_placeholder(key, create.settings.get(key).map(String::as_str))
+        }))?;
         let permit = |settings: &QueueSettings| permit((Kind::Queue, &name), settings);
         call.finish(Box::pin(self.services.queues.create_queue(create, locator, permit)).await)
     }
@@ -97,11 +101,14 @@ impl Session {
     pub async fn alter_queue_if(
         &self,
         name: &str,
-        set: SettingMap,
+        mut set: SettingMap,
         reset: Vec<String>,
         validate_only: bool,
         precondition: impl FnOnce(&QueueSettings) -> bool,
     ) -> Result<SettingMap, Error> {
+        set.retain(|key, value| {
+            !(REDACTED_SETTINGS.contains(&key.as_str()) && self.caller.is_placeholder(value))
+        });
         let detail = || audit::settings(&set, &reset, validate_only);
         let call = self.caller.start_with(Verb::AlterQueue, name, detail)?;
         let call = call.ensure(self.check_labels(labels(&set)))?;

@@ -15,6 +15,9 @@ use super::{Protocol, Session};
 
 /// The text that replaces a name.
 const HIDDEN: &str = "(hidden)";
+/// The queue settings whose value can be replaced.
+pub(super) const REDACTED_SETTINGS: [&str; 3] =
+    ["dead_letter", "dead_letter_exchange", "dead_letter_routing_key"];
 /// The words that precede a name in errors.
 const NOUNS: [(&str, Kind); 4] = [
     ("queue ", Kind::Queue),
@@ -96,6 +99,23 @@ impl Caller {
     /// Whether settings are redacted. SQS and AMQP clients compare them with their declarations.
     fn redacts_settings(&self) -> bool {
         matches!(self.protocol, Protocol::Grpc | Protocol::Http)
+    }
+
+    /// Whether the client has sent back the text that replaced a name in a setting.
+    pub(super) fn is_placeholder(&self, value: &str) -> bool {
+        value == HIDDEN && self.redacts_settings()
+    }
+
+    /// Refuses that text for a new object, which has no value to keep.
+    pub(super) fn refuse_placeholder(
+        &self,
+        setting: &str,
+        value: Option<&str>,
+    ) -> Result<(), Error> {
+        if value.is_some_and(|it| self.is_placeholder(it)) {
+            return Err(Error::invalid(setting, HIDDEN, "the actual name of the destination"));
+        }
+        Ok(())
     }
 
     pub(super) fn redact_exchange(&self, exchange: &mut Arc<Exchange>) {

@@ -6,8 +6,11 @@
 //! the source. For an exchange, `write` on it suffices, whatever it is bound to. For a default
 //! exchange, the queues that it reaches are checked instead.
 
+use std::collections::BTreeSet;
+
 use kontiki_access::{Kind, Pattern, Right};
 use kontiki_queues::{QueueSettings, Redrive};
+use kontiki_shards::dead_letter_targets::{DeadLetterRoute, TargetFinder};
 use kontiki_shards::{Code, Error, Kind as ErrorKind, Node};
 use kontiki_state::catalog::{Catalog, Parameter, host};
 use serde_json::Value;
@@ -15,10 +18,6 @@ use serde_json::Value;
 use super::caller::Caller;
 use super::{Protocol, Session};
 use crate::counters::Verb;
-
-/// Maximum number of dead letters that are read to check whether a client may move them back to
-/// their original queues.
-const ORIGINS_MESSAGES_MAX: usize = 100_000;
 
 /// Key of the metadata entry in which the AMQP gateway stores the arguments of a queue or exchange
 /// declaration.
@@ -112,6 +111,48 @@ impl Session {
         self.check_write(verb, Requirement::Granted, destination)
     }
 
+    /// Checks that removing a binding of `source` cannot end deny rules that the client inherits.
+    /// These deny `delete` on the exchanges of a route, and `read` and `alter` at its end.
+    pub(super) fn check_unbind(&self, source: &str, kind: Kind, name: &str) -> Result<(), Error> {
+        let client = self.client();
+        if !client.is_denied(Right::Delete, Kind::Exchange, source) {
+            return Ok(());
+        }
+        let route = if kind == Kind::Exchange {
+            DeadLetterRoute::Exchange(name.to_owned(), None)
+        } else {
+            DeadLetterRoute::Queue(name.to_owned())
+        };
+        let is_protected = self.services.node.catalog.read(|catalog| {
+            let ends = TargetFinder::default().find(catalog, &route);
+            ends.into_iter().filter_map(|id| catalog.topic(id)).any(|end| {
+                let kind = if end.queue.is_some() { Kind::Queue } else { Kind::Topic };
+                [Right::Read, Right::Alter].iter().all(|it| client.is_denied(*it, kind, &end.name))
+            })
+        });
+        if is_protected {
+            return self.caller.authorize_for(Verb::Unbind, Right::Delete, Kind::Exchange, source);
+        }
+        Ok(())
+    }
+
+    /// Returns the queues to which a redrive without a target can move messages, and limits the
+    /// redrive to the messages that were examined. `None` if there are too many to examine.
+    ///
+    /// # Errors
+    /// The client may not redrive the queue, it does not exist, or its leader does not respond.
+    pub async fn redrive_origins(
+        &self,
+        redrive: &mut Redrive,
+    ) -> Result<Option<BTreeSet<String>>, Error> {
+        self.caller.authorize_verb(Verb::Redrive, &redrive.queue)?;
+        let found =
+            Box::pin(self.services.queues.origins(redrive, Redrive::ORIGINS_MESSAGES_MAX)).await?;
+        let Some((origins, end)) = found else { return Ok(None) };
+        redrive.before = Some(end.min(redrive.before.unwrap_or(u64::MAX)));
+        Ok(Some(origins))
+    }
+
     /// Checks that only AMQP clients and clients with all permissions set the metadata key
     /// [`DECLARATION_LABEL`]. Its value can name destinations for messages, and only the AMQP
     /// gateway checks the permissions on those.
@@ -203,14 +244,14 @@ impl Session {
                 "change headers in a redrive: that needs the write permission on its targets"
             )));
         }
-        let origins = self.services.queues.origins(&redrive.queue, ORIGINS_MESSAGES_MAX);
-        let Some((origins, end)) = Box::pin(origins).await? else {
+        let Some(origins) = self.redrive_origins(redrive).await? else {
             return Err(self.denied(format_args!(
-                "redrive more than {ORIGINS_MESSAGES_MAX} messages to their original queues \
-                 without the write permission on all queues: specify a target"
+                "redrive more than {} messages to their original queues \
+                 without the write permission on all queues: specify a target, or a lower maximum \
+                 and no filter",
+                Redrive::ORIGINS_MESSAGES_MAX
             )));
         };
-        redrive.before = Some(end);
         let need = if needs_grants { Requirement::Granted } else { Requirement::NotDenied };
         let check = |origin| self.check_write(verb, need, Destination::Queue(origin));
         origins.iter().map(String::as_str).try_for_each(check).map_err(|mut error| {

@@ -36,6 +36,8 @@ async fn routes_and_their_errors_name_no_hidden_destination() {
     let exchange = CreateExchange { alternate, ..CreateExchange::new("own", ExchangeKind::Fanout) };
     node.session.create_exchange(exchange).await.unwrap();
     bind(&node, "own", QUEUE, "").await;
+    let unchanged = [("dead_letter".to_owned(), "(hidden)".to_owned())].into();
+    ann(&node, &[]).await.alter_queue("own", unchanged, Vec::new(), false).await.unwrap();
     assert_hidden(&node, async |it| it.describe_queue("own").await.unwrap()).await;
     assert_hidden(&node, async |it| it.describe_exchange("own").await.unwrap()).await;
     assert_hidden(&node, async |it| it.exchange_graph("own", "").await.unwrap()).await;

@@ -1,5 +1,5 @@
 //! Applies the deny rules of a topic to the objects that hold copies of its records: its feeds,
-//! their queues, and the queues that their dead letters can reach.
+//! their queues, and the queues and streams that their dead letters can reach.
 //!
 //! Inherited denials become part of a user's [`Grants`]. They therefore apply in every protocol,
 //! end open consumers like any changed rule, and cost nothing per request.
@@ -28,6 +28,10 @@ struct RestrictedFeed {
     queue: String,
     /// `queue`, and the queues that its dead letters can reach.
     queues: BTreeSet<String>,
+    /// The topics that those dead letters can reach.
+    streams: BTreeSet<String>,
+    /// The exchanges that those dead letters can pass through.
+    exchanges: BTreeSet<String>,
 }
 
 /// The feeds that inherit deny rules.
@@ -52,6 +56,8 @@ impl Inheritance {
             let of_feed = if feed.has_wildcards { &changes[..] } else { &denied };
             grants.add(&denial(of_feed, Kind::Subscription, &feed.name));
             feed.queues.iter().for_each(|queue| grants.add(&denial(&denied, Kind::Queue, queue)));
+            feed.streams.iter().for_each(|it| grants.add(&denial(&denied, Kind::Topic, it)));
+            feed.exchanges.iter().for_each(|it| grants.add(&denial(&changes, Kind::Exchange, it)));
         }
         grants
     }
@@ -81,7 +87,11 @@ impl InheritanceCache {
                 if has_same_feeds { self.current.0.clone() } else { restricted_feeds(catalog) };
             let mut finder = TargetFinder::default();
             for feed in &mut feeds {
-                feed.queues = reachable(catalog, &mut finder, &feed.queue);
+                let is_stream =
+                    |name: &String| catalog.topic_named(name).is_some_and(|it| it.queue.is_none());
+                let names = reachable(catalog, &mut finder, &feed.queue);
+                (feed.streams, feed.queues) = names.into_iter().partition(is_stream);
+                feed.exchanges = finder.take_exchanges();
             }
             if feeds != self.current.0 {
                 self.current = Arc::new(Inheritance(feeds));
@@ -93,7 +103,7 @@ impl InheritanceCache {
     }
 }
 
-/// Returns the restricted feeds, without their `queues`.
+/// Returns the restricted feeds, without the objects that they reach.
 fn restricted_feeds(catalog: &Catalog) -> Vec<RestrictedFeed> {
     let mut denials = Grants::default();
     for row in catalog.access().rules().filter(|row| !row.rule.allow) {
@@ -125,12 +135,14 @@ fn restricted_feeds(catalog: &Catalog) -> Vec<RestrictedFeed> {
             topics,
             queue: feed.queue.clone(),
             queues: BTreeSet::new(),
+            streams: BTreeSet::new(),
+            exchanges: BTreeSet::new(),
         })
     });
     feeds.collect()
 }
 
-/// Returns `first` and the queues that its dead letters can reach, also through other queues.
+/// Returns `first` and the queues and topics that its dead letters can reach, also indirectly.
 fn reachable(catalog: &Catalog, finder: &mut TargetFinder, first: &str) -> BTreeSet<String> {
     let (mut found, mut pending) = (BTreeSet::new(), vec![first.to_owned()]);
     while let Some(name) = pending.pop() {

@@ -9,30 +9,36 @@ use kontiki_shards::Error;
 use kontiki_state::catalog::FeatureLevel;
 
 use crate::receipt::offset_of;
+use crate::redrive::Redrive;
 use crate::state::Queues;
 
 /// Number of messages to read per page.
 const PAGE: u32 = 200;
 
 impl Queues {
-    /// Returns the origins of the messages in `queue`, and the offset after the last of these
-    /// messages. `None` if `queue` holds more than `messages_max` messages.
+    /// Returns the origins of the first `messages_max` messages in a redrive's queue, and the
+    /// offset after the last of them. `None` if the redrive needs further messages.
     ///
     /// # Errors
     /// Unknown queue, or its leader does not respond in time.
     pub async fn origins(
         self: &Arc<Self>,
-        queue: &str,
+        redrive: &Redrive,
         messages_max: usize,
     ) -> Result<Option<(BTreeSet<String>, u64)>, Error> {
+        let queue = redrive.queue.as_str();
+        // Earlier levels cannot limit a redrive to the examined messages.
+        let is_bounded = self.node.supports(FeatureLevel::REDRIVE_WAITS)
+            && redrive.filter.is_empty()
+            && (1..=messages_max as u64).contains(&redrive.max);
         let (mut origins, mut count, mut end, mut next) = (BTreeSet::new(), 0, 0, Some(0));
         while let Some(from) = next {
             let page = self.peek(queue, from, PAGE).await?;
-            count += page.messages.len();
-            if count > messages_max {
-                return Ok(None);
-            }
             for (message, _) in &page.messages {
+                count += 1;
+                if count > messages_max {
+                    return Ok(is_bounded.then_some((origins, end)));
+                }
                 origins.extend(origin(&message.headers, queue));
                 // A leader of an earlier release returns the message to its first queue.
                 if !self.node.supports(FeatureLevel::REDRIVE_WAITS) {

@@ -55,6 +55,9 @@ pub struct Redrive {
 }
 
 impl Redrive {
+    /// Maximum number of messages that are read to authorize a redrive to their origins.
+    pub const ORIGINS_MESSAGES_MAX: usize = 100_000;
+
     /// Whether the redrive changes headers other than those that dead-lettering has added.
     #[must_use]
     pub fn changes_messages(&self) -> bool {

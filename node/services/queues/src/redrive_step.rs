@@ -80,6 +80,25 @@ pub(crate) async fn advance(
     Ok(status.is_active().then_some(Duration::ZERO))
 }
 
+/// Completes the cancellation of a redrive whose messages cannot return now. They stay parked.
+pub(crate) async fn finish_cancel(
+    queues: &Arc<Queues>,
+    shard: &Shard,
+    queue: PartitionId,
+) -> Result<(), Error> {
+    let (view, space) = shard.view();
+    let newest = rows::redrives(view.as_ref(), space, queue)?.pop();
+    drop(view);
+    let newest = newest.filter(|(_, task)| task.status == RedriveStatus::Cancelling);
+    let Some((number, task)) = newest else { return Ok(()) };
+    let failure = Some("the messages in transfer cannot return".to_owned());
+    let step = RedriveStep { failure, ..empty_step(number, &task) };
+    let (command, deadline) =
+        (Command::StepRedrive { queue, step }, queues.node.default_deadline());
+    queues.node.call_queue(shard.id(), command, Vec::new(), deadline).await?;
+    Ok(())
+}
+
 fn empty_step(redrive: u64, task: &RedriveTask) -> RedriveStep {
     RedriveStep {
         redrive,
@@ -237,8 +256,9 @@ impl MessageSelector<'_> {
             let validated = settings.schema_subject.as_ref().map(|_| at.topic);
             // Such a queue would drop the message on arrival, so waiting for room cannot help.
             let is_dropped = settings.overflow.evicts()
-                && u64::try_from(settings.bytes_max)
-                    .is_ok_and(|max| message.body.len() as u64 > max);
+                && (settings.length_max == 0
+                    || u64::try_from(settings.bytes_max)
+                        .is_ok_and(|max| message.body.len() as u64 > max));
             (!is_dropped && self.fits(at.topic, message)).then_some((name, validated))
         });
         match &target {

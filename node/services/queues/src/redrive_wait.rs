@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kontiki_raft::Shard;
 use kontiki_shards::{Error, Kind};
 use kontiki_state::partition::BatchHeader;
-use kontiki_state::queue::{RedriveStatus, RedriveTask, read as rows};
+use kontiki_state::queue::{RedriveStatus, RedriveTask, Transfer, read as rows};
 use kontiki_state::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 use kontiki_storage::id::PartitionId;
 use kontiki_storage::key::Space;
@@ -27,9 +27,13 @@ pub(crate) fn tasks(
     queue: PartitionId,
 ) -> Result<Vec<(u64, RedriveTask)>, StorageError> {
     let mut tasks = rows::redrives(view, space, queue)?;
-    for (_, task) in tasks.iter_mut().filter(|(_, it)| it.status.is_active() && it.has_transfers())
+    for (_, task) in
+        tasks.iter_mut().filter(|(_, it)| it.status != RedriveStatus::Failed && it.has_transfers())
     {
         task.progress.moved = task.progress.moved.saturating_sub(task.in_transfer.unwrap_or(0));
+        if !task.status.is_active() {
+            continue;
+        }
         task.failure = full_target(view, space, queue, task)?.map(|name| {
             format!(
                 "waiting for room in queue {name:?}, which is full or unavailable: consume its \
@@ -80,14 +84,20 @@ pub(crate) fn must_wait(
 pub(crate) fn is_cancelled(
     shard: &Shard,
     queue: PartitionId,
-    error: &Error,
+    transfer: &Transfer,
+    error: Option<&Error>,
 ) -> Result<bool, Error> {
-    if error.kind != Kind::Throttled || !error.code.is_state_machine_code() {
+    if !error.is_some_and(|it| it.kind == Kind::Throttled && it.code.is_state_machine_code()) {
         return Ok(false);
     }
     let (view, space) = shard.view();
     let newest = rows::redrives(view.as_ref(), space, queue)?.pop();
-    Ok(newest.is_some_and(|(_, it)| it.status == RedriveStatus::Cancelling && it.has_transfers()))
+    let Some((number, task)) = newest.filter(|(_, it)| it.has_transfers()) else {
+        return Ok(false);
+    };
+    let is_own = matches!(transfer, Transfer::Redriven { redrive, .. } if *redrive == number);
+    Ok(task.status == RedriveStatus::Cancelling
+        || is_own && task.status == RedriveStatus::Cancelled)
 }
 
 /// Rejects a batch that would evict messages from `target`, at feature levels whose state machine

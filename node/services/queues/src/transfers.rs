@@ -223,9 +223,13 @@ impl TransferState {
                 if let Err(error) = &done {
                     tracing::debug!(%source, target = %target.0, %error, "messages remain parked");
                 }
+                let split = done.as_ref().is_ok_and(|(step, _)| step.split);
                 let done = done.map(|(step, number)| step.more.then_some(number));
                 if self.retries.finish(target, source, done.map_err(drop), now) {
                     self.remove_target(source);
+                }
+                if split && let Some(state) = self.retries.queues.get_mut(&target) {
+                    state.batch_size = 1;
                 }
             }
         }

@@ -3,7 +3,7 @@
 use kontiki_access::{Acl, AclOperation, Basis, Credentials, Kind, Right, Rule};
 
 use super::*;
-use crate::exchanges::ExchangeKind;
+use crate::exchanges::{BindingQuery, ExchangeKind};
 use crate::queues::Receive;
 use crate::tests::exchanges::{bind, exchange};
 use crate::tests::logins::authenticator;
@@ -32,6 +32,9 @@ async fn a_denied_topic_cannot_be_read_through_a_feed_or_its_dead_letters() {
             assert!(!decision.is_allowed && matches!(decision.basis, Basis::Rule(_)));
         }
         assert!(is_permitted(denied.peek("other", 0, 1).await));
+        assert!(!is_permitted(denied.delete_exchange("failed", false).await));
+        let (mut bindings, _) = denied.list_bindings(&BindingQuery::default()).unwrap();
+        assert!(!is_permitted(denied.unbind(bindings.remove(0).spec).await));
         assert!(!is_permitted(denied.delete_subscription("f").await));
 
         let listed = ann(&node, &["deny all topic t"]).await.queue_infos("", "", 0).unwrap();

@@ -89,10 +89,27 @@ async fn a_canceled_redrive_keeps_the_order_of_a_fifo_group() {
     node.session.start_redrive(Redrive { max: 3, ..redrive() }).await.unwrap();
     expect_waiting(&node).await;
     node.session.cancel_redrive("dead", 1).await.unwrap();
+    assert_eq!(node.wait_redrive(1).await.status, Status::Cancelled);
     // The target refuses several retries in this time.
     tokio::time::sleep(Duration::from_secs(20)).await;
     for expected in ["0", "1", "2"] {
         assert_eq!(node.take_one("jobs").await, expected);
     }
-    assert_eq!(node.wait_redrive(1).await.status, Status::Cancelled);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancel_ends_although_its_source_is_full() {
+    let node = node().await;
+    node.create_queue("jobs", &[("length_max", "2")]).await;
+    node.create_queue("dead", &[("length_max", "3"), ("overflow", "drop-head")]).await;
+    node.send("dead", ["0", "1", "2"].map(message).to_vec()).await;
+    node.session.start_redrive(redrive()).await.unwrap();
+    expect_waiting(&node).await;
+    node.send("dead", ["3", "4", "5"].map(message).to_vec()).await;
+    node.session.cancel_redrive("dead", 1).await.unwrap();
+    let task = node.wait_redrive(1).await;
+    assert_eq!((task.status, task.progress.moved), (Status::Cancelled, 2));
+    for expected in ["3", "4", "5", "2"] {
+        assert_eq!(node.take_one("dead").await, expected);
+    }
 }

@@ -140,7 +140,7 @@ impl Subscription {
 
     /// Returns the fields that `ListSubscriptions` includes.
     pub(super) fn summary(&self, options: &Options) -> Vec<(&'static str, String)> {
-        let topic = options.arn("sns", &self.exchange[PREFIX.len()..]);
+        let topic = self.topic_arn(options);
         vec![
             ("SubscriptionArn", format!("{topic}:{}", self.id())),
             ("TopicArn", topic),
@@ -148,6 +148,10 @@ impl Subscription {
             ("Protocol", "sqs".to_owned()),
             ("Endpoint", options.arn("sqs", &self.queue)),
         ]
+    }
+
+    pub(super) fn topic_arn(&self, options: &Options) -> String {
+        options.arn("sns", &self.exchange[PREFIX.len()..])
     }
 
     pub(super) fn attributes(&self, options: &Options) -> Vec<(&'static str, String)> {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use kontiki_broker::access::Kind;
+use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::exchanges::sns::{AWAITS_QUEUE_LABEL, NEEDS_POLICY_LABEL};
 use kontiki_broker::exchanges::{BindingQuery, BindingSpec, BindingTarget};
 
@@ -13,6 +13,7 @@ use crate::action::Sqs;
 use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::{Code, Fault};
 use crate::names::FIFO_SUFFIX;
+use crate::policy::Effect;
 use crate::wire::{Member, Writer};
 
 /// An SNS subscription and the bindings that implement it, oldest first. It has one binding, unless
@@ -182,7 +183,10 @@ pub(super) fn list(
         (bindings, more) = session.list_bindings(&ends)?;
         ends.after = bindings.last().map_or(u64::MAX, |last| last.id);
         page.extend(
-            bindings.iter().filter_map(|it| Some((it.id, Subscription::from_binding(&it.spec)?))),
+            bindings
+                .iter()
+                .filter_map(|it| Some((it.id, Subscription::from_binding(&it.spec)?)))
+                .filter(|(_, it)| is_visible(call, it)),
         );
     }
     if let Some((next, _)) = page.get(PAGE as usize) {
@@ -193,6 +197,18 @@ pub(super) fn list(
         subscription.summary(call.options()).iter().for_each(|(name, text)| out.text(name, text));
     });
     Ok(())
+}
+
+/// Whether the access rules or the policy of a subscription's queue let the caller use the queue.
+fn is_visible(call: &RequestContext<'_>, subscription: &Subscription) -> bool {
+    let queue = &subscription.queue;
+    if call.session.client().allowed(Right::Describe, Kind::Queue, queue) {
+        return true;
+    }
+    let Ok(info) = call.gateway.catalog.queue_info(queue) else { return false };
+    let topic = subscription.topic_arn(call.options());
+    call.policy_effect(&info, Sqs::SendMessage, Some(&topic)) == Some(Effect::Allow)
+        || call.policy_effect(&info, Sqs::ReceiveMessage, None) == Some(Effect::Allow)
 }
 
 /// Looks up the subscription named by `SubscriptionArn`.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine as _};
 use kontiki_broker::Kind;
-use kontiki_broker::queues::{Redrive, Status, Task, origin};
+use kontiki_broker::queues::{Redrive, Status, Task};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -19,10 +19,7 @@ use crate::wire::{Member, Writer};
 const RESULTS: Member = Member::new("Results", "ListMessageMoveTasksResultEntry");
 const RATE: &str = "MaxNumberOfMessagesPerSecond";
 const RATE_MAX: u32 = 500;
-/// Maximum number of messages that are scanned before a message move task starts, to check that the
-/// caller may send to their original queues.
-const ORIGINS_MESSAGES_MAX: usize = 100_000;
-/// Number of queues or messages to read per call.
+/// Number of queues to read per call.
 const PAGE: u32 = 200;
 /// Dead-letter headers that a redrive removes, so that they are set afresh if the message is
 /// dead-lettered again.
@@ -44,16 +41,17 @@ pub(super) async fn start(call: &RequestContext<'_>, out: &mut Writer) -> Result
             return Err(Fault::invalid("Source and destination must be queues of the same type."));
         }
         target = destination.name;
-    } else {
-        Box::pin(check_origins(call, &source.info.name)).await?;
     }
-    let redrive = Redrive {
+    let mut redrive = Redrive {
         queue: source.info.name.clone(),
         target,
         per_second,
         remove_headers: REMOVED_HEADERS.map(str::to_owned).to_vec(),
         ..Redrive::default()
     };
+    if redrive.target.is_empty() {
+        Box::pin(check_origins(call, &mut redrive)).await?;
+    }
     let number = match source.session.start_redrive(redrive).await {
         Err(error) if error.kind == Kind::Conflict => {
             return Err(Fault::invalid(
@@ -98,34 +96,24 @@ pub(super) async fn cancel(call: &RequestContext<'_>, out: &mut Writer) -> Resul
 
 /// Fails if a redrive would return a message to a queue whose SQS policy denies the caller
 /// `SendMessage`. The gateway must check this, because the broker ignores SQS policies.
-async fn check_origins(call: &RequestContext<'_>, source: &str) -> Result<(), Fault> {
+async fn check_origins(call: &RequestContext<'_>, redrive: &mut Redrive) -> Result<(), Fault> {
     let denying = denying_queues(call)?;
     // If no queue's policy denies the caller, there is no need to scan the messages for their
     // original queues.
     if denying.is_empty() {
         return Ok(());
     }
-    let (mut count, mut next) = (0, Some(0));
-    while let Some(from) = next {
-        let page = call.gateway.catalog.peek(source, from, PAGE).await?;
-        for (message, _) in &page.messages {
-            if let Some(origin) = origin(&message.headers, source)
-                && denying.contains(&origin)
-            {
-                // Authorize against this queue, so that the error and audit entry are the same as
-                // for an explicit destination.
-                call.queue_named(&origin, Sqs::SendMessage, None)?;
-            }
-        }
-        count += page.messages.len();
-        if count > ORIGINS_MESSAGES_MAX {
-            call.session.audit_denial(call.action.name(), "queue", source);
-            return Err(Code::AccessDenied.with(format!(
-                "Cannot return more than {ORIGINS_MESSAGES_MAX} messages to their source queues \
-                 while a queue policy denies you sqs:SendMessage. Specify a DestinationArn."
-            )));
-        }
-        next = page.next;
+    let Some(origins) = call.gateway.catalog.redrive_origins(redrive).await? else {
+        call.session.audit_denial(call.action.name(), "queue", &redrive.queue);
+        return Err(Code::AccessDenied.with(format!(
+            "Cannot return more than {} messages to their source queues while a queue policy \
+             denies you sqs:SendMessage. Specify a DestinationArn.",
+            Redrive::ORIGINS_MESSAGES_MAX
+        )));
+    };
+    for origin in origins.intersection(&denying) {
+        // The error and audit entry are then the same as for an explicit destination.
+        call.queue_named(origin, Sqs::SendMessage, None)?;
     }
     Ok(())
 }

@@ -115,11 +115,13 @@ pub(super) struct Step {
     pub(super) more: bool,
     /// Whether a target did not accept some messages, so that they were kept for a later retry.
     pub(super) parked: bool,
+    /// Whether a target refused the batch but accepted its first message.
+    pub(super) split: bool,
 }
 
 impl Step {
     fn done() -> Self {
-        Self { more: true, parked: false }
+        Self { more: true, parked: false, split: false }
     }
 }
 
@@ -320,7 +322,7 @@ impl<'a> Source<'a> {
             queues.node.call_queue(self.shard.id(), Command::Park(park), Vec::new(), deadline);
         let reply = proposal.await?;
         if matches!(reply, Reply::Diverted { .. }) {
-            Ok(Step { more: true, parked: true })
+            Ok(Step { parked: true, ..Step::done() })
         } else {
             Err(unexpected_reply(&reply))
         }

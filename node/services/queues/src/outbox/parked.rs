@@ -16,6 +16,7 @@ use crate::outbox::{
     MISSING_TARGET, MessageGroup, NO_ROUTE, OutboxMessage, Source, Step, TransferGoal,
     TransferRoute, is_gone, is_missing, plan,
 };
+use crate::redrive_step::finish_cancel;
 use crate::redrive_wait;
 use crate::state::Queues;
 
@@ -81,11 +82,15 @@ pub(crate) async fn retry_parked(
     let done =
         plan::transfer_batch(queues, &source, &route, messages.clone(), DeadLetterHeaders::Add)
             .await;
+    let refusal = done.as_ref().err().filter(|_| is_manual);
+    let is_cancelled = redrive_wait::is_cancelled(shard, queue, &head.outgoing.transfer, refusal)?;
     let step = match done {
         Ok(step) => step,
+        Err(error) if is_cancelled && !source.returns_on_cancel(queues, &route.goal) => {
+            return Box::pin(finish_cancel(queues, shard, queue)).await.and(Err(error));
+        }
         Err(error) if is_manual && from.target != queue => {
             let TransferGoal::Queue(name) = &route.goal else { return Err(error) };
-            let is_cancelled = source.returns_on_cancel(queues, name, &error)?;
             let returned = if is_cancelled || is_gone(queues, name, &error).await? {
                 &messages[..]
             } else if error.kind == Kind::Invalid {
@@ -117,16 +122,11 @@ pub(crate) async fn retry_parked(
 }
 
 impl Source<'_> {
-    /// Whether messages that `target` has refused return because their redrive is canceled.
-    fn returns_on_cancel(
-        &self,
-        queues: &Queues,
-        target: &str,
-        error: &Error,
-    ) -> Result<bool, Error> {
+    /// Whether a canceled redrive's messages that `goal` has refused can return to this queue.
+    fn returns_on_cancel(&self, queues: &Queues, goal: &TransferGoal) -> bool {
+        let TransferGoal::Queue(target) = goal else { return false };
         // Returning messages to the end of their queue would change the order of their groups.
-        let is_fifo = self.settings.fifo || queues.queue(target).is_ok_and(|(_, it)| it.fifo);
-        Ok(!is_fifo && redrive_wait::is_cancelled(self.shard, self.queue, error)?)
+        !self.settings.fifo && !queues.queue(target).is_ok_and(|(_, it)| it.fifo)
     }
 
     /// Drops a dead letter that was waiting for a retry, because its queue no longer has a

@@ -47,8 +47,16 @@ pub(super) async fn deliver(
 ) -> Result<Step, Error> {
     let is_queue = |target: &Target| !target.is_stream;
     let mut failures = send_to_targets(queues, source, route, &run, is_queue).await?;
-    let needs_split = |(_, error): &TargetFailure| error.as_ref().is_some_and(may_be_message_error);
-    if run.messages.len() > 1 && failures.iter().any(needs_split) {
+    let parks = route.parked.is_none() && queues.node.supports(FeatureLevel::PARKING);
+    // A redrive is parked as soon as its target is full, because retries adapt their batch size.
+    let parks_whole = parks && run.messages[0].0.outgoing.transfer.explicit_target().is_some();
+    let count = run.messages.len();
+    let needs_split = |(_, error): &TargetFailure| {
+        error
+            .as_ref()
+            .is_some_and(|it| may_be_message_error(it) && !(parks_whole && should_park(it, 0)))
+    };
+    if count > 1 && failures.iter().any(needs_split) {
         // Retry with only the first message. The batch may have failed because it is too large, or
         // because one message is invalid or was already moved.
         let others = run.messages.split_off(1);
@@ -62,7 +70,6 @@ pub(super) async fn deliver(
     }
     let since_ms = run.messages[0].0.outgoing.since_ms;
     let waited_ms = source.shard.time_ms().saturating_sub(since_ms);
-    let parks = route.parked.is_none() && queues.node.supports(FeatureLevel::PARKING);
     let waits = |error: &Error| parks && should_park(error, waited_ms);
     if let Some(at) =
         (failures.iter()).position(|(_, error)| error.as_ref().is_some_and(|error| !waits(error)))
@@ -79,7 +86,8 @@ pub(super) async fn deliver(
         }
     }
     if failures.is_empty() {
-        return remove_from_source(queues, source, route, &run).await;
+        let step = remove_from_source(queues, source, route, &run).await?;
+        return Ok(Step { split: run.messages.len() < count, ..step });
     }
     if let Some((_, Some(error))) = failures.first() {
         tracing::warn!(

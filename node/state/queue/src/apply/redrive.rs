@@ -117,6 +117,10 @@ pub(super) fn step(
     task.in_transfer = task.in_transfer.map(|count| count.min(update.queue.state.moving()));
     if task.status == RedriveStatus::Cancelling {
         task.finish_if_done();
+        // Messages that cannot return stay in transfer, and must not block later redrives.
+        if failure.is_some() && update.ctx.level >= FeatureLevel::REDRIVE_WAITS {
+            task.status = RedriveStatus::Cancelled;
+        }
         return Ok(save(update, *redrive, &task));
     }
     if let Some(reason) = failure {
