@@ -7,6 +7,7 @@ use kontiki_formats::convert::DEFAULT_VERSION;
 use kontiki_formats::frame::{self, HeaderId};
 use kontiki_formats::{BatchBudget, Format, JsonValue, Schema};
 use kontiki_shards::{Error, NameFilter};
+use serde_json::Value;
 
 use crate::identity::{declared_label, identify};
 use crate::{SchemaKey, Schemas, SubjectView, Version};
@@ -138,7 +139,7 @@ impl ValueReader {
         let value = JsonValue::parse(json)
             .map_err(|violation| format!("only JSON values can be converted: {violation}"))?;
         let schema = decoded.as_ref().map(|decoded| decoded.key);
-        let from = self.source_label(schema, stored.version, &value)?;
+        let (from, later) = self.source_label(schema, stored.version, &value)?;
         if from == target.version {
             return Ok(decoded.map(|decoded| decoded.json.into_owned()));
         }
@@ -146,31 +147,48 @@ impl ValueReader {
             return Err(format!("the subject {:?} has been deleted", target.subject).into());
         };
         let converted = view.converters.convert(value, &from, &target.version, self.bytes_max);
-        converted.map(Some).map_err(|error| error.0.into())
+        let converted = converted.map_err(|error| error.0)?;
+        if let Some(number) = later {
+            let parse = |text: &[u8]| serde_json::from_slice::<Value>(text).ok();
+            if !parse(json).zip(parse(&converted)).is_some_and(|(old, new)| only_adds(&old, &new)) {
+                return Err(ambiguous(number).into());
+            }
+        }
+        Ok(Some(converted))
     }
 
-    /// Returns the label from which a value is converted, or the reason why it is unknown.
+    /// Returns the label from which a value is converted, and a later version that it may have
+    /// instead; or the reason why the label is unknown.
     fn source_label(
         &self,
         schema: Option<SchemaKey>,
         header: Option<&[u8]>,
         value: &JsonValue,
-    ) -> Result<String, String> {
+    ) -> Result<(String, Option<u32>), String> {
         let versions = self.view.as_ref().map_or(&[][..], |view| &view.versions);
         let declared = declared_label(header, value);
-        match (identify(versions, schema, declared.as_deref()).label, schema) {
-            (Some(label), _) => Ok(label.to_owned()),
+        let identity = identify(versions, schema, declared.as_deref());
+        // An unlabeled first version has the default label, unless another version has it.
+        let is_default = |version: &Version| {
+            version.version == 1
+                && version.label.is_empty()
+                && versions.iter().all(|it| it.label != DEFAULT_VERSION)
+        };
+        let fits_default =
+            || versions.first().is_some_and(|it| is_default(it) && !self.refuses(it, value));
+        match (identity.label, schema) {
+            (Some(label), _) => Ok((label.to_owned(), None)),
+            (None, Some(_)) if identity.version.is_some_and(is_default) => {
+                Ok((DEFAULT_VERSION.to_owned(), None))
+            }
             (None, Some(key)) => Err(format!(
                 "the schema with {} has no label in the subject {:?}: register it there with one",
                 describe(key),
                 self.subject().unwrap_or_default()
             )),
             (None, None) => match self.later_match(versions, value) {
-                None => Ok(DEFAULT_VERSION.to_owned()),
-                Some(number) => Err(format!(
-                    "the value declares no version, and may have version {number} of the subject: \
-                     give the label {DEFAULT_VERSION:?} to the version that such values have"
-                )),
+                Some(number) if !fits_default() => Err(ambiguous(number)),
+                later => Ok((DEFAULT_VERSION.to_owned(), later)),
             },
         }
     }
@@ -181,13 +199,15 @@ impl ValueReader {
         let is_candidate = |it: &&Version| {
             it.definition.format == Format::Json && (it.version > 1 || !it.label.is_empty())
         };
-        let refuses = |version: &Version| {
-            let schema = self.schemas.compiled(version.id);
-            schema.is_ok_and(|it| it.validate_json(value, &mut BatchBudget::default()).is_err())
-        };
         let mut candidates = versions.iter().rev().filter(is_candidate).enumerate();
-        let found = candidates.find(|(index, it)| *index == CANDIDATES_MAX || !refuses(it));
+        let found =
+            candidates.find(|(index, it)| *index == CANDIDATES_MAX || !self.refuses(it, value));
         found.map(|(_, version)| version.version)
+    }
+
+    fn refuses(&self, version: &Version, value: &JsonValue) -> bool {
+        let schema = self.schemas.compiled(version.id);
+        schema.is_ok_and(|it| it.validate_json(value, &mut BatchBudget::default()).is_err())
     }
 
     /// Returns a key as plain JSON; `None` unless it is valid in a registered format. Other keys,
@@ -254,6 +274,19 @@ impl ValueReader {
         let schema = self.schemas.compiled(found.id).map_err(|error| error.detail)?;
         Ok(WriterSchema { key, schema })
     }
+}
+
+/// Whether `new` differs from `old` only by additional members.
+fn only_adds(old: &Value, new: &Value) -> bool {
+    let (Some(before), Some(after)) = (old.as_object(), new.as_object()) else { return old == new };
+    before.iter().all(|(name, member)| after.get(name).is_some_and(|it| only_adds(member, it)))
+}
+
+fn ambiguous(number: u32) -> String {
+    format!(
+        "the value declares no version, and may have version {number} of the subject: give the \
+         label {DEFAULT_VERSION:?} to the version that such values have"
+    )
 }
 
 fn describe(key: SchemaKey) -> String {

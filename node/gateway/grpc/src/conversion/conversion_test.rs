@@ -265,6 +265,18 @@ async fn a_value_with_the_id_of_an_unlabeled_schema_is_not_converted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn values_of_an_unlabeled_first_version_are_converted() {
+    let service = start().await;
+    let id = register(&service, "s", v1::SchemaFormat::Json, "{}").await;
+    register(&service, "s", v1::SchemaFormat::Json, r#"{"title":"later"}"#).await;
+    let framed = message([&[0][..], &id.to_be_bytes(), br#"{"n":1}"#].concat());
+    send(&service, vec![framed, message(r#"{"n":1}"#), message(r#"{"source":"web"}"#)]).await;
+    let read = peeked(&service, to("2.0", peek(0))).await;
+    assert_eq!(read[..2], [r#"{"n":1,"source":"unknown"}"#; 2]);
+    assert!(read[2].contains("web") && read[2].contains("may have version 2"), "{read:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_converters_of_a_soft_deleted_subject_still_apply() {
     let service = start().await;
     send(&service, vec![message("{}")]).await;
