@@ -13,7 +13,15 @@ impl Topics {
     /// The catalog is unavailable.
     pub async fn delay_auto_creation(&self, topic: &str) -> Result<(), Error> {
         let (node, level) = (&self.node, self.node.feature_level());
-        if level < FeatureLevel::KAFKA_TOPIC_SETTINGS || validate_new(topic, None, level).is_err() {
+        if validate_new(topic, None, level).is_err() {
+            return Ok(());
+        }
+        if level < FeatureLevel::KAFKA_TOPIC_SETTINGS {
+            tracing::warn!(
+                topic,
+                "refused to create a topic; below feature level 9, a client can still create it \
+                 automatically with the default settings"
+            );
             return Ok(());
         }
         let command = Command::DelayAutoCreation(topic.to_owned());
