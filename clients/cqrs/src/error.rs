@@ -62,7 +62,9 @@ pub enum Error {
     /// or expired.
     #[error(
         "event {revision} of stream {stream:?} is truncated or expired, and no usable snapshot \
-         covers it: load with a snapshot that has the aggregate's fields, or delete the stream"
+         covers it: load with a snapshot that has the aggregate's fields or, if the stream was \
+         soft-deleted, one with the initial state and the version at the deletion; or set \
+         kontiki.deleted-before to that version in its metadata, with a KurrentDB client"
     )]
     IncompleteHistory {
         /// The aggregate's stream.

@@ -3,6 +3,7 @@
 import subprocess
 import sys
 import textwrap
+from concurrent.futures import wait
 
 import pytest
 
@@ -74,7 +75,17 @@ def test_a_record_that_fails_at_exit_is_reported(run):
     assert stored == 0 and "records" in errors
 
 
-def test_closing_a_client_raises_for_buffered_records_only(cluster, client, name, monkeypatch):
+def test_closing_a_client_raises_a_failure_that_nobody_has_seen(client, name):
+    client.create_topic(name)
+    producer = client.producer()
+    assert producer.send(name, bytes(3 << 20)).exception()
+    wait([unseen := producer.send(name, bytes(3 << 20))])
+    with pytest.raises(kontiki.KontikiError) as caught:
+        client.close()
+    assert caught.value is unseen.exception()
+
+
+def test_closing_a_client_raises_for_buffered_records(cluster, client, name, monkeypatch):
     def unavailable(*_):
         raise kontiki.UnavailableError("no node responds")
 

@@ -156,3 +156,13 @@ def test_a_deletion_differs_from_a_truncation_after_later_limits(accounts, with_
     store.alter_stream("account-a", truncate_before=3)
     with pytest.raises(cqrs.IncompleteHistoryError):
         with_snapshots.load("a")
+
+
+def test_a_snapshot_of_the_initial_state_repairs_an_unmarked_deletion(with_snapshots, store):
+    deposit(store, 10, 10, 1)
+    store.alter_stream("account-a", truncate_before=2)
+    with pytest.raises(cqrs.IncompleteHistoryError, match="the initial state"):
+        with_snapshots.load("a")
+    initial = '{"version":2,"state":{"balance":0}}'
+    store.append(kontiki.NewEvent("snapshot-account-a", "Snapshot", initial))
+    assert with_snapshots.load("a").balance == 1

@@ -1,5 +1,5 @@
 import enum
-from collections import Counter, defaultdict
+from collections import Counter, OrderedDict, defaultdict
 from dataclasses import dataclass, field, make_dataclass
 from datetime import date, datetime
 from decimal import Decimal
@@ -118,6 +118,8 @@ def test_an_event_that_would_load_as_another_value_is_refused(kind, value):
         (dict[str, Decimal | None], {"a": "1.50"}, {"a": Decimal("1.50")}),
         (str, UUID(int=1), str(UUID(int=1))),
         (Side, 1, Side.LEFT),
+        (list, [Debit(1)], [{"amount": 1}]),
+        (list[dict], [Booked("a", Debit(1))], [{"id": "a", "entry": {"amount": 1}}]),
         (Credit, {"amount": 1}, Credit(1)),
         (list[dict], [{"price": Decimal("1.50")}], [{"price": "1.50"}]),
     ],
@@ -141,15 +143,44 @@ def test_only_ambiguous_values_are_tagged_and_untagged_ones_still_load(client, s
     assert repository(Credit | Debit).load("c").value == Credit(1)
 
 
-@pytest.mark.parametrize(
-    "state", [{7: 1}, defaultdict(int), {"a": (1,)}, {"a": Decimal(1)}, dict.fromkeys("ab", [])]
-)
+@pytest.mark.parametrize("state", [{7: 1}, defaultdict(int), {"a": (1,)}, {"a": Decimal(1)}])
 def test_a_snapshot_that_would_change_the_state_is_skipped(client, store, caplog, state):
     kind = holder(dict, lambda _: state)
     repository = cqrs.Repository(client, kind, store=store.name, snapshot_every=1)
     repository.update("a", lambda it: it.set({}))
     assert repository.load("a").value is state
     assert "failed to store a snapshot" in caplog.text and "Holder.value" in caplog.text
+
+
+def test_a_snapshot_keeps_shared_objects_and_ordered_dicts(client, store):
+    shared = OrderedDict(b=[], a=[])
+    state = {7: [shared, shared["a"]], 8: shared}
+    kind = holder(dict[int, Any], lambda _: state)
+    repository = cqrs.Repository(client, kind, store=store.name, snapshot_every=1)
+    repository.update("a", lambda it: it.set({}))
+    store.alter_stream("holder-a", truncate_before=1)
+    loaded = repository.load("a").value
+    assert loaded == state and type(loaded[8]) is OrderedDict
+    assert loaded[7][0] is loaded[8] and loaded[7][1] is loaded[8]["a"] is not loaded[8]["b"]
+
+
+def test_a_snapshot_with_a_shared_object_in_a_tuple_is_skipped(client, store, caplog):
+    kind = holder(tuple, lambda _: ([],) * 2)
+    repository = cqrs.Repository(client, kind, store=store.name, snapshot_every=1)
+    repository.update("a", lambda it: it.set(()))
+    assert not list(store.read("snapshot-holder-a")) and "Holder.value.1" in caplog.text
+
+
+def test_a_snapshot_of_a_writer_that_ignores_tags_is_not_trusted(client, store):
+    @dataclass
+    class Signed(holder(Booked, lambda it: -1 if isinstance(it.entry, Debit) else 1)):
+        value: int = 0
+
+    repository = cqrs.Repository(client, Signed, store=store.name, snapshot_every=5)
+    repository.update("a", lambda it: it.set(Booked("a", Debit(1))))
+    data = '{"version":1,"state":{"value":1}}'
+    store.append(kontiki.NewEvent("snapshot-holder-a", "Snapshot", data))
+    assert repository.load("a").value == -1
 
 
 def test_an_unverified_snapshot_is_used_only_without_the_events(client, store):

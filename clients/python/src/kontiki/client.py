@@ -174,8 +174,8 @@ class Client(AdminCalls, FeedCalls, QueueCalls, TrackingCalls, TransactionCalls)
     def close(self) -> None:
         """Flushes and closes open producers, and then cancels all open calls.
 
-        Raises the error of a buffered record that is not stored within the client's timeout. Close
-        consumers and workers first.
+        Raises the error of a buffered record that is not stored within the client's timeout, or
+        an earlier failure that the application has not seen. Close consumers and workers first.
         """
         with contextlib.ExitStack() as closing:
             closing.callback(self._connection.close)

@@ -40,10 +40,25 @@ _SEQUENCE_GAP_CODES = (106, 107)
 _NODE_FAULT_CODES = range(1050, 1070)
 
 
+class _RecordFuture(Future[RecordPosition]):
+    """Notes whether the application has obtained the outcome."""
+
+    is_observed = False
+
+    def result(self, timeout: float | None = None) -> RecordPosition:
+        self.exception(timeout)
+        return super().result()
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        error = super().exception(timeout)
+        self.is_observed = True
+        return error
+
+
 @dataclass
 class _Batch:
     deadline: float
-    entries: list[tuple[pb.Record, Future[RecordPosition], int]] = field(default_factory=list)
+    entries: list[tuple[pb.Record, _RecordFuture, int]] = field(default_factory=list)
     size: int = 0
     is_sealed: bool = False
     may_be_stored: bool = False
@@ -89,6 +104,8 @@ class Producer:
         self._keyless = random.getrandbits(31)
         self._identity: pb.InitProducerResponse | None = None
         self._error: KontikiError | None = None
+        # A record that failed since the last flush; if possible, one that is not observed.
+        self._failed: _RecordFuture | None = None
         self._is_closed = False
         self._thread = threading.Thread(target=self._run, name="kontiki-producer", daemon=True)
         self._thread.start()
@@ -126,7 +143,7 @@ class Producer:
         elif not 0 <= partition < 2**31:
             raise InvalidError(f"partition is {partition}, expected 0 to {count - 1}")
         size = record.ByteSize() + _RECORD_OVERHEAD
-        future: Future[RecordPosition] = Future()
+        future = _RecordFuture()
         future.set_running_or_notify_cancel()
         with self._changed:
             if not self._changed.wait_for(lambda: self._has_room(size), self._connection.timeout):
@@ -150,6 +167,7 @@ class Producer:
             future.exception()
         with self._changed:
             error, self._error = self._error, None
+            self._failed = None
         if error is not None:
             raise error
 
@@ -179,15 +197,17 @@ class Producer:
         with self._changed:
             futures = [f for p in self._waiting for b in p.batches for _, f, _ in b.entries]
             pending = [future for future in futures if not future.done()]
-            earlier = self._error
+            earlier, failed = self._error, self._failed
         if earlier is not None:
-            # Not raised, because the application may have handled it through the record's future.
             logger.warning("a producer that was not closed failed to store records: %s", earlier)
         if unconfirmed := wait(pending, self._connection.timeout).not_done:
             raise UnknownOutcomeError(
                 f"{len(unconfirmed)} records of an open producer were not confirmed within "
                 f"{self._connection.timeout} s: check the cluster, and send them again"
             )
+        # The application may have handled an earlier failure through the record's future.
+        if failed is not None and not failed.is_observed:
+            failed.result(self._connection.timeout)
         for future in pending:
             future.result()
 
@@ -329,6 +349,9 @@ class Producer:
         if isinstance(outcome, KontikiError):
             with self._changed:
                 self._error = self._error or outcome
+                for _, future, _ in batch.entries:
+                    if self._failed is None or self._failed.is_observed:
+                        self._failed = future
             for _, future, _ in batch.entries:
                 future.set_exception(outcome)
         else:

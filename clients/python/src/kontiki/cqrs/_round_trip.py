@@ -9,6 +9,7 @@ import functools
 import json
 import types
 import typing
+from collections import OrderedDict
 from collections.abc import Iterator
 from datetime import datetime
 from enum import Enum
@@ -27,7 +28,7 @@ def encode(value: object, kind: Any = Any, *, exact: bool = False) -> bytes:  # 
 
     Args:
         kind: With `Any`, each outermost dataclass is expected to be decoded as its own class.
-        exact: Also refuse conversions such as from a tuple to a list, and shared mutable objects.
+        exact: Also refuse conversions such as from a tuple to a list, which `_structure` omits.
             An event can allow these, because `apply` only ever sees its decoded copy.
     """
     root = _Place(type(value).__name__, _union_members(kind), "")
@@ -50,12 +51,32 @@ def encode(value: object, kind: Any = Any, *, exact: bool = False) -> bytes:  # 
             return data
 
 
+def may_have_tags(kind: object, seen: frozenset[type] = frozenset()) -> bool:
+    """Whether a type has a union that chooses among dataclasses, at any depth."""
+    kind = _json.without_new_type(kind)
+    origin, parts = typing.get_origin(kind) or kind, list(typing.get_args(kind))
+    if origin in (typing.Union, types.UnionType) and sum(map(_has_dataclass, parts)) > 1:
+        return True
+    if isinstance(origin, type) and dataclasses.is_dataclass(origin) and origin not in seen:
+        seen |= {origin}
+        parts += _json.annotations(origin).values()
+    return any(may_have_tags(part, seen) for part in parts)
+
+
+def _has_dataclass(kind: object) -> bool:
+    kind = _json.without_new_type(kind)
+    is_dataclass = dataclasses.is_dataclass(typing.get_origin(kind) or kind)
+    return is_dataclass or any(map(_has_dataclass, typing.get_args(kind)))
+
+
 class _Place(NamedTuple):
     path: str
     # The classes among which the unions of the enclosing annotation choose.
     choices: tuple[Any, ...]
     # The enclosing field, as "Class.name"; empty outside any dataclass.
     field: str
+    # Whether this is a whole field that is annotated as `Any` or `object`.
+    is_any: bool = False
 
     def item(self, key: object) -> "_Place":
         return _Place(f"{self.path}[{key!r}]", self.choices, self.field)
@@ -67,13 +88,8 @@ class _Comparison:
     def __init__(self, exact: bool, ambiguous: set[type]) -> None:
         self.ambiguous = ambiguous
         self._exact = exact
-        self._mutable: set[int] = set()
 
     def compare(self, value: object, loaded: object, at: _Place) -> Iterator[str]:
-        if self._exact and type(value).__hash__ in (None, object.__hash__) and value is not None:
-            if id(value) in self._mutable:
-                yield f"{at.path} is shared with another field, but would load as a copy: copy it"
-            self._mutable.add(id(value))
         if dataclasses.is_dataclass(value):
             yield from self._dataclass(value, loaded, at)
         elif type(value) is not type(loaded) and not self._may_convert(value, loaded, at):
@@ -103,6 +119,12 @@ class _Comparison:
         kind = type(value)
         if isinstance(loaded, dict) and not at.field and kind not in at.choices:
             loaded = _json.convert(loaded, kind, at.path)
+        needs_class = self._exact or at.is_any or any(map(dataclasses.is_dataclass, at.choices))
+        if isinstance(loaded, dict) and not needs_class and set(loaded) == _json.field_names(kind):
+            _warn_once(at.field, kind.__name__, "dict")
+            for name, member in loaded.items():
+                yield from self.compare(getattr(value, name), member, at.item(name))
+            return
         if type(loaded) is not kind:
             self.ambiguous.add(kind)
             yield _changed(value, loaded, at)
@@ -120,7 +142,8 @@ class _Comparison:
     def _fields(self, members: dict[str, object], loaded: object, at: _Place) -> Iterator[str]:
         kind: type = type(loaded)
         for name, choices in _choices(kind).items():
-            place = _Place(f"{at.path}.{name}", choices, f"{kind.__name__}.{name}")
+            is_any = _json.annotations(kind)[name] in (Any, object, Any | None, object | None)
+            place = _Place(f"{at.path}.{name}", choices, f"{kind.__name__}.{name}", is_any)
             if not hasattr(loaded, name):
                 yield f"{place.path} would not be loaded: remove init=False"
             elif name in members:
@@ -141,6 +164,8 @@ class _Comparison:
         """Whether a change of class is harmless."""
         if type(value) is int and type(loaded) is float:
             return value == loaded
+        if type(value) is OrderedDict and type(loaded) is dict:
+            return True
         if self._exact or value is None or loaded is None:
             return False
         if isinstance(value, list | tuple) and isinstance(loaded, list | tuple):

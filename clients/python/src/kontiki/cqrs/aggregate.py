@@ -16,7 +16,7 @@ from kontiki._connection import logger
 from kontiki.client import Client
 from kontiki.conditions import Count
 from kontiki.conversion import Conversion
-from kontiki.cqrs import _json, _round_trip, _wire
+from kontiki.cqrs import _json, _round_trip, _structure, _wire
 from kontiki.cqrs.errors import IncompleteHistoryError, UndecodableEventError
 from kontiki.errors import AppendConflictError, InvalidError, KontikiError
 from kontiki.event_store import EventPage
@@ -83,6 +83,7 @@ A = TypeVar("A", bound=Aggregate)
 class _Snapshot:
     version: int
     state: dict[str, Any]
+    structure: _structure.Structure = field(default_factory=list)
 
 
 class Repository(Generic[A]):
@@ -243,6 +244,8 @@ class Repository(Generic[A]):
         kind = _state_class(self.kind)
         state = kind(*(getattr(aggregate, name) for name in self._state))
         encoded = _round_trip.encode(state, kind, exact=True)
+        if structure := _structure.describe(state):
+            encoded += b',"structure":' + _json.encode(structure)
         data = b'{"version":%d,"state":%b}' % (aggregate.version, encoded)
         stream = f"snapshot-{aggregate.stream}"
         if aggregate._snapshot_version == 0:
@@ -260,12 +263,16 @@ class Repository(Generic[A]):
                     raise InvalidError(f"its fields are not {self._state}")
                 for name, value in snapshot.state.items():
                     setattr(aggregate, name, _json.convert(value, kinds[name], name))
+                _structure.restore(aggregate, snapshot.structure)
             except ValueError as error:
                 logger.warning("ignoring the snapshot of %r: %s", aggregate.stream, error)
                 return None
             aggregate.version = aggregate._snapshot_version = snapshot.version
+            if event.metadata == _VERIFIED:
+                return aggregate, True
             is_plain = all(kinds[name] in (bool, int, float, str) for name in self._state)
-            return aggregate, is_plain or event.metadata == _VERIFIED
+            # An older writer ignores tags, so it may have applied an event with the wrong class.
+            return aggregate, is_plain and not any(map(_round_trip.may_have_tags, aggregate.events))
         return None
 
 
@@ -282,7 +289,9 @@ def retry_conflicts(attempt: Callable[[], T]) -> T:
 def _incomplete(stream: str, revision: int) -> IncompleteHistoryError:
     return IncompleteHistoryError(
         f"event {revision} of stream {stream!r} is truncated or expired, and no usable snapshot "
-        "covers it: load with a snapshot that has the aggregate's fields, or delete the stream"
+        "covers it: load with a snapshot that has the aggregate's fields or, if the stream was "
+        "soft-deleted, one with the initial state and the version at the deletion; or set "
+        "kontiki.deleted-before to that version in its metadata, with a KurrentDB client"
     )
 
 
