@@ -4899,9 +4899,8 @@ pub mod pub_sub_server {
 /// half_open_probes messages are delivered: delivery resumes once that many
 /// are acknowledged, and pauses again at the first failure. Defaults: 0
 /// (disabled), 60,000, 20, 30,000 and 5.
-/// Consumer and circuit breaker state is kept only on the queue's leader. A new leader starts with
-/// no consumers, a closed breaker and restarted timers. Consumers have at least 10 s to reconnect
-/// before it deletes a queue for lack of consumers.
+/// From feature level 9 on, consumers are stored with the queue. A new leader closes the breaker
+/// and restarts the timers. Consumers have at least 10 s to reconnect before it deletes a queue.
 /// message_bytes_max, durability
 /// Same as for topics.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5946,6 +5945,7 @@ pub mod queue_client {
         }
         /// Removes all messages that are available or scheduled when the call arrives. Leased messages are
         /// kept, unless the queue has purge_scope=all.
+        /// From feature level 9 on, it also removes dead letters whose target is missing or full.
         pub async fn purge_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::PurgeQueueRequest>,
@@ -6385,6 +6385,7 @@ pub mod queue_server {
         >;
         /// Removes all messages that are available or scheduled when the call arrives. Leased messages are
         /// kept, unless the queue has purge_scope=all.
+        /// From feature level 9 on, it also removes dead letters whose target is missing or full.
         async fn purge_queue(
             &self,
             request: tonic::Request<super::PurgeQueueRequest>,
@@ -13253,7 +13254,8 @@ pub mod schemas_server {
 /// durability          quorum-fsync (the default) | quorum-memory | leader.
 /// timestamp_type      create-time (the default) | log-append-time.
 /// cleanup_policy      delete (by age and size; the default) | compact (keep the newest record of
-/// each key; every record needs a key) | compact,delete (both).
+/// each key; every record needs a key) | compact,delete (both) | none (keep all
+/// records; needs feature level 9).
 /// delete_retention_ms Keep a tombstone (a record with a null value) for this long after
 /// compaction first passed it. Default 86,400,000 (1 day).
 /// compaction_lag_ms_min

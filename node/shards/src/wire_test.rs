@@ -120,8 +120,12 @@ fn receives_of_earlier_releases_name_no_consumer() {
     let bytes = Request::Receive(named.clone()).encode();
     assert_eq!(hex(&bytes), "018203818607 0a0005616120".replace(' ', ""));
     assert_eq!(Request::decode(&bytes), Ok(Request::Receive(named)));
-    let consumer =
-        Consumer { queue: 7, consumer: "a".to_owned(), event: ConsumerEvent::Disconnected };
+    let consumer = Consumer {
+        queue: 7,
+        consumer: "a".to_owned(),
+        event: ConsumerEvent::Disconnected,
+        attachment: None,
+    };
     assert_eq!(
         hex(&Request::Consumer(consumer).encode()),
         "01820681830761618201 80".replace(' ', "")

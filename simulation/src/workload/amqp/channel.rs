@@ -78,7 +78,7 @@ impl Channel {
         self.call(AMQPClass::Queue(queue::AMQPMethod::Declare(declare))).await?;
         let (queue, exchange, routing_key) = (name.into(), EXCHANGE.into(), QUEUE.into());
         let bind = queue::Bind { queue, exchange, routing_key, ..Default::default() };
-        self.call(AMQPClass::Queue(queue::AMQPMethod::Bind(bind))).await
+        self.call(AMQPClass::Queue(queue::AMQPMethod::Bind(bind))).await.map(drop)
     }
 
     async fn write(&mut self, frames: &[AMQPFrame]) -> io::Result<()> {
