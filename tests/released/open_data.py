@@ -33,8 +33,8 @@ NOT_IN_BACKUP = re.compile(r"(secret|last)\.|sqs\.old\..*[0-9]\.MessageId ")
 
 # Releases up to df33928 reported encryption by default, although nothing was encrypted.
 CORRECTED = {
-    f"sqs.{name}.SqsManagedSseEnabled 'true'": f"sqs.{name}.SqsManagedSseEnabled 'false'"
-    for name in ("pay-dead.fifo", "mail", "mail-raw")
+    f"sqs.{it}.SqsManagedSseEnabled 'true'": f"sqs.{it}.SqsManagedSseEnabled 'false'"
+    for it in ("pay-dead.fifo", "mail", "mail-raw")
 }
 
 # In the order of expected.txt.
