@@ -309,21 +309,15 @@ groups:
           summary: Queue {{ $labels.queue }} has messages but no longer has consumers
           runbook_url: docs/runbooks/waiting-messages.md
 
-      # Fires only if dead-lettering continues for more than 15 minutes, not for a single message.
+      # Fires only if dead-lettering continues or is blocked for more than 15 minutes, not for a single message.
       - alert: KontikiDeadLetters
-        expr: sum without (instance, pod) (increase(kontiki_broker_queue_dead_letters_total[15m])) > 0
+        expr: |
+          sum without (instance, pod) (increase(kontiki_broker_queue_dead_letters_total[15m])) > 0
+            or max without (instance, pod) (kontiki_broker_queue_parked) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Messages in queue {{ $labels.queue }} are being dead-lettered continuously
-          runbook_url: docs/runbooks/dead-letters.md
-
-      - alert: KontikiDeadLettersWaiting
-        expr: max without (instance, pod) (kontiki_broker_queue_parked) > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: Queue {{ $labels.queue }} holds {{ $value }} messages that their target does not accept
+          summary: Messages in queue {{ $labels.queue }} are being dead-lettered continuously, or wait for their target
           runbook_url: docs/runbooks/dead-letters.md
 
       - alert: KontikiConsumersBehind

@@ -437,7 +437,7 @@ tests:
         exp_alerts: &dead
           - exp_labels: {severity: warning, queue: jobs}
             exp_annotations:
-              summary: Messages in queue jobs are being dead-lettered continuously
+              summary: Messages in queue jobs are being dead-lettered continuously, or wait for their target
               runbook_url: docs/runbooks/dead-letters.md
       - {eval_time: 20m, alertname: KontikiDeadLetters, exp_alerts: *dead}
 
@@ -446,13 +446,13 @@ tests:
       - {series: 'kontiki_broker_queue_parked{instance="a", queue="jobs"}', values: 7x20}
       - {series: 'kontiki_broker_queue_parked{instance="a", queue="brief"}', values: 7x5 0x15}
     alert_rule_test:
-      - {eval_time: 14m, alertname: KontikiDeadLettersWaiting, exp_alerts: []}
+      - {eval_time: 14m, alertname: KontikiDeadLetters, exp_alerts: []}
       - eval_time: 16m
-        alertname: KontikiDeadLettersWaiting
+        alertname: KontikiDeadLetters
         exp_alerts:
           - exp_labels: {severity: warning, queue: jobs}
             exp_annotations:
-              summary: Queue jobs holds 7 messages that their target does not accept
+              summary: Messages in queue jobs are being dead-lettered continuously, or wait for their target
               runbook_url: docs/runbooks/dead-letters.md
 
   - interval: 1m
