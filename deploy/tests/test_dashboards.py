@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 import os
+import random
 import shutil
 import socket
 import subprocess
@@ -43,14 +44,13 @@ pytestmark = pytest.mark.skipif(
 def free_port(following: tuple[int, ...] = ()) -> int:
     """A port with others that are so much higher."""
     while True:
-        with socket.socket() as held:
-            held.bind(("127.0.0.1", 0))
-            port: int = held.getsockname()[1]
+        # Below the ephemeral range, where an outgoing connection could take it first.
+        port = random.randrange(12_000, 20_000)
         try:
-            for more in following:
+            for more in (0, *following):
                 with socket.socket() as other:
                     other.bind(("127.0.0.1", port + more))
-        except (OSError, OverflowError):
+        except OSError:
             continue
         return port
 
