@@ -229,7 +229,8 @@ impl<Q: QueueOperations> Consumer<Q> {
                     self.receiving = None;
                     let now = Instant::now();
                     if !needs_tick && self.next_tick <= now {
-                        self.next_tick = now + self.queues.heartbeat_interval(&self.attachment.queue);
+                        let interval = self.queues.heartbeat_interval(&self.attachment.queue);
+                        self.next_tick = now + interval;
                     }
                     if let Some(messages) = self.on_received(received)? {
                         return Ok(ConsumerEvent::Received(messages));
@@ -349,7 +350,7 @@ impl<Q: QueueOperations> Consumer<Q> {
         Some(self.on_settled(done))
     }
 
-    /// Detaches the consumer, and releases its unsettled messages to other consumers. Unless `failed`
+    /// Detaches the consumer, and releases its unsettled messages to others. Unless `failed`
     /// is set, the delivery does not count as an attempt, so a node shutdown uses up no attempts.
     pub async fn leave(mut self, failed: bool) {
         // The detach would otherwise overtake acknowledgements.

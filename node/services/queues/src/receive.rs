@@ -184,7 +184,7 @@ impl Queues {
             .collect())
     }
 
-    /// Sends a receive to the queue's leader. Also returns the highest lease number in the response.
+    /// Sends a receive to the queue's leader. Also returns the response's highest lease number.
     async fn lease(
         &self,
         location: PartitionLocation,

@@ -89,8 +89,6 @@ impl Code {
     pub const DISK_FULL: Self = Self(1021);
     /// The queue is exclusive to another consumer.
     pub const QUEUE_EXCLUSIVE: Self = Self(1022);
-    /// The partition's shard has deleted it, or has closed its queue.
-    pub const PARTITION_DELETED: Self = Self(102);
     /// The consumer was detached, because its node did not reach the queue's leader in time.
     pub const CONSUMER_DETACHED: Self = Self(1360);
     /// A queue was to be deleted only if empty, and has messages.

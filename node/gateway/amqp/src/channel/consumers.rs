@@ -348,7 +348,7 @@ impl Consumers {
         self.stop(Vec::from_iter(self.find(tag)), unacked, Departure::CANCELED).await
     }
 
-    /// Ends all consumers of a closing channel. Their deliveries are requeued, or stay in `unacked`.
+    /// Ends a closing channel's consumers. Their deliveries are requeued, or stay in `unacked`.
     pub(super) async fn close_all(&mut self, unacked: &mut Unacked, failed: bool) {
         let departure = Departure::closed(Some(0), failed);
         let stopped = self.stop(self.by_number.keys().copied().collect(), unacked, departure).await;

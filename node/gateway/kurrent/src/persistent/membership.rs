@@ -58,8 +58,8 @@ impl Member {
         let _ = Box::pin(self.session.detach(&self.attachment, Departure::CANCELED)).await;
     }
 
-    /// Resolves when the queue's leader has detached the consumer. Meanwhile keeps it registered with
-    /// a leader that has its consumers only in memory.
+    /// Resolves when the queue's leader has detached the consumer. Meanwhile keeps it registered
+    /// with a leader that has its consumers only in memory.
     pub(super) async fn renew(&self) -> Status {
         loop {
             sleep(self.session.heartbeat_interval(&self.subscription.queue)).await;

@@ -121,8 +121,8 @@ impl Queues {
     /// level [`STORED_CONSUMERS`](FeatureLevel::STORED_CONSUMERS).
     ///
     /// # Errors
-    /// [`Code::QUEUE_EXCLUSIVE`] if the queue has consumers, [`Code::QUEUE_NOT_EMPTY`], or no leader
-    /// in time.
+    /// [`Code::QUEUE_EXCLUSIVE`] if the queue has consumers, [`Code::QUEUE_NOT_EMPTY`], or no
+    /// leader in time.
     pub async fn close_if(&self, queue: TopicId, conditions: DeleteIf) -> Result<(), Error> {
         let found = destination(&self.node.catalog, queue).filter(|it| it.settings.is_some());
         let Some(location) = found.map(|found| found.location) else { return Ok(()) };

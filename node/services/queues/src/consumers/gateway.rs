@@ -81,8 +81,8 @@ impl Queues {
     ///
     /// # Errors
     /// Unknown queue, another consumer excludes this one, or no leader in time. After
-    /// [`Code::CONSUMER_DETACHED`], the consumer has lost its leases and its role, and the next call
-    /// attaches it as a new one.
+    /// [`Code::CONSUMER_DETACHED`], the consumer has lost its leases and its role, and the next
+    /// call attaches it as a new one.
     pub async fn attach(&self, consumer: &Arc<Attachment>) -> Result<(), Error> {
         // A pending receive does the same.
         let Ok(_turn) = consumer.turn.try_lock() else { return Ok(()) };

@@ -13,6 +13,7 @@ use kontiki_shards::filters::YieldBudget;
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::Validation;
 use kontiki_shards::{Code, Error, Kind, Share};
+use kontiki_state::Rejection;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::{HORIZON_MS_MAX, QueueSettings};
 use kontiki_storage::id::TopicId;
@@ -485,9 +486,11 @@ impl Queues {
 
     /// Returns the error for a failed send. It is `NotFound` only if the queue was deleted.
     fn delivery_error(&self, queue: TopicId, name: &str, is_retried: bool, error: Error) -> Error {
+        let is_deleted =
+            |partition| error.code == Code(Rejection::PartitionDeleted { partition }.code().into());
         match (error.kind, destination(&self.node.catalog, queue)) {
             // A closed queue stays in the catalog until its deletion is complete.
-            (Kind::NotFound, Some(_)) if error.code != Code::PARTITION_DELETED => {
+            (Kind::NotFound, Some(found)) if !is_deleted(found.location.partition) => {
                 being_created(name)
             }
             // The outcome no longer matters, and reporting it would close the client's connection.

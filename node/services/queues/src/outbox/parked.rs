@@ -55,16 +55,7 @@ pub(crate) async fn retry_parked(
     let parked = rows::parked(view.as_ref(), space, queue, position, limit)?;
     let Some((number, head)) = parked.first().cloned() else { return Ok(nothing) };
     drop(view);
-    let messages = parked.into_iter().map(|(number, parked)| {
-        let ParkedRow { outgoing, sequence, shared } = parked;
-        let is_manual = outgoing.transfer.explicit_target().is_some();
-        // Dead letters without a route are renumbered before they are sent. Grouping them by their
-        // present numbering would hide the later ones from the retry.
-        let sequence = sequence.filter(|_| from.target != NO_ROUTE);
-        let dedup_number = sequence.unwrap_or(number);
-        let message = OutboxMessage { number, dedup_number, outgoing, history: None };
-        (message, (is_manual, sequence.is_none(), shared.is_some()))
-    });
+    let messages = parked.into_iter().map(|(number, row)| to_message(from.target, number, row));
     let Some(same) = source.leading_group(messages.collect())? else {
         // A new leader's catalog may be older than the setting that made this a dead letter.
         queues.node.catalog_barrier(Instant::now() + STEP_TIMEOUT).await?;
@@ -119,6 +110,23 @@ pub(crate) async fn retry_parked(
         Err(error) => return Err(error),
     };
     Ok((step, number))
+}
+
+/// Converts a row that is parked for `target`. Also returns whether the message was moved by an
+/// operator, is renumbered, and has other targets: messages of one batch agree in these.
+fn to_message(
+    target: PartitionId,
+    number: u64,
+    parked: ParkedRow,
+) -> (OutboxMessage, (bool, bool, bool)) {
+    let ParkedRow { outgoing, sequence, shared } = parked;
+    let is_manual = outgoing.transfer.explicit_target().is_some();
+    // Dead letters without a route are renumbered before they are sent. Grouping them by their
+    // present numbering would hide the later ones from the retry.
+    let sequence = sequence.filter(|_| target != NO_ROUTE);
+    let dedup_number = sequence.unwrap_or(number);
+    let message = OutboxMessage { number, dedup_number, outgoing, history: None };
+    (message, (is_manual, sequence.is_none(), shared.is_some()))
 }
 
 impl Source<'_> {

@@ -95,8 +95,8 @@ impl Queues {
         Ok(Response::Purged { removed, more: removed >= REQUEST_MAX || is_rerouted }.into())
     }
 
-    /// Retries the oldest messages that are parked for `target`; `None` if it refuses them. They may
-    /// be parked for another target instead, which the next request tries.
+    /// Retries the oldest messages that are parked for `target`; `None` if it refuses them. They
+    /// may be parked for another target instead, which the next request tries.
     async fn retry_target(
         self: &Arc<Self>,
         shard: &Shard,

@@ -16,8 +16,8 @@ use crate::mutant::{self, Mutant};
 use crate::rejection::Rejection;
 use crate::{Acquire, Action, Reply, Settlement};
 
-/// How long a standby waits for a canceled consumer's messages. Clients cancel just before they close
-/// their channel, which requeues them.
+/// How long a standby waits for a canceled consumer's messages. Clients cancel just before they
+/// close their channel, which requeues them.
 const HANDOVER_MS: i64 = 1_000;
 
 pub(super) fn apply(

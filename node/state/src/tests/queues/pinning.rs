@@ -47,7 +47,10 @@ fn with_dead_letter() -> QueueSettings {
 
 /// Returns a queue with one message, whose lease is pinned for `action`.
 fn pinned(settings: QueueSettings, action: Action) -> (Fixture, Grant, StageSettle) {
-    let mut fixture = Fixture::new(settings);
+    pin_in(Fixture::new(settings), action)
+}
+
+fn pin_in(mut fixture: Fixture, action: Action) -> (Fixture, Grant, StageSettle) {
     fixture.reload = true;
     fixture.send(1);
     let grant = fixture.receive(1)[0];
@@ -252,7 +255,9 @@ fn a_pinned_lease_does_not_delay_the_deletion_of_its_queue() {
 
 #[test]
 fn the_encoding_of_pins_and_reservations_is_frozen() {
-    let (mut fixture, _, stage) = pinned(with_dead_letter(), Action::Acknowledge);
+    let mut fixture = Fixture::at_level(FeatureLevel::TRANSACTIONS);
+    fixture.create(QUEUE, with_dead_letter());
+    let (mut fixture, _, stage) = pin_in(fixture, Action::Acknowledge);
     fixture.stage_sized(&[3, 4]).unwrap();
     let mut text = format!("stage {}\n", hex(&crate::codec::encode(1, &stage)));
     writeln!(text, "pinned {}", hex(&crate::codec::encode(1, &SettleOutcome::Pinned))).unwrap();
