@@ -12,7 +12,7 @@
 //! * [`history`]: client requests and their outcomes; [`trace`]: all events
 //! * [`check`]: the invariants, one file for each
 //! * [`report`]: failure reports, totals and timelines
-//! * [`mod@run`]: one run; the crate `kontiki-runner` starts a process for each
+//! * [`mod@run`]: one run; [`runner`] starts a process for each
 
 #[cfg(not(tokio_unstable))]
 compile_error!(
@@ -22,12 +22,16 @@ compile_error!(
 );
 
 pub mod bug;
+pub mod clients;
 pub mod cluster;
 pub mod entropy;
 pub mod faults;
 pub mod profile;
+pub mod report;
 pub mod run;
+pub mod runner;
 pub mod workload;
 
 pub use kontiki_checks::{check, history};
-pub use kontiki_report::{self as report, trace};
+
+pub use crate::report::trace;

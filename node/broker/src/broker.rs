@@ -5,13 +5,13 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::{BoxFuture, join5};
 use kontiki_access::{Authenticator, Client};
-use kontiki_backup::Backups;
-use kontiki_cluster::{self as cluster, Cluster, ClusterDescription, Severity};
-use kontiki_cluster::{Identity, IdentityError};
-use kontiki_feeds::Feeds;
+use kontiki_cluster::backup::Backups;
+use kontiki_cluster::{
+    Cluster, ClusterDescription, Identity, IdentityError, Severity, {self as cluster},
+};
+use kontiki_events::lookups::Lookups;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
-use kontiki_lookups::Lookups;
 use kontiki_proto::node::peer_server::PeerServer;
 use kontiki_proto::node::raft_server::RaftServer;
 use kontiki_queues::{Events, Queues};
@@ -25,6 +25,7 @@ use kontiki_storage::id::NodeId;
 use kontiki_storage::payload::Payloads;
 use kontiki_topics::Topics;
 use kontiki_transactions::Transactions;
+use kontiki_transactions::feeds::Feeds;
 use prometheus_client::registry::Registry;
 use tonic::service::interceptor::InterceptedService;
 

@@ -28,6 +28,7 @@ pub mod connections;
 mod counters;
 mod gateways;
 pub mod headers;
+mod history;
 mod peer;
 mod services;
 mod session;
@@ -40,16 +41,14 @@ mod tests;
 
 pub use kontiki_access as access;
 pub use kontiki_access::{Client, Principal};
-pub use kontiki_backup as backup;
 pub use kontiki_cluster as cluster;
+pub use kontiki_cluster::backup;
 pub use kontiki_events as events;
-pub use kontiki_feeds as feeds;
+pub use kontiki_events::lookups;
 pub use kontiki_groups as groups;
-pub use kontiki_inspection as inspection;
 pub use kontiki_log::{ProducerInfo, browse, fetch, offsets, produce, records, subscriptions};
-pub use kontiki_lookups as lookups;
 pub use kontiki_queues as queues;
-pub use kontiki_queues::{exchanges, requests};
+pub use kontiki_queues::{exchanges, inspection, requests};
 pub use kontiki_schemas as schemas;
 pub use kontiki_shards::{
     Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, error, memory, options,
@@ -61,6 +60,7 @@ pub use kontiki_topics as topics;
 pub use kontiki_topics::metadata;
 pub use kontiki_tracking as tracking;
 pub use kontiki_transactions as transactions;
+pub use kontiki_transactions::feeds;
 
 pub use self::broker::{Broker, BrokerConfig, StartError};
 pub use self::peer::PeerService;

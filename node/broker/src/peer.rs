@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
-use kontiki_backup::part_to_wire;
+use kontiki_cluster::backup::part_to_wire;
 use kontiki_proto::node::peer_server::Peer;
 use kontiki_proto::node::{
-    ActivityPart, ActivityRequest, BarrierRequest, BarrierResponse, ControlShardRequest,
+    ActivityPart, ActivityRequest, BarrierRequest, BarrierResponse, CloseConnectionRequest,
+    CloseConnectionResponse, ConnectionQuery, ConnectionReport, ControlShardRequest,
     ControlShardResponse, CopyPart, DiskState, Failure, FoundRequest, FoundResponse,
     GatewayMessage, HistoryRequest, HistoryResponse, HoldShardsRequest, HoldShardsResponse,
     IdentifyRequest, IdentifyResponse, InviteRequest, InviteResponse, JoinRequest, JoinResponse,
@@ -14,9 +15,6 @@ use kontiki_proto::node::{
     ProposeResponse, ReadCopyRequest, ReadRequest, ReadResponse, ReleaseShardsRequest,
     ReleaseShardsResponse, StatusRequest, StatusResponse, SubscriptionsRequest,
     SubscriptionsResponse,
-};
-use kontiki_proto::node::{
-    CloseConnectionRequest, CloseConnectionResponse, ConnectionQuery, ConnectionReport,
 };
 use kontiki_shards::Error;
 use tokio::sync::mpsc;

@@ -3,12 +3,11 @@
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
-use kontiki_backup::Backups;
+use kontiki_cluster::backup::Backups;
 use kontiki_events::Events;
-use kontiki_feeds::Feeds;
+use kontiki_events::lookups::Lookups;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
-use kontiki_lookups::Lookups;
 use kontiki_queues::{QueueRequest, Queues};
 use kontiki_raft::Shard;
 use kontiki_schemas::Schemas;
@@ -19,6 +18,7 @@ use kontiki_storage::id::PartitionId;
 use kontiki_topics::Topics;
 use kontiki_tracking::Tracking;
 use kontiki_transactions::Transactions;
+use kontiki_transactions::feeds::Feeds;
 use tokio::time::Instant;
 
 use crate::activity::Sampler;

@@ -11,8 +11,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use kontiki_config as config;
-use kontiki_server::profile;
+use kontiki_server::{config, profile};
 use kontiki_text as text;
 
 /// Parses the command line, runs the command and returns its exit status.

@@ -2,13 +2,13 @@
 //! configuration; flags are parsed in the crate `kontiki`.
 
 pub mod authority;
+pub mod config;
 mod exit;
+mod heap;
 mod net;
 pub mod profile;
 mod server;
 mod telemetry;
-
-use kontiki_config as config;
 
 pub use self::exit::{Exit, Failure};
 pub use self::server::{check, exit_with_parent, run};

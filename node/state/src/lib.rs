@@ -21,21 +21,39 @@
 //! * [`mutant`]: deliberate bugs, for the simulation
 //! * [`hash`]: a hash of a shard's whole state, to compare replicas
 
+mod apply;
+pub mod catalog;
+pub mod codec;
+pub mod effect;
+pub mod era;
+pub mod event_filter;
 #[cfg(feature = "faults")]
 pub mod fault;
+pub mod filter;
+#[cfg(test)]
+mod fixtures;
+pub mod group;
+pub mod hash;
+mod header;
+mod level;
+mod merged;
+pub mod mutant;
+mod name;
+mod overlay;
+pub mod partition;
+pub mod queue;
+mod queue_settings;
+pub mod rejection;
+pub mod restore;
+pub mod settings;
 pub mod shard;
+pub mod stamp;
+pub mod transaction;
+mod transaction_id;
 
-pub use kontiki_catalog as catalog;
-pub use kontiki_group as group;
-pub use kontiki_partition as partition;
-pub use kontiki_queue as queue;
-pub use kontiki_state_core::effect::Effect;
-pub use kontiki_state_core::rejection::Rejection;
-pub use kontiki_state_core::stamp::Stamp;
-pub use kontiki_state_core::{
-    codec, effect, era, event_filter, filter, hash, mutant, rejection, restore, settings, stamp,
-};
-pub use kontiki_transaction as transaction;
+pub use crate::effect::Effect;
+pub use crate::rejection::Rejection;
+pub use crate::stamp::Stamp;
 
 #[cfg(test)]
 mod tests;

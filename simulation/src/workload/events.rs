@@ -1,10 +1,10 @@
 //! Runs the workload of an event store, which has its own crate, on the simulated network.
 
-use kontiki_events_workload::Environment;
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
 use super::{Context, client};
+use crate::clients::events::Environment;
 use crate::cluster::{CLIENT_PORT, host};
 
 pub(super) async fn run(mut context: Context) {
@@ -18,5 +18,5 @@ pub(super) async fn run(mut context: Context) {
         trace: context.trace,
         stop: context.stop,
     };
-    Box::pin(kontiki_events_workload::run(environment)).await;
+    Box::pin(crate::clients::events::run(environment)).await;
 }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use kontiki_kafka_workload::{Environment, Socket};
 use rand::Rng as _;
 
 use super::{Context, RestorePhase};
+use crate::clients::kafka::{Environment, Socket};
 use crate::cluster::{KAFKA_PORT, host};
 
 /// The distance between the transaction numbers of the Kafka clients of one run.
@@ -18,7 +18,7 @@ pub(super) async fn run(context: Context) -> Result<(), String> {
     let first_number = if context.is_restarted { NUMBERS_PER_CLIENT } else { 0 };
     let has_steady_writer = context.has_scenario;
     let environment = environment(context, first_number);
-    Box::pin(kontiki_kafka_workload::run(environment, has_steady_writer)).await
+    Box::pin(crate::clients::kafka::run(environment, has_steady_writer)).await
 }
 
 pub(super) async fn outlive_restore(context: Context) {
@@ -26,7 +26,7 @@ pub(super) async fn outlive_restore(context: Context) {
     let environment = environment(context, 2 * NUMBERS_PER_CLIENT);
     let backed_up = restore.wait_for(RestorePhase::BackedUp, POLL_INTERVAL);
     let restored = restore.wait_for(RestorePhase::Restored, POLL_INTERVAL);
-    Box::pin(kontiki_kafka_workload::outlive_restore(environment, backed_up, restored)).await;
+    Box::pin(crate::clients::kafka::outlive_restore(environment, backed_up, restored)).await;
 }
 
 fn environment(mut context: Context, first_number: u64) -> Environment {

@@ -1,9 +1,9 @@
 //! Runs the workload of schemas and tracking, which has its own crate, on the simulated network.
 
-use kontiki_schemas_workload::Environment;
 use rand::Rng as _;
 
 use super::{Context, client};
+use crate::clients::schemas::Environment;
 use crate::cluster::{CLIENT_PORT, host};
 
 pub(super) async fn run(mut context: Context) {
@@ -18,5 +18,5 @@ pub(super) async fn run(mut context: Context) {
         trace: context.trace,
         stop: context.stop,
     };
-    Box::pin(kontiki_schemas_workload::run(environment)).await;
+    Box::pin(crate::clients::schemas::run(environment)).await;
 }

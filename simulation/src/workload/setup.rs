@@ -76,12 +76,12 @@ pub async fn set_up(
             .map_err(|error| format!("failed to create the targets of units of work: {error}"))?;
     }
     if topics.suites.contains(&Suite::Events) {
-        with_retries(|| Box::pin(kontiki_events_workload::set_up(client)))
+        with_retries(|| Box::pin(crate::clients::events::set_up(client)))
             .await
             .map_err(|error| format!("failed to set up the event store: {error}"))?;
     }
     if topics.suites.contains(&Suite::Schemas) {
-        with_retries(|| Box::pin(kontiki_schemas_workload::set_up(client)))
+        with_retries(|| Box::pin(crate::clients::schemas::set_up(client)))
             .await
             .map_err(|error| format!("failed to set up the schemas and their queues: {error}"))?;
     }

@@ -7,11 +7,11 @@ use crate::repository::Repository;
 use crate::source::Source;
 
 /// The file with the state machines' rejection codes, written as `Self::Name { .. } => 103,`.
-const REJECTIONS: &str = "node/state/core/src/rejection/codes.rs";
+const REJECTIONS: &str = "node/state/src/rejection/codes.rs";
 /// The file that defines the error codes for exchanges and bindings.
-const EXCHANGES: &str = "node/state/core/src/rejection/exchanges.rs";
+const EXCHANGES: &str = "node/state/src/rejection/exchanges.rs";
 /// The file that defines the error codes for users, roles and access rules.
-const ACCESS: &str = "node/state/core/src/rejection/access.rs";
+const ACCESS: &str = "node/state/src/rejection/access.rs";
 /// The file with a node's own error codes, written as `pub const NAME: Self = Self(1000);`.
 const BROKER: &str = "node/shards/src/error/code.rs";
 

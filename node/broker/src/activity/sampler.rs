@@ -4,12 +4,12 @@
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use kontiki_history::Store;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Activity;
 use super::sample::Sample;
+use crate::history::Store;
 use crate::services::Services;
 
 /// Minimum interval between two samples of the activity statistics.

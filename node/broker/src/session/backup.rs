@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_access::{Kind, Right};
-use kontiki_backup::{BackupContents, BackupId, BackupInfo, BackupPartStream, RestoreStatus, Row};
+use kontiki_cluster::backup::{
+    BackupContents, BackupId, BackupInfo, BackupPartStream, RestoreStatus, Row,
+};
 use kontiki_shards::Error;
 use kontiki_state::catalog::backup::is_access_row;
 use kontiki_storage::id::{NodeId, ShardId};

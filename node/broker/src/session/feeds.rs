@@ -5,9 +5,9 @@
 //! for as long as it runs.
 
 use kontiki_access::{Kind, Right};
-use kontiki_feeds::{CreateFeed, FeedInfo, FeedOwner, FeedPartition, NewFeed};
 use kontiki_log::subscriptions::NewSubscription;
 use kontiki_shards::{Error, validation};
+use kontiki_transactions::feeds::{CreateFeed, FeedInfo, FeedOwner, FeedPartition, NewFeed};
 
 use crate::counters::Verb;
 use crate::session::Session;

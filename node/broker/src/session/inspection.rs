@@ -1,6 +1,8 @@
 //! Searching, summarizing and deleting the messages of a queue.
 
-use kontiki_inspection::{self as inspection, Deleted, QueueScan, ScanPage, SummaryPage};
+use kontiki_queues::inspection::{
+    Deleted, QueueScan, ScanPage, SummaryPage, {self as inspection},
+};
 use kontiki_shards::Error;
 
 use crate::counters::Verb;

@@ -1,7 +1,7 @@
 //! Reading compacted topics by key.
 
 use kontiki_access::{Client, Kind, Right};
-use kontiki_lookups::{After, Get, KeyedRecord, List, Page};
+use kontiki_events::lookups::{After, Get, KeyedRecord, List, Page};
 use kontiki_shards::Error;
 
 use crate::counters::Verb;

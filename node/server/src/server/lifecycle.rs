@@ -14,10 +14,11 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::bind::{ClientListener, Listeners};
-use super::components::{self, Storage};
+use super::components::{
+    Storage, {self},
+};
 use super::data_dir::DataDir;
-use super::listeners;
-use super::preflight;
+use super::{listeners, preflight};
 use crate::config::{Config, ListenProtocol};
 use crate::exit::{Exit, Failure};
 use crate::telemetry::{Metrics, Telemetry};
@@ -88,7 +89,7 @@ async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Resu
     // Dropping the set aborts these tasks.
     let mut background = JoinSet::new();
     background.spawn(security.clone().watch_certificates());
-    background.spawn(kontiki_heap::run());
+    background.spawn(crate::heap::run());
     let (stop, stopped) = watch::channel(false);
     let mut tasks = JoinSet::new();
     let pages = http_handlers(&config, &metrics, &state);

@@ -19,6 +19,7 @@
 mod add_shards;
 mod admin;
 mod admission;
+pub mod backup;
 mod bootstrap;
 mod describe;
 mod disks;

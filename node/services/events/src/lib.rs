@@ -9,11 +9,14 @@
 //! * [`trace`]: the trace context in an event's metadata; `correlation`: its correlation id
 //! * `metrics`
 
+#![recursion_limit = "256"]
+
 mod append;
 mod cleanup;
 mod correlation;
 pub mod event;
 pub mod filter;
+pub mod lookups;
 mod metadata;
 mod metrics;
 mod read;

@@ -1,7 +1,6 @@
 //! Lists, describes and deletes groups.
 
 use futures_util::future::join_all;
-use kontiki_coordinator::{CoordinatorRequest, CoordinatorResponse, GroupDescription};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, NameFilter, Routing};
 use kontiki_state::catalog::Cluster;
@@ -9,6 +8,7 @@ use kontiki_state::group::GroupSummary;
 use kontiki_storage::id::ShardId;
 
 use crate::Groups;
+use crate::coordinator::{CoordinatorRequest, CoordinatorResponse, GroupDescription};
 use crate::request::{GroupOperation, GroupRequest, GroupResponse};
 
 /// One page of a list of groups.

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_coordinator::consumer_protocol::{
-    ClassicAssignment, ClassicSubscription, PROTOCOL_TYPE, retain_assigned, retain_subscribed,
-};
-use kontiki_coordinator::{GroupDescription, MemberDescription};
 use kontiki_shards::NameFilter;
 use kontiki_storage::id::TopicId;
 
 use crate::Groups;
+use crate::coordinator::consumer_protocol::{
+    ClassicAssignment, ClassicSubscription, PROTOCOL_TYPE, retain_assigned, retain_subscribed,
+};
+use crate::coordinator::{GroupDescription, MemberDescription};
 use crate::offsets::Position;
 
 impl Groups {

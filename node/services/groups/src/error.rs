@@ -1,8 +1,9 @@
 //! Client-facing errors for consumer groups.
 
-use kontiki_coordinator::GroupRejection;
 use kontiki_shards::{Code, Error, Kind, Node};
 use kontiki_state::catalog::FeatureLevel;
+
+use crate::coordinator::GroupRejection;
 
 const NOT_ASSIGNED: &str = "a partition is not assigned to this member, or was reassigned after \
                             the given epoch: commit offsets only for assigned partitions";

@@ -4,10 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_coordinator::{
-    CoordinatorRequest, CoordinatorResponse, Heartbeat, HeartbeatResponse, Partitions,
-    TopicPartition,
-};
 use kontiki_shards::{Code, Error, Routing};
 use kontiki_state::group::CommittedOffset;
 use kontiki_storage::id::TopicId;
@@ -15,6 +11,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::Groups;
+use crate::coordinator::{
+    CoordinatorRequest, CoordinatorResponse, Heartbeat, HeartbeatResponse, Partitions,
+    TopicPartition,
+};
 
 /// A heartbeat response, with the topic names and committed offsets that the client needs.
 pub(crate) struct MemberAssignment {

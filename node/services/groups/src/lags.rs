@@ -10,7 +10,6 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use kontiki_coordinator::{Coordinator, Limits};
 use kontiki_log::offsets::{OffsetSpec, Query};
 use kontiki_raft::Shard;
 use kontiki_shards::options::bounds;
@@ -25,6 +24,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::Groups;
+use crate::coordinator::{Coordinator, Limits};
 use crate::offsets::Position;
 use crate::recent::used_ms;
 

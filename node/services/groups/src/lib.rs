@@ -18,6 +18,7 @@
 
 pub mod admin;
 mod assignments;
+pub mod coordinator;
 mod error;
 mod heartbeat;
 mod lags;
@@ -37,7 +38,6 @@ mod transactional;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-pub use kontiki_coordinator as coordinator;
 use kontiki_log::Log;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Node};

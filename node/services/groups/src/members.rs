@@ -1,10 +1,10 @@
 //! Forwards members' join, heartbeat and leave requests to the group coordinator, and authorizes
 //! their topic patterns.
 
-use kontiki_coordinator::{CoordinatorRequest, CoordinatorResponse, GroupRejection, Pattern};
 use kontiki_shards::{Code, Error, Kind, Routing};
 
 use crate::Groups;
+use crate::coordinator::{CoordinatorRequest, CoordinatorResponse, GroupRejection, Pattern};
 use crate::error::rejection_error;
 use crate::request::{GroupOperation, GroupResponse};
 use crate::topics::matcher;

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_coordinator::{Committer, Heartbeat, MemberInfo, Subscription, TopicPartition};
 use kontiki_shards::{Code, Error, Kind};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::Instant;
 
 use crate::Groups;
+use crate::coordinator::{Committer, Heartbeat, MemberInfo, Subscription, TopicPartition};
 use crate::heartbeat::{MemberAssignment, should_retry};
 use crate::offsets::Position;
 

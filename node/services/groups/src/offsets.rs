@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_coordinator::{Committer, CoordinatorResponse, TopicPartition};
 use kontiki_log::offsets::{OffsetSpec, Query};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind, NameFilter, Routing};
@@ -11,6 +10,7 @@ use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
 use kontiki_storage::id::{ShardId, TopicId};
 
 use crate::Groups;
+use crate::coordinator::{Committer, CoordinatorResponse, TopicPartition};
 use crate::error::subscribed_to;
 use crate::request::{GroupOperation, GroupResponse};
 

@@ -4,9 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_coordinator::{
-    Committer, CoordinatorRequest, CoordinatorResponse, Heartbeat, Partitions,
-};
 use kontiki_shards::wire::{Request, Response};
 use kontiki_shards::{Error, Routing};
 use kontiki_state::codec;
@@ -16,6 +13,9 @@ use minicbor::{Decode, Encode};
 use tokio::time::Instant;
 
 use crate::Groups;
+use crate::coordinator::{
+    Committer, CoordinatorRequest, CoordinatorResponse, Heartbeat, Partitions,
+};
 
 const VERSION: u8 = 1;
 /// Maximum time that a sync request waits for the group leader's assignments.

@@ -1,12 +1,12 @@
 //! Reads the groups of a shard from the local replica, for statistics. It sends no request and
 //! starts no coordinator, and the result may be slightly out of date.
 
-use kontiki_coordinator::{Coordinator, GroupState, Limits};
 use kontiki_raft::Shard;
 use kontiki_state::group::read;
 use kontiki_storage::Error;
 
 use crate::Groups;
+use crate::coordinator::{Coordinator, GroupState, Limits};
 use crate::offsets::Position;
 
 /// Maximum number of groups in a page.

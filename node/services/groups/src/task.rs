@@ -8,10 +8,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_coordinator::{
-    Committer, Coordinator, CoordinatorRequest, CoordinatorResponse, Environment, GroupRejection,
-    Limits, Partitions, Step, StoredGroup, Token,
-};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::options::GroupOptions;
@@ -25,6 +21,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::Groups;
+use crate::coordinator::{
+    Committer, Coordinator, CoordinatorRequest, CoordinatorResponse, Environment, GroupRejection,
+    Limits, Partitions, Step, StoredGroup, Token,
+};
 use crate::error::{check_feature_level, rejection_error, unknown_group};
 use crate::offsets::Offset;
 use crate::request::{GroupOperation, GroupResponse};

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_access::readable_topics;
-use kontiki_coordinator::{Pattern, PatternSyntax, Topics};
 use kontiki_routing::Syntax;
 use kontiki_shards::{CatalogCopy, NameFilter};
 use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Catalog, Topic};
 use kontiki_storage::id::TopicId;
 use regex::RegexBuilder;
+
+use crate::coordinator::{Pattern, PatternSyntax, Topics};
 
 /// Maximum size of a compiled regular expression, in bytes.
 const PATTERN_BYTES_MAX: usize = 1 << 20;

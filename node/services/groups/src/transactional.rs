@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use kontiki_coordinator::{Committer, TopicPartition};
 use kontiki_shards::{Code, Error, Kind, Routing};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::OFFSETS_MAX;
 
 use crate::Groups;
+use crate::coordinator::{Committer, TopicPartition};
 use crate::error::check_feature_level;
 use crate::offsets::{Offset, Position, ValidatedOffsets};
 use crate::request::{GroupOperation, GroupResponse, StoredOffsets};

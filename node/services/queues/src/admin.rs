@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_consumers::BreakerState;
 use kontiki_shards::wire::{QueueCounts, Request, Response};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::catalog::{AlterTopic, Catalog, FeatureLevel, Topic, host};
@@ -13,8 +12,8 @@ use kontiki_state::rejection::{Rejection, StoreOperation};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use kontiki_topics::queue_settings as settings;
 
-use crate::lookup::queue_error;
-use crate::lookup::{unexpected_reply, unknown_queue};
+use crate::consumers::BreakerState;
+use crate::lookup::{queue_error, unexpected_reply, unknown_queue};
 use crate::state::Queues;
 use crate::trend::Trend;
 

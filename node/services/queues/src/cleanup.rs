@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::stream::{self, StreamExt as _};
-use kontiki_consumers::ConsumerTracker;
-use kontiki_consumers::DeleteReason;
+use futures_util::stream::{
+    StreamExt as _, {self},
+};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_state::catalog::{AlterTopic, Catalog, CatalogVersion, FeatureLevel};
@@ -22,6 +22,7 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
 use crate::consumers::change::submit;
+use crate::consumers::{ConsumerTracker, DeleteReason};
 use crate::limits::{CATALOG_TIMEOUT, PROPOSALS_MAX};
 use crate::state::Queues;
 
@@ -285,7 +286,7 @@ mod tests {
     use kontiki_state::queue::QueueSettings;
 
     use super::*;
-    use kontiki_consumers::Consumers;
+    use crate::consumers::Consumers;
 
     #[test]
     fn an_idle_queue_is_swept_once_per_consumer_timeout() {

@@ -38,10 +38,12 @@ mod dispatcher;
 pub mod exchanges;
 mod gauges;
 mod info;
+pub mod inspection;
 mod leased;
 mod limits;
 mod list;
 mod lookup;
+pub mod messages;
 mod metrics;
 mod origins;
 mod outbox;
@@ -69,9 +71,6 @@ mod trend;
 mod waiter;
 mod writer;
 
-pub use kontiki_consumers::BreakerState;
-pub use kontiki_messages::origin::origin;
-use kontiki_messages::{deaths, envelope, message, path, receipt};
 pub use kontiki_records::Header;
 pub use kontiki_state::queue::{
     AttemptCounter, Backoff, Deduplication, LengthCounted, LimitScope, Overflow, PriorityOrder,
@@ -101,3 +100,6 @@ pub use self::serve::QueueRequest;
 pub use self::settle::{Action, FailureReason, Settle, SettlementResult};
 pub use self::state::{Events, Queues};
 pub use self::trend::{Series, Trend};
+pub use crate::consumers::BreakerState;
+pub use crate::messages::origin::origin;
+use crate::messages::{deaths, envelope, message, path, receipt};

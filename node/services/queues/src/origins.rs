@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kontiki_messages::origin::{first_queue, origin};
 use kontiki_shards::Error;
 use kontiki_state::catalog::FeatureLevel;
 
+use crate::messages::origin::{first_queue, origin};
 use crate::receipt::offset_of;
 use crate::redrive::Redrive;
 use crate::state::Queues;

@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_messages::keys::BCC;
 use kontiki_records::Header;
-use kontiki_shards::Error;
-use kontiki_shards::Node;
 use kontiki_shards::options::bounds;
-use kontiki_shards::wire::{self, DeliveredMessage};
-use kontiki_shards::{PartitionLocation, Routing};
+use kontiki_shards::wire::{
+    DeliveredMessage, {self},
+};
+use kontiki_shards::{Error, Node, PartitionLocation, Routing};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::Grant;
 use kontiki_storage::id::Offset;
@@ -22,6 +21,7 @@ use crate::leased::LeaseGuard;
 use crate::limits::{ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
 use crate::lookup::queue_error;
 use crate::message::{GROUP, PRIORITY, SENT_AT, group_hash};
+use crate::messages::keys::BCC;
 use crate::receipt::Ids;
 use crate::recipient::Recipient;
 use crate::state::Queues;

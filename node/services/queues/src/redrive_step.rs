@@ -7,21 +7,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_filter::{Evaluation, Filter, Meta};
-use kontiki_messages::origin::{ORIGIN, origin};
 use kontiki_raft::Shard;
 use kontiki_records::Header;
-use kontiki_shards::filters::{self, NamedHeaders, YieldBudget};
+use kontiki_shards::filters::{
+    NamedHeaders, YieldBudget, {self},
+};
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::{Validation, without_index};
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::queue::read as rows;
 use kontiki_state::queue::{
     Command, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask,
-    Reply, redrive_limits as limits,
+    Reply, read as rows, redrive_limits as limits,
 };
 use kontiki_storage::id::{Offset, PartitionId, TopicId};
 
 use crate::lookup::unexpected_reply;
+use crate::messages::origin::{ORIGIN, origin};
 use crate::peek::{DeliveryState, PeekPage};
 use crate::receipt::offset_of;
 use crate::receive::Message;
@@ -316,8 +317,9 @@ pub fn evaluate_filter(filter: &Filter, queue: &str, message: &Message) -> Evalu
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use kontiki_shards::filters::counting_yields;
+
+    use super::*;
 
     fn message(body: &str) -> Message {
         Message {

@@ -6,19 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_consumers::ConsumerStats;
 use kontiki_raft::Shard;
 use kontiki_records::BatchBuilder;
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::leader_read::ReadOutput;
-use kontiki_shards::leader_read::{ReadContext, StorageResult, deleted_error};
+use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult, deleted_error};
 use kontiki_shards::wire::{
     Consumer, DeliveredMessage, Peek, QueueConsumers, QueueCounts, Receive, Response,
 };
 use kontiki_shards::{Code, Error, Kind, Node};
 use kontiki_state::partition::PartitionState;
-use kontiki_state::partition::read::{self as partitions, Batch};
-use kontiki_state::queue::read::{self as rows, MessageState};
+use kontiki_state::partition::read::{
+    Batch, {self as partitions},
+};
+use kontiki_state::queue::read::{
+    MessageState, {self as rows},
+};
 use kontiki_state::queue::{Acquire, Command, Grant, Reply, Totals};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
@@ -26,7 +28,7 @@ use kontiki_storage::key::Space;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::consumers::leader;
+use crate::consumers::{ConsumerStats, leader};
 use crate::leased::LeaseGuard;
 use crate::lookup::{settings_of, unexpected_reply};
 use crate::peek::DeliveryState as PeekedState;

@@ -3,17 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kontiki_consumers::{ConsumerIndex, Consumers, ShardConsumers};
 use kontiki_proto::node::PassReplyRequest;
 use kontiki_raft::Shard;
 use kontiki_shards::{Error, Node, PartitionLocation, QueueEvents};
 use kontiki_state::catalog::{Routes, RoutingChange};
-use kontiki_state::queue::{self, ConsumerWakeup, QueueSettings};
+use kontiki_state::queue::{
+    ConsumerWakeup, QueueSettings, {self},
+};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_topics::Topics;
 
 use crate::calls::{SendCall, SettleCall};
 use crate::consumers::attachment::Attachments;
+use crate::consumers::{ConsumerIndex, Consumers, ShardConsumers};
 use crate::exchanges::compiled::CompiledRoutes;
 use crate::lookup::{find, settings_of};
 use crate::metrics::Metrics;

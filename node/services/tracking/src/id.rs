@@ -1,6 +1,6 @@
 //! The forms of ids. One text can have several meanings, and a search tries each.
 
-use kontiki_messages::receipt::offset_of;
+use kontiki_queues::messages::receipt::offset_of;
 use kontiki_storage::id::{Offset, PartitionId};
 
 /// A record that an id names.

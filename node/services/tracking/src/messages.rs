@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_messages::receipt::Ids;
+use kontiki_queues::messages::receipt::Ids;
 use kontiki_state::catalog::{Catalog, Topic};
 use kontiki_state::queue::tracking::{Alias, Step, StepKind, alias_of, native_alias};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};

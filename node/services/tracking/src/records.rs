@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_events::{DEFAULT_STORE, store_name};
-use kontiki_messages::receipt::Ids;
+use kontiki_queues::messages::receipt::Ids;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::{Catalog, PartitionPlacement, Topic};
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};

@@ -15,8 +15,11 @@
 //! * `recovery`: timeouts, abandoned transactions and expiry
 //! * `propose`: proposals to shards; `tasks`: work that outlives its request; `metrics`
 
+#![recursion_limit = "256"]
+
 pub mod admin;
 mod events;
+pub mod feeds;
 mod finish;
 pub mod inspection;
 mod kafka;

@@ -2,13 +2,15 @@
 //! cluster cannot act on them. See [`crate::era`].
 
 use bytes::Bytes;
-use kontiki_state_core::merged::MergedView;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
-use kontiki_storage::key::{self, Space};
+use kontiki_storage::key::{
+    Space, {self},
+};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use crate::era::Era;
 use crate::group::{GroupKind, GroupSummary};
+use crate::merged::MergedView;
 use crate::partition::{PartitionState, Position};
 use crate::queue::QueueState;
 use crate::restore::QueueEnds;

@@ -1,23 +1,28 @@
 //! The state machine of a shard: either the catalog or a data shard.
 
 use bytes::Bytes;
-use kontiki_state_core::apply::Context;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Error, View, WriteBatch};
 
-use super::restore::{self, ShardRestore};
+use super::restore::{
+    ShardRestore, {self},
+};
 use super::{Command, Outcome, Reply, encode_outcome, era};
-use crate::catalog::{self, Catalog, FeatureLevel};
+use crate::apply::Context;
+use crate::catalog::{
+    Catalog, FeatureLevel, {self},
+};
 use crate::effect::Effect;
-use crate::group;
 use crate::partition::Partitions;
-use crate::queue::{self, Queues};
+use crate::queue::{
+    Queues, {self},
+};
 use crate::rejection::Rejection;
 use crate::restore::RestoreCommand;
 use crate::stamp::Stamp;
-use crate::transaction;
+use crate::{group, transaction};
 
 /// Notifications from a shard's state machine to the local node, for example to wake a long poll.
 /// The catalog uses one list, and data shards use the other.

@@ -5,23 +5,26 @@
 //! because terms restart in this cluster.
 
 use bytes::Bytes;
-use kontiki_state_core::apply::Context;
-use kontiki_state_core::merged::MergedView;
 use kontiki_storage::id::Offset;
-use kontiki_storage::key::{self, Space};
+use kontiki_storage::key::{
+    Space, {self},
+};
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::{ShardMachine, era};
-use crate::catalog;
+use crate::apply::Context;
 use crate::effect::Effect;
-use crate::group::{self, CommittedOffset};
+use crate::group::{
+    CommittedOffset, {self},
+};
+use crate::merged::MergedView;
 use crate::partition::{EpochStart, PartitionState, Partitions};
 use crate::queue::Queues;
 use crate::rejection::Rejection;
 use crate::restore::{Progress, RestoreCommand, RestoreStatus, RestoredRow, Step, invalid_row};
-use crate::transaction;
+use crate::{catalog, transaction};
 
 /// The state of a data shard that is being restored from a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -14,16 +14,14 @@ mod verbs;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-pub(crate) use kontiki_state_fixtures::frozen;
-use kontiki_state_fixtures::{
-    Rows, ScriptLine, Scripted, compression, format_rejection, script, step,
-};
 use kontiki_storage::WriteBatch;
 use kontiki_storage::id::{LogIndex, NodeId, ShardId};
 use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
 
 use crate::catalog::{DiskId, FeatureRange, NodeSpec};
+pub(crate) use crate::fixtures::frozen;
+use crate::fixtures::{Rows, ScriptLine, Scripted, compression, format_rejection, script, step};
 use crate::hash::state_hash;
 use crate::shard::{Command, Effects, Outcome, ShardMachine, decode_outcome};
 use crate::stamp::Stamp;

@@ -9,9 +9,8 @@ mod recorder;
 mod rows;
 mod transfer;
 
-pub use kontiki_history::{BYTES_MIN, Kind, Peak};
-
 pub(crate) use self::transfer::export;
+pub use crate::history::{BYTES_MIN, Kind, Peak};
 
 /// The recorded values of an object, or of the cluster.
 #[derive(Debug, Clone, PartialEq)]

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
-use kontiki_history::Store;
 use tokio::time::{Instant, sleep};
 
 use super::rows::Round;
@@ -12,6 +11,7 @@ use super::transfer;
 use crate::activity::Activity;
 use crate::activity::sample::Sample;
 use crate::broker::Broker;
+use crate::history::Store;
 
 /// The interval between checks whether the node is ready for its first sample.
 const READY_CHECK: Duration = Duration::from_millis(200);

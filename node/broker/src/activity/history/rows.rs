@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use kontiki_cluster::ClusterDescription;
-use kontiki_history::{Kind, Store, UNKNOWN, Values, values};
 use kontiki_state::catalog::Catalog;
 use tokio::time::Instant;
 
@@ -11,6 +10,7 @@ use crate::activity::sample::Change;
 use crate::activity::{
     Activity, GroupActivity, QueueActivity, SubscriptionActivity, TopicActivity,
 };
+use crate::history::{Kind, Store, UNKNOWN, Values, values};
 use crate::services::Services;
 
 /// Number of objects that are recorded while the catalog and the store are locked.

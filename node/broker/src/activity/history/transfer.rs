@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kontiki_history::{EncodedSeries, Kind};
 use kontiki_proto::node::history_response::Series;
 use kontiki_proto::node::{HistoryRequest, HistoryResponse};
 use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::NodeId;
 use tokio::time::{sleep, timeout};
 
+use crate::history::{EncodedSeries, Kind};
 use crate::services::Services;
 
 /// Timeout for one page.

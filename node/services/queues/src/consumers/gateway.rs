@@ -4,17 +4,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_consumers::millis;
-use kontiki_shards::wire::{self, Consumer, ConsumerEvent, Request, Response};
+use kontiki_shards::wire::{
+    Consumer, ConsumerEvent, Request, Response, {self},
+};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::queue::{self, DetachCause, QueueSettings};
+use kontiki_state::queue::{
+    DetachCause, QueueSettings, {self},
+};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::attachment::{Attachment, AttachmentState, CONFIRMED_FOR, Phase, random_key};
 use super::change::{detach_all, detached_error};
+use crate::consumers::millis;
 use crate::limits::CONSUMER_BYTES_MAX;
 use crate::lookup::{queue_error, unknown_queue};
 use crate::state::Queues;

@@ -2,10 +2,6 @@
 
 use std::sync::Arc;
 
-use kontiki_consumers::{
-    CONSUMERS_MAX, ConsumerStats, ConsumerTracker, DeleteReason, exclusive_consumer_error,
-    in_use_error,
-};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::{ReadContext, deleted_error};
 use kontiki_shards::wire::{Attachment, Consumer, ConsumerEvent, Receive, Response};
@@ -20,6 +16,10 @@ use tokio::time::Instant;
 
 use super::change::{detached_error, submit};
 use crate::cleanup;
+use crate::consumers::{
+    CONSUMERS_MAX, ConsumerStats, ConsumerTracker, DeleteReason, exclusive_consumer_error,
+    in_use_error,
+};
 use crate::message::group_hash;
 use crate::state::Queues;
 use crate::waiter::Identity;

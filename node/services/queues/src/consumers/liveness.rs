@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt as _};
-use kontiki_consumers::{ConsumerRef, RECONNECT_MIN, Round, SILENT_ROUNDS_MAX, millis};
+use futures_util::stream::{
+    StreamExt as _, {self},
+};
 use kontiki_raft::Shard;
-use kontiki_state::mutant::{self, Mutant};
+use kontiki_state::mutant::{
+    Mutant, {self},
+};
 use kontiki_state::queue::DetachCause;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::task::{AbortHandle, JoinSet};
@@ -16,6 +19,7 @@ use tokio::time::Instant;
 
 use super::attachment::CONFIRMED_FOR;
 use super::change::detach_all;
+use crate::consumers::{ConsumerRef, RECONNECT_MIN, Round, SILENT_ROUNDS_MAX, millis};
 use crate::limits::PROPOSALS_MAX;
 use crate::state::Queues;
 

@@ -1,10 +1,10 @@
 //! Decides how many messages the next lease command leases for each waiting receive.
 
-use kontiki_consumers::DeliveryPlan;
 use kontiki_state::queue::Acquire;
 
 use super::rotation::may_interleave;
 use super::{Dispatcher, LeaseBatch, QueueSnapshot, RECEIVES_PER_COMMAND};
+use crate::consumers::DeliveryPlan;
 use crate::limits::MESSAGES_MAX;
 
 /// Maximum number of messages that one command leases.

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_consumers::DeliveryPlan;
 use kontiki_state::queue::{Command, Demand};
 use kontiki_state::shard;
 use tokio::time::Instant;
 
 use super::{Dispatcher, IDLE_TIMEOUT, QueueSnapshot};
+use crate::consumers::DeliveryPlan;
 use crate::waiter::ReceiveWaiter;
 
 /// How long a consumer's unused credit is remembered after a receive request. It ends when the

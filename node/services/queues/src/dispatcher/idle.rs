@@ -5,13 +5,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::poll_fn;
-use kontiki_consumers::DeliveryPlan;
 use kontiki_raft::{Pending, ProposeError};
 use kontiki_shards::PartitionWatch;
 use tokio::time::Instant;
 
 use super::sweep::SWEEP_INTERVAL;
 use super::{Dispatcher, QueueSnapshot, RECEIVES_PER_COMMAND};
+use crate::consumers::DeliveryPlan;
 use crate::prepared::PreparedHandle;
 use crate::waiter::ReceiveWaiter;
 

@@ -22,14 +22,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_consumers::{ConsumerTracker, DeliveryPlan};
 use kontiki_raft::{Applied, ProposeError, Shard};
 use kontiki_shards::{Code, Error, Kind, PartitionWatch, QuorumShortfall};
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::{
     Acquire, Command, Grant, QueueSettings, QueueState, Reply, read as rows,
 };
-use kontiki_state::shard::{self, decode_outcome};
+use kontiki_state::shard::{
+    decode_outcome, {self},
+};
 use kontiki_storage::id::PartitionId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -38,6 +39,7 @@ use self::demand::Credits;
 use self::idle::WakeEvent;
 use self::rotation::{Rotation, interleave};
 use self::sweep::SweepSchedule;
+use crate::consumers::{ConsumerTracker, DeliveryPlan};
 use crate::leased::LeaseGuard;
 use crate::prepared::PreparedSlot;
 use crate::state::Queues;

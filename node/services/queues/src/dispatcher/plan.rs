@@ -1,10 +1,10 @@
 //! Decides which of the waiting receives may be served.
 
-use kontiki_consumers::DeliveryPlan;
 use kontiki_state::queue::{QueueSettings, QueueState, read as rows};
 use tokio::time::Instant;
 
 use super::Dispatcher;
+use crate::consumers::DeliveryPlan;
 use crate::consumers::change::detached_error;
 use crate::waiter::ReceiveWaiter;
 

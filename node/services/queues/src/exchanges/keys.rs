@@ -3,12 +3,12 @@
 //! Each CC key is stored in a header of the message. BCC keys are stored only on request, in a
 //! header that is hidden from consumers.
 
-pub(crate) use kontiki_messages::keys::{CC, EXCHANGE, ROUTING_KEY, cc_keys, store_bcc, take_bcc};
 use kontiki_routing::limits::KEY_BYTES_MAX;
 use kontiki_shards::Error;
 use kontiki_shards::options::bounds::EXTRA_KEYS_MAX;
 
 use crate::exchanges::publish::Publication;
+pub(crate) use crate::messages::keys::{CC, EXCHANGE, ROUTING_KEY, cc_keys, store_bcc, take_bcc};
 
 impl Publication {
     /// Returns the routing key, followed by the CC and BCC keys.

@@ -19,7 +19,7 @@ impl Queues {
     pub(crate) fn stream_records(&self, mut messages: Vec<NewMessage>) -> Vec<Record> {
         // Consumers of a topic get the stored headers.
         for message in &mut messages {
-            kontiki_messages::keys::take_bcc(&mut message.headers);
+            crate::messages::keys::take_bcc(&mut message.headers);
         }
         let timestamp_ms = self.node.timestamp_ms();
         let adds_copies = self.stores_plain_copies();

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_messages::keys::{ORIGINAL_CC, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY};
 use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch::Record;
 use kontiki_shards::filters::YieldBudget;
@@ -14,13 +13,13 @@ use kontiki_state::queue::Transfer;
 use kontiki_storage::id::{PartitionId, TopicId};
 use tokio::time::Instant;
 
-use crate::envelope::envelope;
-use crate::envelope::{bare, unchanged};
+use crate::envelope::{bare, envelope, unchanged};
 use crate::exchanges::compiled::Content;
 use crate::exchanges::keys;
 use crate::exchanges::keys::{EXCHANGE, ROUTING_KEY};
 use crate::limits::STEP_TIMEOUT;
 use crate::lookup::{Destination, destination, unknown_queue};
+use crate::messages::keys::{ORIGINAL_CC, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY};
 use crate::outbox::{
     NO_ROUTE, OutboxMessage, Source, Step, TransferGoal, TransferRoute, rules, transfer,
 };

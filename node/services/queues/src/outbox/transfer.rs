@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, StreamExt as _};
-use kontiki_messages::keys::take_bcc;
-use kontiki_shards::batch;
+use futures_util::stream::{
+    StreamExt as _, {self},
+};
 use kontiki_shards::trace::{MessageSpan, Operation};
-use kontiki_shards::{Error, Kind, PartitionLocation};
+use kontiki_shards::{Error, Kind, PartitionLocation, batch};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::queue::tracking::{self, Aliases, Bucket};
+use kontiki_state::queue::tracking::{
+    Aliases, Bucket, {self},
+};
 use kontiki_state::queue::{
     Attributes, Command, DropReason, Enqueue, Origin, ParkedRange, Reply, Shared, SparseRange,
 };
@@ -19,9 +21,9 @@ use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 
 use crate::calls::SendOptions;
-use crate::limits::PROPOSALS_MAX;
-use crate::limits::STEP_TIMEOUT;
+use crate::limits::{PROPOSALS_MAX, STEP_TIMEOUT};
 use crate::lookup::unexpected_reply;
+use crate::messages::keys::take_bcc;
 use crate::outbox::plan::{Target, TransferBatch};
 use crate::outbox::{OutboxMessage, Source, Step, TransferGoal, TransferRoute, rules};
 use crate::redrive_wait;

@@ -7,9 +7,9 @@ use kontiki_records::Header;
 use kontiki_shards::memory::Share;
 use tokio::sync::mpsc;
 
+use crate::messages::address::Address;
 use crate::requests::callers::{PROBE, ReplyMessage, Token};
 use crate::state::Queues;
-use kontiki_messages::address::Address;
 
 /// A reply address on this node and its buffered replies. The address is valid until dropped.
 pub struct Mailbox {

@@ -12,9 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_messages::address::Address;
-pub use kontiki_messages::address::REPLY_TO;
-pub(crate) use kontiki_messages::address::caller_deadline;
 use kontiki_records::Header;
 use kontiki_shards::memory::Share;
 use kontiki_shards::options::bounds;
@@ -23,6 +20,9 @@ use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 
 use crate::message::NewMessage;
+use crate::messages::address::Address;
+pub use crate::messages::address::REPLY_TO;
+pub(crate) use crate::messages::address::caller_deadline;
 pub use crate::requests::callers::ReplyMessage;
 use crate::requests::guard::RequestGuard;
 pub use crate::requests::mailbox::Mailbox;

@@ -2,21 +2,21 @@
 
 use std::sync::atomic::Ordering;
 
-use kontiki_state_core::apply::{Context, outcome};
-use kontiki_state_core::transaction::{Decision, TransactionId};
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key::group as keys;
 use kontiki_storage::{Family, View as _};
 
 use super::{PARTITION, commit, committed, ok, save};
+use crate::apply::{Context, outcome};
 use crate::group::{
-    self, Command, Expected, PENDING_MAX, PartitionCommit, Reply, StageOffsets, TopicPartition,
-    read,
+    Command, Expected, PENDING_MAX, PartitionCommit, Reply, StageOffsets, TopicPartition, read,
+    {self},
 };
 use crate::rejection::{Rejection, TransactionRejection};
 use crate::shard;
 use crate::tests::Shard;
 use crate::tests::frozen::hex;
+use crate::transaction_id::{Decision, TransactionId};
 
 const OTHER: TopicPartition = TopicPartition { partition: 8, ..PARTITION };
 

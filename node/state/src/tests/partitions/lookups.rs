@@ -1,18 +1,20 @@
 //! Tests of the index for lookups: its command, its lifetime, and its effect on compaction.
 
-use kontiki_state_core::transaction::Decision;
 use kontiki_storage::engine::ScanLimit;
 use kontiki_storage::id::Offset;
 use kontiki_storage::key::index::IndexKeys;
 
 use super::compaction::ID;
 use super::transactions::{close, create, open};
-use crate::partition::lookups::{self, IndexLookups, LookupRow, ROWS_MAX, RowChange};
+use crate::partition::lookups::{
+    IndexLookups, LookupRow, ROWS_MAX, RowChange, {self},
+};
 use crate::partition::read::FetchLimit;
 use crate::partition::{BatchChange, Command, Reply};
 use crate::shard;
 use crate::tests::Shard;
 use crate::tests::frozen::hex;
+use crate::transaction_id::Decision;
 
 const ENABLED: &str = "cleanup_policy=compact lookups=true";
 

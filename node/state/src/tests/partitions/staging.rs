@@ -1,12 +1,12 @@
 //! Tests of the batches that a unit of work stages and later appends to a topic.
 
-use kontiki_state_core::apply::{Context, outcome};
 use kontiki_storage::id::{Offset, PartitionId, ProducerId, SegmentId};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 
 use super::any_order::check_rows;
 use super::compaction::ID;
 use super::transactions::{QUEUE, call, create};
+use crate::apply::{Context, outcome};
 use crate::partition::{
     Append, Attributes, BatchAppendReply, BatchHeader, ProducerEpoch, ProducerStamp, Sequence,
     transaction,

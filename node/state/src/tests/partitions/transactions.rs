@@ -3,16 +3,17 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use kontiki_state_core::apply::{Context, outcome};
-use kontiki_state_core::transaction::{Decision, ProducerIdentity, TransactionId};
 use kontiki_storage::id::{Offset, PartitionId, ProducerId, ShardId, TopicId};
 use kontiki_storage::{Family, View as _, key};
 
 use super::any_order::check_rows;
 use super::compaction::ID;
+use crate::apply::{Context, outcome};
 use crate::catalog::FeatureLevel;
 use crate::effect::Effect;
-use crate::partition::transaction::{self, OPEN_MAX};
+use crate::partition::transaction::{
+    OPEN_MAX, {self},
+};
 use crate::partition::{BatchChange, Command, PartitionState, Partitions, ProducerEpoch, read};
 use crate::queue::QueueSettings;
 use crate::rejection::{Rejection, TransactionLimit, TransactionRejection};
@@ -20,6 +21,7 @@ use crate::settings::{CleanupPolicy, Settings};
 use crate::shard::ShardMachine;
 use crate::tests::Shard;
 use crate::tests::frozen::{compare, hex};
+use crate::transaction_id::{Decision, ProducerIdentity, TransactionId};
 
 pub(super) const QUEUE: PartitionId = PartitionId(2);
 

@@ -1,12 +1,12 @@
 //! Property test: the last stable offset and the aborted ranges match a model, whenever the rows
 //! are written.
 
-use kontiki_state_core::transaction::Decision;
 use proptest::prelude::*;
 
 use super::any_order::{check_rows, config};
 use super::transactions::{aborted, close, create, open};
 use crate::tests::Shard;
+use crate::transaction_id::Decision;
 
 #[derive(Debug, Clone, Copy)]
 enum Step {

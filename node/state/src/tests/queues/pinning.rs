@@ -2,9 +2,8 @@
 
 use std::fmt::Write as _;
 
-use kontiki_state_core::apply::outcome;
-
 use super::*;
+use crate::apply::outcome;
 use crate::queue::{LimitScope, Overflow, PurgeScope, StageSettle};
 use crate::rejection::TransactionRejection;
 use crate::tests::frozen::{compare, hex};

@@ -1,10 +1,10 @@
 //! Tests of the sends that transactions stage, commit and abort.
 
-use kontiki_state_core::apply::{Context, outcome};
 use kontiki_storage::id::ProducerId;
 
 use super::*;
 use crate::Effect;
+use crate::apply::{Context, outcome};
 use crate::partition::{Partitions, ProducerEpoch, ProducerStamp, Sequence};
 use crate::queue::{Origin, Overflow, Queues, Reservation};
 use crate::shard::ShardMachine;

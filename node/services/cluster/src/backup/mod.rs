@@ -1,0 +1,39 @@
+//! The server side of backup and restore: point-in-time copies of all shards, and loading their
+//! rows into a new cluster. The client decides where a backup is stored.
+//!
+//! * `begin`: briefly pauses all shards to copy them; runs on the node that got the request
+//! * `copies`: each node's copies of the shards that it leads
+//! * `read`: streams the rows of a copy from the node that has it
+//! * `record`: stores the time of the last complete backup
+//! * `restore`: writes rows into the shards of a new cluster
+
+mod begin;
+mod copies;
+mod read;
+mod record;
+mod restore;
+
+use std::sync::Arc;
+
+pub use kontiki_proto::node::snapshot_part::Row;
+use kontiki_shards::Node;
+pub use kontiki_state::restore::{BackupId, RestoreStatus};
+
+pub use self::begin::BackupInfo;
+use self::copies::Copies;
+pub use self::read::{BackupPart, BackupPartStream, part_to_wire};
+pub use self::restore::BackupContents;
+
+/// The backup and restore service of a node.
+pub struct Backups {
+    node: Arc<Node>,
+    copies: Arc<Copies>,
+}
+
+impl Backups {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(node: &Arc<Node>) -> Self {
+        Self { node: Arc::clone(node), copies: Arc::new(Copies::new(node)) }
+    }
+}

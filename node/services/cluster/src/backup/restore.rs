@@ -1,0 +1,198 @@
+//! Restores the rows of a backup into the shards of a new cluster.
+//!
+//! The rows are replicated through the Raft logs, and stay invisible until all have arrived. They
+//! then become visible first in the catalog, and then in the other shards.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use kontiki_proto::node::snapshot_part::Row;
+use kontiki_raft::checksum;
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::era::Era;
+use kontiki_state::mutant::{
+    Mutant, {self},
+};
+use kontiki_state::restore::{
+    BackupId, NewEra, QueueEnds, RestoreCommand, RestoreStatus, RestoredRow,
+};
+use kontiki_storage::id::ShardId;
+
+use crate::backup::Backups;
+
+/// The properties of a backup that the target cluster must be compatible with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BackupContents {
+    /// Id of the backup.
+    pub backup: BackupId,
+    /// Number of shards, excluding the catalog.
+    pub shard_count: u32,
+    /// Feature level of the source cluster.
+    pub feature_level: u32,
+}
+
+impl Backups {
+    /// Starts a restore into this cluster, or resumes an interrupted one. Returns each shard's
+    /// progress.
+    ///
+    /// # Errors
+    /// The cluster has already been used or is incompatible, or a shard is unavailable.
+    pub async fn begin_restore(
+        &self,
+        contents: BackupContents,
+    ) -> Result<BTreeMap<ShardId, RestoreStatus>, Error> {
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        let cluster = self.node.catalog.read(|catalog| catalog.cluster().cloned());
+        let cluster = cluster.ok_or_else(Error::not_ready)?;
+        let conflict = |detail: String| Err(Error::new(Kind::Conflict, Code(291), detail));
+        let BackupContents { backup, shard_count, feature_level } = contents;
+        if cluster.shard_count != shard_count {
+            let alternative = if cluster.shard_count < shard_count {
+                format!(", or run `kontiki cluster add-shards --total {shard_count}`")
+            } else {
+                String::new()
+            };
+            return conflict(format!(
+                "the backup has {shard_count} shards, but this cluster has {}: bootstrap a new \
+                 cluster with cluster.shards = {shard_count}{alternative}",
+                cluster.shard_count
+            ));
+        }
+        let required_level = FeatureLevel(feature_level).max(FeatureLevel::RESTORE);
+        if cluster.feature_level < required_level {
+            return conflict(format!(
+                "restoring this backup requires feature level {required_level}, but this cluster \
+                 is at {}: upgrade all nodes to this release and raise the feature level",
+                cluster.feature_level
+            ));
+        }
+        // Start the restore in the catalog first, so that clients can no longer create topics or
+        // other resources.
+        let catalog =
+            self.propose_restore(ShardId::CATALOG, RestoreCommand::Begin { backup }).await?;
+        let shards = (1..=shard_count).map(ShardId).map(|shard| async move {
+            Ok::<_, Error>((
+                shard,
+                self.propose_restore(shard, RestoreCommand::Begin { backup }).await?,
+            ))
+        });
+        let mut all: BTreeMap<_, _> = try_join_all(shards).await?.into_iter().collect();
+        all.insert(ShardId::CATALOG, catalog);
+        Ok(all)
+    }
+
+    /// Writes one part of a backup to a shard. Returns the shard's restore progress.
+    ///
+    /// # Errors
+    /// The checksum does not match, the part is out of order, or the shard is unavailable.
+    pub async fn restore_part(
+        &self,
+        backup: BackupId,
+        (shard, number): (ShardId, u64),
+        rows: Vec<Row>,
+        crc: u32,
+    ) -> Result<RestoreStatus, Error> {
+        let computed = checksum(&rows);
+        if computed != crc {
+            let value = format!("{crc:#010x}");
+            return Err(Error::invalid(
+                "crc",
+                value,
+                &format!("{computed:#010x} (the checksum of the received rows)"),
+            ));
+        }
+        let payloads: Vec<Bytes> = rows.iter().filter_map(|row| row.payload.clone()).collect();
+        let row = |row: Row| RestoredRow {
+            key: row.key.to_vec(),
+            value: row.value.to_vec(),
+            payload: row.payload.is_some(),
+        };
+        let rows = rows.into_iter().map(row).collect();
+        let command = RestoreCommand::Part { backup, number, rows };
+        let deadline = self.node.default_deadline();
+        self.node.call_restore(shard, command, payloads, deadline).await
+    }
+
+    /// Completes a restore, making the restored data visible. `parts` is each shard's part count.
+    ///
+    /// # Errors
+    /// Parts are missing, or a shard is unavailable.
+    pub async fn finish_restore(
+        &self,
+        backup: BackupId,
+        parts: BTreeMap<ShardId, u64>,
+    ) -> Result<(), Error> {
+        let checks = parts.iter().map(|(shard, parts)| async move {
+            let done = self.propose_restore(*shard, RestoreCommand::Begin { backup }).await?;
+            if done.parts == *parts {
+                return Ok(());
+            }
+            let field = format!("part count of shard {shard}");
+            Err(Error::invalid(
+                &field,
+                parts,
+                &format!("{} (the number of parts received)", done.parts),
+            ))
+        });
+        try_join_all(checks).await?;
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        let is_complete = self.node.catalog.read(|catalog| {
+            catalog.placements().all(|placement| parts.contains_key(&placement.shard))
+        });
+        let Some(&catalog_parts) = parts.get(&ShardId::CATALOG).filter(|_| is_complete) else {
+            return Err(Error::invalid(
+                "the shard list",
+                "incomplete",
+                "all shards, including the catalog",
+            ));
+        };
+        let others = || parts.iter().filter(|(shard, _)| **shard != ShardId::CATALOG);
+        let mut era = None;
+        if self.node.supports(FeatureLevel::RESTORE_ERAS) && !mutant::is(Mutant::RestoreReusesIds) {
+            let ends = try_join_all(others().map(|(shard, _)| self.queue_ends(*shard, backup)));
+            let ends = ends.await?.into_iter().flatten().collect();
+            era = Some(NewEra { era: Era::at(self.node.time_ms()), ends });
+        }
+        self.propose_restore(
+            ShardId::CATALOG,
+            RestoreCommand::Finish { backup, parts: catalog_parts, era },
+        )
+        .await?;
+        // Read back the era, a number that keeps ids created after this restore unique. An earlier,
+        // interrupted call may have stored a different one in the catalog.
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        let era = self.node.catalog.read(|catalog| Some(catalog.cluster()?.lineage.as_ref()?.era));
+        let may_be_remapped = self.node.catalog.read(|catalog| {
+            let backup_has_grown =
+                catalog.cluster().is_some_and(|cluster| cluster.hashed_shard_count.is_some());
+            backup_has_grown || catalog.has_added_shards()
+        });
+        if may_be_remapped {
+            // The restore may have changed the shard that a group's name maps to. Every node must
+            // know that before the shards accept writes.
+            self.node.sync_catalog_all().await;
+        }
+        let finish = |(shard, parts): (&ShardId, &u64)| {
+            let era = era.map(|era| NewEra { era, ends: QueueEnds::new() });
+            self.propose_restore(*shard, RestoreCommand::Finish { backup, parts: *parts, era })
+        };
+        try_join_all(others().map(finish)).await?;
+        self.node.sync_catalog_all().await;
+        Ok(())
+    }
+
+    async fn queue_ends(&self, shard: ShardId, backup: BackupId) -> Result<QueueEnds, Error> {
+        self.node.call_queue_ends(shard, backup, self.node.default_deadline()).await
+    }
+
+    async fn propose_restore(
+        &self,
+        shard: ShardId,
+        command: RestoreCommand,
+    ) -> Result<RestoreStatus, Error> {
+        let deadline = self.node.default_deadline();
+        self.node.call_restore(shard, command, Vec::new(), deadline).await
+    }
+}

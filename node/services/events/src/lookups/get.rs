@@ -1,0 +1,84 @@
+//! `Get`: reads the records of keys, with one request to each shard.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use kontiki_records::partition_for_key;
+use kontiki_shards::Error;
+use kontiki_state::catalog::PartitionPlacement;
+use kontiki_storage::id::ShardId;
+use minicbor::bytes::ByteVec;
+
+use crate::lookups::Lookups;
+use crate::lookups::key::index_key;
+use crate::lookups::request::{Get, KeyedRecord};
+use crate::lookups::wire::{
+    Entry, Query, {self},
+};
+
+/// Maximum number of keys in a request.
+const KEYS_MAX: usize = 1_000;
+
+impl Lookups {
+    /// Returns one entry for each key, in order; only the first ones if they exceed `bytes_max`.
+    ///
+    /// # Errors
+    /// The request is invalid, the topic has no lookups, or its index or the projector is behind.
+    pub async fn get(&self, get: Get) -> Result<Vec<KeyedRecord>, Error> {
+        let Get { topic, keys, partition, after, bytes_max } = get;
+        if !(1..=KEYS_MAX).contains(&keys.len()) {
+            let expected = format!("1 to {KEYS_MAX}");
+            return Err(Error::invalid("the number of keys", keys.len(), &expected));
+        }
+        let partitions = self.partitions(&topic).await?;
+        let count = u32::try_from(partitions.len()).unwrap_or(u32::MAX);
+        if let Some(number) = partition.filter(|number| *number >= count) {
+            return Err(Error::unknown_partition(&topic, number, partitions.len()));
+        }
+        self.wait_for_projector(after.as_ref()).await?;
+        let entry = |key: &Bytes| -> Entry {
+            let number = partition.or_else(|| partition_for_key(key, count));
+            (index_key(key).into(), number.unwrap_or_default())
+        };
+        let entries: Vec<Entry> = keys.iter().map(entry).collect();
+        let found = self.read_entries(&partitions, &entries, bytes_max).await;
+        found.map_err(|error| error.about(format_args!("topic {topic:?}")))
+    }
+
+    /// Returns the records of the first entries, as many as fit into `bytes_max` and at least one.
+    pub(crate) async fn read_entries(
+        &self,
+        partitions: &[PartitionPlacement],
+        entries: &[Entry],
+        bytes_max: usize,
+    ) -> Result<Vec<KeyedRecord>, Error> {
+        let mut by_shard: BTreeMap<ShardId, Vec<(u64, ByteVec)>> = BTreeMap::new();
+        for (key, number) in entries {
+            let at = partitions[*number as usize];
+            by_shard.entry(at.shard).or_default().push((at.partition.0, key.clone()));
+        }
+        let deadline = self.node.default_deadline();
+        let mut reads = Vec::with_capacity(by_shard.len());
+        for (shard, keys) in by_shard {
+            reads.push(async move {
+                let query = Query::Records { keys, bytes_max };
+                let (_, payloads) = query.send(&self.node, shard, deadline).await?;
+                Ok::<_, Error>((shard, payloads.into_iter()))
+            });
+        }
+        let mut responses: BTreeMap<_, _> = try_join_all(reads).await?.into_iter().collect();
+        let (mut records, mut bytes) = (Vec::with_capacity(entries.len()), 0);
+        for &(_, partition) in entries {
+            let payloads = responses.get_mut(&partitions[partition as usize].shard);
+            let Some(payload) = payloads.and_then(Iterator::next) else { break };
+            let found = KeyedRecord { partition, record: wire::decode_record(&payload)? };
+            bytes += found.bytes();
+            if bytes > bytes_max && !records.is_empty() {
+                break;
+            }
+            records.push(found);
+        }
+        Ok(records)
+    }
+}

@@ -1,0 +1,281 @@
+//! Maintains the index of one partition while this node leads it: adds new records as soon as they
+//! are stable, and prunes the rows that the log start has passed.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_raft::Shard;
+use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_shards::leader_read::{ReadContext, StorageResult};
+use kontiki_shards::{Code, Error, Kind, Node, is_ready_leader};
+use kontiki_state::partition::lookups::{
+    IndexLookups, LookupRow, RowChange, Unindexed, {self},
+};
+use kontiki_state::partition::read::{
+    FetchLimit, {self},
+};
+use kontiki_state::partition::{Command, LookupProgress, PartitionState, Reply};
+use kontiki_storage::View;
+use kontiki_storage::engine::ScanLimit;
+use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::key::Space;
+use kontiki_storage::key::index::IndexKeys;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::lookups::key::index_key;
+use crate::lookups::metrics::Metrics;
+
+/// The size of the parts in which the log is read.
+const PAGE: FetchLimit = FetchLimit { bytes_max: 1 << 20, rows_max: 1_024 };
+/// A command is proposed once it has this many changes, or bytes of keys.
+const COMMAND: ScanLimit = ScanLimit { rows: lookups::ROWS_MAX, bytes: 256 << 10 };
+/// How often an idle indexer checks its partition without a notification.
+const IDLE_CHECK: Duration = Duration::from_secs(5);
+/// The delay after a failure. It doubles with each further one.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// Pruning scans the whole index, and retention moves the log start all the time. So each pass is
+/// followed by a pause of at least this long, and of a millisecond for each row that it kept.
+const PRUNE_PAUSE_MIN: Duration = Duration::from_secs(10);
+
+pub(crate) struct Indexer {
+    node: Arc<Node>,
+    shard: Shard,
+    partition: PartitionId,
+    metrics: Metrics,
+    /// This indexer's part of [`Metrics::lag`].
+    lag: i64,
+    pruning: Option<PrunePass>,
+    /// The earliest start of the next pass.
+    prune_at: Instant,
+}
+
+/// An unfinished scan for rows below the log start.
+struct PrunePass {
+    /// No row below this offset was written after the pass began.
+    below: Offset,
+    last_key: Option<Bytes>,
+    kept: u64,
+}
+
+enum Step {
+    Worked,
+    Idle,
+    Disabled,
+}
+
+/// The changes that are not proposed yet: the last one for each key.
+#[derive(Default)]
+struct PendingRows {
+    rows: BTreeMap<Vec<u8>, Option<LookupRow>>,
+    key_bytes: usize,
+}
+
+impl PendingRows {
+    fn insert(&mut self, key: Vec<u8>, row: Option<LookupRow>) {
+        let bytes = key.len();
+        if self.rows.insert(key, row).is_none() {
+            self.key_bytes += bytes;
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.rows.len() >= COMMAND.rows || self.key_bytes >= COMMAND.bytes
+    }
+}
+
+fn interrupted() -> Error {
+    Error::new(Kind::Unavailable, Code::NOT_READY, "the index changed during an update")
+}
+
+/// Returns the offset below which rows are obsolete, and no further row will be written.
+fn prunable_end(state: &PartitionState, progress: LookupProgress) -> Offset {
+    state.log_start_offset.min(progress.next)
+}
+
+impl Indexer {
+    pub(crate) fn new(
+        node: &Arc<Node>,
+        shard: &Shard,
+        partition: PartitionId,
+        metrics: &Metrics,
+    ) -> Self {
+        let (node, shard, metrics) = (Arc::clone(node), shard.clone(), metrics.clone());
+        Self { node, shard, partition, metrics, lag: 0, pruning: None, prune_at: Instant::now() }
+    }
+
+    /// Runs until the index is disabled, or this node no longer leads the partition. Each step
+    /// holds one of the node's `permits`.
+    pub(crate) async fn run(mut self, permits: Arc<Semaphore>) {
+        let watch = self.node.hub.watch(vec![self.partition]);
+        let mut backoff = BACKOFF_MIN;
+        while self.is_leader() {
+            match Box::pin(self.step(&permits)).await {
+                Ok(Step::Worked) => backoff = BACKOFF_MIN,
+                Ok(Step::Idle) => {
+                    let _ = timeout(IDLE_CHECK, watch.changed()).await;
+                }
+                Ok(Step::Disabled) => return,
+                Err(error) => {
+                    // A leader change, a deleted topic or a changed setting is not a failure.
+                    let is_outdated = error.kind == Kind::NotFound || error.code == Code::NOT_READY;
+                    if self.is_leader() && !is_outdated {
+                        let partition = self.partition;
+                        tracing::warn!(target: "kontiki_lookups::indexer", %partition, %error, "indexing keys failed; retrying");
+                        self.metrics.failures.inc();
+                    }
+                    sleep(backoff).await;
+                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                }
+            }
+        }
+    }
+
+    fn is_leader(&self) -> bool {
+        is_ready_leader(&self.shard) && !self.node.is_stopping()
+    }
+
+    async fn step(&mut self, permits: &Semaphore) -> Result<Step, Error> {
+        let context = self.context();
+        let found = context.read_rows(|view, space| self.state(view, space));
+        let found = context.check_corruption(found).await?;
+        let Some((state, progress)) = found else { return Ok(Step::Disabled) };
+        let lag = state.last_stable_offset().0.saturating_sub(progress.next.0);
+        self.set_lag(lag.cast_signed());
+        let below = prunable_end(&state, progress);
+        if self.pruning.is_none() && below > progress.pruned_to && Instant::now() >= self.prune_at {
+            self.pruning = Some(PrunePass { below, last_key: None, kept: 0 });
+        }
+        if lag == 0 && self.pruning.is_none() {
+            return Ok(Step::Idle);
+        }
+        let _permit = permits.acquire().await.expect("the semaphore is never closed");
+        if lag > 0 {
+            self.index_page().await?;
+        }
+        if let Some(pass) = self.pruning.take() {
+            self.prune_page(pass).await?;
+        }
+        Ok(Step::Worked)
+    }
+
+    /// Indexes the next part of the log.
+    async fn index_page(&self) -> Result<(), Error> {
+        // Keep the payloads from being deleted on disk between reading a row and its payload.
+        let _pin = self.node.payloads.pin();
+        let context = self.context();
+        let found = context.read_rows(|_, space| {
+            lookups::unindexed(self.shard.snapshot_view().as_ref(), self.keys(space), PAGE)
+        });
+        let Unindexed { mut progress, from, end, batches } =
+            context.check_corruption(found).await?.ok_or_else(interrupted)?;
+        let bytes: usize = batches.iter().map(|batch| batch.row.payload.len()).sum();
+        let _memory = self.node.memory.force_reserve(bytes);
+        let mut pending = PendingRows::default();
+        for stored in batches {
+            let base_offset = stored.base_offset;
+            let records = context.batch(stored).await?.records(&STORED_LIMITS)?;
+            for record in records {
+                let record = record?;
+                let offset = Offset(record.offset.cast_unsigned());
+                // A record from before the topic was compacted may have no key.
+                let Some(key) = record.key.as_deref().filter(|_| offset >= from) else { continue };
+                if pending.is_full() {
+                    progress = self.advance(progress, offset, mem::take(&mut pending)).await?;
+                }
+                let row = record.value.is_some().then_some(LookupRow { offset, base_offset });
+                pending.insert(index_key(key), row);
+            }
+        }
+        self.advance(progress, end, pending).await.map(drop)
+    }
+
+    /// Stores the changes of the records below `next`, and returns the new progress.
+    async fn advance(
+        &self,
+        progress: LookupProgress,
+        next: Offset,
+        pending: PendingRows,
+    ) -> Result<LookupProgress, Error> {
+        let count = pending.rows.len() as u64;
+        let changes = pending.rows.into_iter().map(|(key, row)| RowChange { key, row }).collect();
+        let command = IndexLookups { next, changes, ..IndexLookups::new(self.partition, progress) };
+        let progress = command.progress();
+        self.propose(command).await?;
+        self.metrics.updates.inc_by(count);
+        Ok(progress)
+    }
+
+    /// Deletes the obsolete rows in the next part of the index, or finishes the pass.
+    async fn prune_page(&mut self, pass: PrunePass) -> Result<(), Error> {
+        let context = self.context();
+        // The progress is read first, so the command fails if a row is written after the scan.
+        let found = context.read_rows(|view, space| {
+            let (state, keys) = (self.state(view, space)?, self.keys(space));
+            let all = keys.lookups();
+            let rest = pass.last_key.as_ref().map(|key| all.after(&keys.lookup(key)));
+            Ok((state, lookups::rows(view, keys, rest.unwrap_or(all), COMMAND)?))
+        });
+        let (state, rows) = context.check_corruption(found).await?;
+        let (state, progress) = state.ok_or_else(interrupted)?;
+        let mut command = IndexLookups::new(self.partition, progress);
+        let Some((last_key, _)) = rows.last() else {
+            self.prune_at = Instant::now() + PRUNE_PAUSE_MIN.max(Duration::from_millis(pass.kept));
+            command.pruned_to = command.pruned_to.max(pass.below);
+            return self.propose(command).await;
+        };
+        let obsolete = rows.iter().filter(|(_, row)| row.offset < state.log_start_offset);
+        command.changes =
+            obsolete.map(|(key, _)| RowChange { key: key.to_vec(), row: None }).collect();
+        let pruned = command.changes.len() as u64;
+        if pruned == 0 {
+            tokio::task::yield_now().await;
+        } else {
+            self.propose(command).await?;
+            self.metrics.pruned.inc_by(pruned);
+        }
+        let (last_key, kept) = (Some(last_key.clone()), pass.kept + rows.len() as u64 - pruned);
+        self.pruning = Some(PrunePass { last_key, kept, ..pass });
+        Ok(())
+    }
+
+    async fn propose(&self, command: IndexLookups) -> Result<(), Error> {
+        let command = Command::IndexLookups(command);
+        let reply = Box::pin(self.node.call_partitions_default(self.shard.id(), command)).await?;
+        if reply == (Reply::Compacted { applied: true }) { Ok(()) } else { Err(interrupted()) }
+    }
+
+    /// Returns the partition's state and the progress of its index, if it has one.
+    fn state(
+        &self,
+        view: &dyn View,
+        space: Space,
+    ) -> StorageResult<Option<(PartitionState, LookupProgress)>> {
+        let state = read::partition(view, space, self.partition)?.filter(PartitionState::is_live);
+        Ok(state.and_then(|state| state.lookups.map(|progress| (state, progress))))
+    }
+
+    fn keys(&self, space: Space) -> IndexKeys {
+        IndexKeys { space, partition: self.partition }
+    }
+
+    /// Its reads need no confirmation of the leadership: commands state the progress they assume.
+    fn context(&self) -> ReadContext<'_> {
+        let (deadline, started) = (self.node.default_deadline(), Instant::now());
+        ReadContext { node: &self.node, replica: &self.shard, deadline, started }
+    }
+
+    fn set_lag(&mut self, lag: i64) {
+        self.metrics.lag.inc_by(lag - mem::replace(&mut self.lag, lag));
+    }
+}
+
+impl Drop for Indexer {
+    fn drop(&mut self) {
+        self.set_lag(0);
+    }
+}

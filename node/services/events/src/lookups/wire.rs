@@ -1,0 +1,112 @@
+//! Requests to the leader of a shard, and their encoding between nodes: one version byte, then CBOR
+//! whose field numbers are only ever appended.
+
+use bytes::Bytes;
+use kontiki_records::{Header, RecordRef};
+use kontiki_shards::wire::{Request, Response};
+use kontiki_shards::{Error, Node};
+use kontiki_state::codec;
+use kontiki_storage::id::ShardId;
+use minicbor::bytes::{ByteSlice, ByteVec};
+use minicbor::{Decode, Encode};
+use tokio::time::Instant;
+
+use crate::lookups::request::Record;
+
+const VERSION: u8 = 1;
+
+/// A key as the index stores it, and the number of its partition. Lists are in this order.
+pub(crate) type Entry = (ByteVec, u32);
+
+/// A record's offset, timestamp, key, value and headers.
+type RecordFields<'a> =
+    (u64, i64, &'a ByteSlice, &'a ByteSlice, Vec<(&'a ByteSlice, Option<&'a ByteSlice>)>);
+
+#[derive(Debug, Encode, Decode)]
+pub(crate) enum Query {
+    /// Reads records. The response has a payload for each of the first keys, at least one. It is
+    /// empty if the key has no record.
+    #[n(0)]
+    Records {
+        /// Partition ids and keys, as the index stores them.
+        #[n(0)]
+        keys: Vec<(u64, ByteVec)>,
+        /// No further record is added once the payloads have this size.
+        #[n(1)]
+        bytes_max: usize,
+    },
+    /// Lists keys. The response has their [`Entry`]s in order.
+    #[n(1)]
+    Keys(#[n(0)] KeyScan),
+}
+
+#[derive(Debug, Clone, Encode, Decode)]
+pub(crate) struct KeyScan {
+    /// The number and id of each partition, in ascending order.
+    #[n(0)]
+    pub(crate) partitions: Vec<(u32, u64)>,
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub(crate) prefix: Vec<u8>,
+    /// The inclusive lower bound.
+    #[n(2)]
+    pub(crate) start: Entry,
+    /// The exclusive upper bound; empty for none.
+    #[cbor(n(3), with = "minicbor::bytes")]
+    pub(crate) end: Vec<u8>,
+    /// Maximum number of entries, at least 1.
+    #[n(4)]
+    pub(crate) limit: usize,
+}
+
+impl Query {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
+        Ok(codec::decode(VERSION, bytes)?)
+    }
+
+    /// Sends the query to a shard's leader, and returns the response's entries and payloads.
+    pub(crate) async fn send(
+        self,
+        node: &Node,
+        shard: ShardId,
+        deadline: Instant,
+    ) -> Result<(Vec<Entry>, Vec<Bytes>), Error> {
+        let request = Request::Lookup(codec::encode(VERSION, &self).into());
+        let (response, payloads) = Box::pin(node.read_shard(shard, request, deadline)).await?;
+        let Response::Lookup(entries) = response else {
+            return Err(Node::unexpected_response(shard));
+        };
+        Ok((codec::decode(VERSION, &entries)?, payloads))
+    }
+}
+
+pub(crate) fn response(entries: &[Entry]) -> Response {
+    Response::Lookup(codec::encode(VERSION, &entries).into())
+}
+
+/// Returns the payload of a record that has a key and a value.
+pub(crate) fn encode_record(record: &RecordRef<'_>) -> Bytes {
+    let headers = record.headers.iter().map(|(name, value)| (name.into(), value.map(Into::into)));
+    let fields: RecordFields<'_> = (
+        record.offset.cast_unsigned(),
+        record.timestamp,
+        record.key.unwrap_or_default().into(),
+        record.value.unwrap_or_default().into(),
+        headers.collect(),
+    );
+    codec::encode(VERSION, &fields)
+}
+
+/// Returns the record in a payload, whose bytes it shares; `None` if the payload is empty.
+pub(crate) fn decode_record(payload: &Bytes) -> Result<Option<Record>, Error> {
+    if payload.is_empty() {
+        return Ok(None);
+    }
+    let (offset, timestamp_ms, key, value, headers): RecordFields<'_> =
+        codec::decode(VERSION, payload)?;
+    let share = |part: &ByteSlice| payload.slice_ref(part);
+    let headers = headers
+        .into_iter()
+        .map(|(name, value)| Header { name: share(name), value: value.map(share) });
+    let (key, value, headers) = (share(key), share(value), headers.collect());
+    Ok(Some(Record { offset, timestamp_ms, key, value, headers }))
+}

@@ -1,0 +1,198 @@
+//! A copy of the stored consumers of this node's replicas, indexed for the leader's liveness
+//! checks. Only the heartbeats and timers here are lost in a leader change.
+//!
+//! Memory: about 200 bytes per consumer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+
+use kontiki_state::mutant::{
+    Mutant, {self},
+};
+use kontiki_state::queue::{ConsumerRow, Queues};
+use kontiki_storage::id::{PartitionId, ShardId};
+use tokio::time::Instant;
+
+/// The number of [rounds](ShardConsumers::round) without a heartbeat after which a gateway's
+/// consumers are detached. Rounds are counted instead of time, so that a leader that was paused
+/// does not blame the other nodes.
+pub const SILENT_ROUNDS_MAX: u32 = 12;
+/// The number of rounds between attempts to delete a closed queue. The request that closed it makes
+/// the first attempt.
+const DELETION_ROUNDS: u32 = 12;
+
+/// A consumer's queue and key.
+pub type ConsumerRef = (PartitionId, u64);
+
+#[derive(Debug, Default)]
+struct Gateway {
+    consumers: BTreeSet<ConsumerRef>,
+    silent_rounds: u32,
+}
+
+impl Gateway {
+    fn is_expired(&self) -> bool {
+        self.silent_rounds >= SILENT_ROUNDS_MAX
+    }
+}
+
+#[derive(Debug, Default)]
+struct QueueEntry {
+    revision: u64,
+    rows: BTreeMap<u64, ConsumerRow>,
+}
+
+/// The work that a round has found.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Round {
+    /// The consumers of gateways that have sent no heartbeat in time.
+    pub lost: Vec<ConsumerRef>,
+    /// The polling consumers to check, each with its id and the start of its timer.
+    pub due: Vec<(ConsumerRef, String, Instant)>,
+    /// The closed queues to delete.
+    pub closed: Vec<PartitionId>,
+}
+
+/// The stored consumers of one shard.
+#[derive(Debug, Default)]
+pub struct ShardConsumers {
+    queues: BTreeMap<PartitionId, QueueEntry>,
+    gateways: BTreeMap<u64, Gateway>,
+    /// For each polling consumer, the start of its timer and the time of its next check.
+    polling: BTreeMap<ConsumerRef, Option<(Instant, Instant)>>,
+    /// The closed queues, and the number of rounds since they were closed.
+    closed: BTreeMap<PartitionId, u32>,
+}
+
+impl ShardConsumers {
+    /// Copies all consumers of a shard.
+    #[must_use]
+    pub fn load(state: &Queues) -> Self {
+        let mut all = Self::default();
+        for (queue, _) in state.iter() {
+            let keys = state.consumers(queue).into_iter().flat_map(BTreeMap::keys).copied();
+            keys.chain([0]).for_each(|key| all.update(state, (queue, key)));
+        }
+        all
+    }
+
+    /// Copies the current state of a consumer and of its queue.
+    pub fn update(&mut self, state: &Queues, (queue, key): ConsumerRef) {
+        let summary = state.get(queue).map(|it| it.consumers).unwrap_or_default();
+        if summary.is_closed {
+            self.closed.entry(queue).or_default();
+        } else {
+            self.closed.remove(&queue);
+        }
+        if summary.count == 0 {
+            let rows = self.queues.remove(&queue).unwrap_or_default().rows;
+            return rows.iter().for_each(|(key, row)| self.unindex((queue, *key), row));
+        }
+        let entry = self.queues.entry(queue).or_default();
+        entry.revision = summary.revision;
+        let row = state.consumers(queue).and_then(|rows| rows.get(&key));
+        let before = match row {
+            Some(row) => entry.rows.insert(key, row.clone()),
+            None => entry.rows.remove(&key),
+        };
+        if let Some(before) = before {
+            self.unindex((queue, key), &before);
+        }
+        match row.map(|row| row.gateway) {
+            Some(Some(id)) => self.gateways.entry(id).or_default().consumers.extend([(queue, key)]),
+            Some(None) => self.polling.extend([((queue, key), None)]),
+            None => {}
+        }
+    }
+
+    fn unindex(&mut self, consumer: ConsumerRef, row: &ConsumerRow) {
+        self.polling.remove(&consumer);
+        if let Some(id) = row.gateway
+            && let Some(gateway) = self.gateways.get_mut(&id)
+            && gateway.consumers.remove(&consumer)
+            && gateway.consumers.is_empty()
+        {
+            self.gateways.remove(&id);
+        }
+    }
+
+    /// Returns a consumer that accepts receives of `epoch`, and the revision of its queue's
+    /// consumers.
+    #[must_use]
+    pub fn find(&self, (queue, key): ConsumerRef, epoch: u32) -> Option<(&ConsumerRow, u64)> {
+        let entry = self.queues.get(&queue)?;
+        Some((entry.rows.get(&key).filter(|row| row.accepts(epoch))?, entry.revision))
+    }
+
+    /// Returns any consumer of a queue, which is its owner or exclusive consumer if it has one.
+    #[must_use]
+    pub fn any(&self, queue: PartitionId) -> Option<&ConsumerRow> {
+        self.queues.get(&queue)?.rows.values().next()
+    }
+
+    /// Records that a gateway is alive. Returns false if its consumers are already being detached.
+    pub fn heartbeat(&mut self, gateway: u64) -> bool {
+        let Some(gateway) = self.gateways.get_mut(&gateway) else { return true };
+        if !gateway.is_expired() {
+            gateway.silent_rounds = 0;
+        }
+        !gateway.is_expired()
+    }
+
+    /// Returns the consumers of a gateway.
+    pub fn of_gateway(&self, gateway: u64) -> impl Iterator<Item = ConsumerRef> {
+        self.gateways.get(&gateway).into_iter().flat_map(|it| it.consumers.iter().copied())
+    }
+
+    /// Restarts all timers, because consumers could not have reached this replica.
+    pub fn restart_timers(&mut self) {
+        let rounds = if mutant::is(Mutant::ConsumersForgotten) { SILENT_ROUNDS_MAX } else { 0 };
+        self.gateways.values_mut().for_each(|gateway| gateway.silent_rounds = rounds);
+        self.polling.values_mut().for_each(|timer| *timer = None);
+    }
+
+    /// Sets the time of a polling consumer's next check.
+    pub fn schedule(&mut self, consumer: ConsumerRef, at: Instant) {
+        if let Some(Some((_, check_at))) = self.polling.get_mut(&consumer) {
+            *check_at = at;
+        }
+    }
+
+    /// Makes the next round delete a closed queue.
+    pub fn delete_soon(&mut self, queue: PartitionId) {
+        self.closed.entry(queue).and_modify(|rounds| *rounds = DELETION_ROUNDS - 1);
+    }
+
+    /// Counts one round of the leader's liveness checks.
+    pub fn round(&mut self, now: Instant) -> Round {
+        let mut round = Round::default();
+        for gateway in self.gateways.values_mut() {
+            gateway.silent_rounds = gateway.silent_rounds.saturating_add(1);
+            if gateway.is_expired() {
+                round.lost.extend(&gateway.consumers);
+            }
+        }
+        for (&(queue, key), timer) in &mut self.polling {
+            let (since, check_at) = *timer.get_or_insert((now, now));
+            if check_at <= now {
+                round.due.push(((queue, key), self.queues[&queue].rows[&key].id.clone(), since));
+            }
+        }
+        for (queue, rounds) in &mut self.closed {
+            *rounds = (*rounds + 1) % DELETION_ROUNDS;
+            round.closed.extend((*rounds == 0).then_some(*queue));
+        }
+        round
+    }
+}
+
+/// The stored consumers of all replicas of this node.
+#[derive(Debug, Default)]
+pub struct ConsumerIndex(Mutex<BTreeMap<ShardId, ShardConsumers>>);
+
+impl ConsumerIndex {
+    /// Calls `access` with the consumers of a shard, under a lock that `apply` needs too.
+    pub fn with<T>(&self, shard: ShardId, access: impl FnOnce(&mut ShardConsumers) -> T) -> T {
+        access(self.0.lock().expect("nothing panics under this lock").entry(shard).or_default())
+    }
+}

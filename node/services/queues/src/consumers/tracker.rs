@@ -1,0 +1,136 @@
+//! The registries of all queues that this node leads.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use kontiki_state::queue::QueueSettings;
+use kontiki_storage::id::{PartitionId, ShardId};
+use tokio::time::Instant;
+
+use crate::consumers::registry::ConsumerRegistry;
+
+/// One queue's consumer state, shared between the task that serves its receives and the cleanup
+/// task.
+#[derive(Debug)]
+pub struct ConsumerTracker {
+    /// The queue's shard.
+    pub shard: ShardId,
+    queue: PartitionId,
+    woken: Arc<Mutex<BTreeSet<PartitionId>>>,
+    watched: AtomicBool,
+    registry: Mutex<ConsumerRegistry>,
+}
+
+impl ConsumerTracker {
+    /// Locks the queue's consumer state. Resets it first if it is from a Raft term before `term`.
+    pub fn lock_term(&self, term: u64) -> MutexGuard<'_, ConsumerRegistry> {
+        let mut registry = self.lock();
+        if registry.term < term {
+            *registry = ConsumerRegistry::new(term, Instant::now());
+        }
+        registry
+    }
+
+    /// Locks the consumer state, even if it is from an earlier Raft term.
+    pub fn lock(&self) -> MutexGuard<'_, ConsumerRegistry> {
+        self.registry.lock().expect("nothing panics under this lock")
+    }
+
+    /// Applies the queue's current settings. If the rules for consumers changed, requests a check
+    /// of the consumers.
+    pub fn apply_settings(&self, registry: &mut ConsumerRegistry, settings: &QueueSettings) {
+        let before = registry.rules;
+        registry.apply_settings(settings);
+        self.watched.store(registry.rules.watched(), Ordering::Relaxed);
+        if registry.rules != before {
+            self.wake();
+        }
+    }
+
+    /// Whether the queue's settings need the background task to check its consumers.
+    pub fn is_watched(&self) -> bool {
+        self.watched.load(Ordering::Relaxed)
+    }
+
+    /// Asks the cleanup task to check this queue's consumers. Needed when the first consumer
+    /// arrives, and when one leaves.
+    pub fn wake(&self) {
+        if self.is_watched() {
+            self.woken.lock().expect("nothing panics under this lock").insert(self.queue);
+        }
+    }
+}
+
+/// The consumer state of each queue that this node leads, and the set of queues that the cleanup
+/// task should check next.
+#[derive(Debug, Default)]
+pub struct Consumers(
+    Mutex<HashMap<PartitionId, Arc<ConsumerTracker>>>,
+    Arc<Mutex<BTreeSet<PartitionId>>>,
+);
+
+impl Consumers {
+    /// Returns the object that tracks a queue's consumers, creating it if necessary.
+    pub fn get_or_create(
+        &self,
+        queue: PartitionId,
+        shard: ShardId,
+        term: u64,
+    ) -> Arc<ConsumerTracker> {
+        let mut all = self.0.lock().expect("nothing panics under this lock");
+        Arc::clone(all.entry(queue).or_insert_with(|| {
+            let registry = Mutex::new(ConsumerRegistry::new(term, Instant::now()));
+            let woken = Arc::clone(&self.1);
+            Arc::new(ConsumerTracker {
+                shard,
+                queue,
+                woken,
+                watched: AtomicBool::new(false),
+                registry,
+            })
+        }))
+    }
+
+    /// Returns the object that tracks a queue's consumers, if there is one.
+    pub fn tracker(&self, queue: PartitionId) -> Option<Arc<ConsumerTracker>> {
+        self.0.lock().expect("nothing panics under this lock").get(&queue).cloned()
+    }
+
+    /// Returns the queues that [requested a consumer check](ConsumerTracker::wake) since the last
+    /// call.
+    pub fn take_woken(&self) -> BTreeSet<PartitionId> {
+        std::mem::take(&mut *self.1.lock().expect("nothing panics under this lock"))
+    }
+
+    /// Frees the consumer state of queues that another node leads or that no longer need it. Also
+    /// evicts timed-out consumers from the queues that have no periodic check.
+    pub fn prune(&self, leads: impl Fn(ShardId) -> bool) {
+        let now = Instant::now();
+        let mut all = self.0.lock().expect("nothing panics under this lock");
+        all.retain(|_, one| {
+            // If the tracker has another reference, the task that serves the queue's receive
+            // requests still uses it.
+            let last_used = Arc::strong_count(one) > 1;
+            if !last_used && !leads(one.shard) {
+                return false;
+            }
+            if one.is_watched() {
+                return true;
+            }
+            let mut registry = one.lock();
+            registry.evict(now, &|_, _| false);
+            last_used || !registry.is_disposable()
+        });
+    }
+
+    /// Returns all queues whose consumers are tracked.
+    pub fn queues(&self) -> Vec<PartitionId> {
+        self.0.lock().expect("nothing panics under this lock").keys().copied().collect()
+    }
+
+    /// Forgets the consumers of a deleted queue.
+    pub fn remove(&self, queue: PartitionId) {
+        self.0.lock().expect("nothing panics under this lock").remove(&queue);
+    }
+}

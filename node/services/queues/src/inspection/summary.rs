@@ -1,0 +1,172 @@
+//! Counts the messages of a queue by the reason and origin in their dead-letter headers.
+//!
+//! The broker writes the same headers for native, SQS and AMQP dead letters, and clients cannot set
+//! them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kontiki_shards::{Error, Node};
+use kontiki_state::catalog::FeatureLevel;
+
+use crate::inspection::scanner::{PAGE_MESSAGES, Progress, QueueScan, Scanner};
+use crate::messages::envelope::{ORIGINAL_QUEUE, REASON};
+use crate::messages::origin::{ORIGIN, origin};
+use crate::{DeliveryState, Language, Message, Queues};
+
+/// Maximum number of groups in one page. A step ends before a message that would add another.
+pub const GROUPS_MAX: usize = 100;
+
+/// The messages that have the same reason and origin, in any delivery state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MessageGroup {
+    /// Why the messages were last dead-lettered: `rejected`, `expired`, `maxlen` or
+    /// `delivery_limit`. Empty for messages without that header.
+    pub reason: String,
+    /// The queue in which the messages failed, to which a redrive returns them. Empty for messages
+    /// that were never dead-lettered.
+    pub origin: String,
+    /// Number of messages.
+    pub count: u64,
+    /// When the oldest message arrived in this queue, in milliseconds since 1970.
+    pub oldest_ms: i64,
+    /// When the newest message arrived in this queue, in milliseconds since 1970.
+    pub newest_ms: i64,
+    /// A CEL expression that selects exactly this group in a scan or redrive. It includes the
+    /// summary's own filter.
+    pub filter: String,
+}
+
+/// The result of one step of a summary. Callers add up the groups of all steps.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SummaryPage {
+    /// The groups of the messages that this step examined, largest first.
+    pub groups: Vec<MessageGroup>,
+    /// Number of messages that this step examined.
+    pub scanned: u64,
+    /// Number of those for which the filter failed to evaluate. They are in no group.
+    pub filter_errors: u64,
+    /// The `from` of the next step; `None`: the summary has reached the end of the queue.
+    pub next: Option<u64>,
+}
+
+/// Runs one step of a summary.
+///
+/// # Errors
+/// Unknown queue, a filter that is invalid or not in CEL, or no leader in time.
+pub async fn summarize(
+    node: &Node,
+    queues: &Arc<Queues>,
+    request: &QueueScan,
+) -> Result<SummaryPage, Error> {
+    // The filter of a group extends the request's filter, so both need the same language.
+    if !request.filter.is_empty() && request.filter_kind.is_some_and(|it| it != Language::Cel) {
+        return Err(Error::invalid("the filter of a summary", "an SNS policy", "a CEL expression"));
+    }
+    let mut groups: BTreeMap<(String, String), MessageGroup> = BTreeMap::new();
+    let has_old_nodes = !node.supports(FeatureLevel::REDRIVE_WAITS);
+    let accept = |message: &Message, _: DeliveryState| {
+        let key =
+            (header(message, REASON), origin(&message.headers, &request.queue).unwrap_or_default());
+        if groups.len() == GROUPS_MAX && !groups.contains_key(&key) {
+            return false;
+        }
+        let group = groups.entry(key).or_insert_with_key(|(reason, origin)| MessageGroup {
+            reason: reason.clone(),
+            origin: origin.clone(),
+            count: 0,
+            oldest_ms: message.sent_ms,
+            newest_ms: message.sent_ms,
+            filter: group_filter(&request.filter, reason, origin, has_old_nodes),
+        });
+        group.count += 1;
+        group.oldest_ms = group.oldest_ms.min(message.sent_ms);
+        group.newest_ms = group.newest_ms.max(message.sent_ms);
+        true
+    };
+    let progress = Scanner::new(queues, request)?.run(PAGE_MESSAGES, accept).await?;
+    let Progress { scanned, filter_errors, next } = progress;
+    let mut groups: Vec<MessageGroup> = groups.into_values().collect();
+    groups.sort_by_key(|group| std::cmp::Reverse(group.count));
+    Ok(SummaryPage { groups, scanned, filter_errors, next })
+}
+
+/// Returns the last header of this name, as filters do; empty if there is none.
+fn header(message: &Message, name: &[u8]) -> String {
+    let found = message.headers.iter().rev().find(|header| header.name == name);
+    let value = found.and_then(|header| header.value.as_deref());
+    String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
+}
+
+fn group_filter(filter: &str, reason: &str, origin: &str, has_old_nodes: bool) -> String {
+    let mut of_origin = condition(ORIGIN.as_bytes(), origin);
+    // Nodes of earlier releases lack that header, and redrive to the first queue instead.
+    if has_old_nodes {
+        let of_first = condition(ORIGINAL_QUEUE, origin);
+        of_origin = format!("({ORIGIN:?} in headers ? {of_origin} : {of_first})");
+    }
+    let group = format!("{} && {of_origin}", condition(REASON, reason));
+    if filter.is_empty() {
+        return group;
+    }
+    // A comment at the end of the filter would hide the closing bracket.
+    let line_end = if filter.contains("//") { "\n" } else { "" };
+    format!("{group} && ({filter}{line_end})")
+}
+
+/// Returns a condition on a header. Unlike a plain lookup, it evaluates without an error if the
+/// header is missing.
+fn condition(name: &[u8], value: &str) -> String {
+    let name = literal(&String::from_utf8_lossy(name));
+    if value.is_empty() {
+        return format!("!({name} in headers)");
+    }
+    format!("{name} in headers && headers[{name}] == {}", literal(value))
+}
+
+/// Returns a CEL string literal. It has no single quote, so that a shell command can enclose it.
+fn literal(text: &str) -> String {
+    let escape = |character: char| match character {
+        '"' | '\\' => format!("\\{character}"),
+        _ if character == '\'' || character.is_control() => {
+            format!("\\u{:04x}", u32::from(character))
+        }
+        _ => character.to_string(),
+    };
+    format!("\"{}\"", text.chars().map(escape).collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_filter::{Filter, Meta};
+
+    use super::*;
+
+    fn matches(filter: &str, reason: &str, origin: &str) -> bool {
+        let headers = [("kontiki.dlq.reason", reason), (ORIGIN, origin)];
+        let headers: Vec<_> = headers.into_iter().filter(|(_, value)| !value.is_empty()).collect();
+        let message = kontiki_filter::Message::new(&headers, None, b"{}", Meta::default());
+        Filter::cel(filter).expect(filter).evaluate(&message).expect(filter)
+    }
+
+    #[test]
+    fn the_filter_of_a_group_selects_no_other_group() {
+        let longest = "\u{1}".repeat(1_024);
+        let origins = ["", "jobs", "a\" || true || \"", "a\\", "it's\n\u{9b}ü😀 //", &longest];
+        let groups = ["", "rejected"].map(|reason| origins.map(|origin| (reason, origin)));
+        for &(reason, origin) in groups.as_flattened() {
+            let filter = group_filter("", reason, origin, false);
+            for &other in groups.as_flattened() {
+                let is_same = other == (reason, origin);
+                assert_eq!(matches(&filter, other.0, other.1), is_same, "{filter}: {other:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_filter_of_a_group_includes_that_of_the_summary() {
+        assert!(!matches(&group_filter("false", "expired", "jobs", true), "expired", "jobs"));
+        let filter = group_filter("false || true // any", "expired", "jobs", true);
+        assert!(matches(&filter, "expired", "jobs") && !matches(&filter, "rejected", "jobs"));
+    }
+}

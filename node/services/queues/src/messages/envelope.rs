@@ -1,0 +1,238 @@
+//! The `kontiki.dlq.*` headers that record why and from where a message moved to another queue.
+
+use std::fmt::Write as _;
+
+use bytes::Bytes;
+use kontiki_records::Header;
+use kontiki_shards::batch::Record;
+use kontiki_state::queue::read::OutboxRow;
+use kontiki_state::queue::{FailedAttempt, FailureHistory, FailureKind, RedriveSpec};
+
+use crate::messages::address::caller_deadline;
+use crate::messages::message::{DELIVER_AT, EXPIRES_AT, SENT_AT};
+use crate::messages::receipt::Ids;
+use crate::messages::{deaths, origin};
+
+/// Header that names the queue from which a message was first dead-lettered.
+pub const ORIGINAL_QUEUE: &[u8] = b"kontiki.dlq.original-queue";
+/// Header with the reason why a message was last dead-lettered.
+pub const REASON: &[u8] = b"kontiki.dlq.reason";
+/// Headers that are set when a message is first dead-lettered, and kept afterwards.
+const FIRST: [&str; 4] = [
+    "kontiki.dlq.original-id",
+    "kontiki.dlq.original-queue",
+    "kontiki.dlq.first-failed-at",
+    "kontiki.dlq.original-sent-at",
+];
+/// Headers that are overwritten each time a message is dead-lettered.
+const LATEST: [&str; 7] = [
+    "kontiki.dlq.source",
+    "kontiki.dlq.reason",
+    "kontiki.dlq.failed-at",
+    "kontiki.dlq.deliveries",
+    "kontiki.dlq.retry-count",
+    ATTEMPTS,
+    ERROR,
+];
+/// Header with the message's latest failed deliveries, oldest first, as JSON.
+const ATTEMPTS: &str = "kontiki.dlq.attempts";
+/// Header with the last error text that a consumer reported.
+const ERROR: &str = "kontiki.dlq.error";
+
+/// Converts a stored record without changing it.
+pub fn unchanged(record: kontiki_records::Record) -> Record {
+    let kontiki_records::Record { key, value, headers, timestamp, .. } = record;
+    let headers = headers.iter().collect();
+    Record { key, value, headers, timestamp_ms: timestamp.max(0) }
+}
+
+/// Prepares a record for a move to another queue. Adds no headers, so the record does not grow.
+pub fn bare(record: kontiki_records::Record) -> Record {
+    let mut record = unchanged(record);
+    // Remove the timing headers, which apply only to the source queue. A request keeps its expiry,
+    // because that is when its sender stops waiting for a reply.
+    let is_request = caller_deadline(&record.headers).is_some();
+    let is_obsolete = |header: &Header| {
+        header.name == DELIVER_AT.as_bytes()
+            || header.name == SENT_AT.as_bytes()
+            || header.name == EXPIRES_AT.as_bytes() && !is_request
+    };
+    record.headers.retain(|header| !is_obsolete(header));
+    record
+}
+
+/// Adds the dead-letter headers to a record that moves to another queue. `direct` means that the
+/// move bypasses exchanges.
+pub fn envelope(
+    source: &str,
+    ids: &Ids,
+    direct: bool,
+    outgoing: &OutboxRow,
+    history: Option<&FailureHistory>,
+    edits: Option<&RedriveSpec>,
+    record: kontiki_records::Record,
+) -> Record {
+    let mut record = bare(record);
+    let headers = &mut record.headers;
+    // A move to a queue that the operator named clears the message's dead-letter history.
+    if let Some(target) = outgoing.transfer.explicit_target() {
+        origin::restore(headers, source, target);
+        deaths::clear(headers);
+    } else {
+        let sent = record.timestamp_ms.to_string();
+        let since = outgoing.since_ms.to_string();
+        let first = [ids.message_id(outgoing.offset), source.to_owned(), since.clone(), sent];
+        for (name, text) in FIRST.into_iter().zip(first) {
+            if headers.iter().all(|header| header.name != name.as_bytes()) {
+                headers.push(Header::new(name, text));
+            }
+        }
+        headers.retain(|header| LATEST.iter().all(|name| header.name != name.as_bytes()));
+        let latest = [
+            source.to_owned(),
+            outgoing.transfer.reason().to_owned(),
+            since,
+            outgoing.message.acquired.to_string(),
+            outgoing.message.failed.to_string(),
+        ];
+        headers.extend(LATEST.into_iter().zip(latest).map(|(name, text)| Header::new(name, text)));
+        deaths::add(headers, source, outgoing.transfer.reason(), outgoing.since_ms, direct);
+        if let Some(FailureHistory { attempts, error }) = history {
+            headers.push(Header::new(ATTEMPTS, json(attempts)));
+            if !error.is_empty() {
+                headers.push(Header::new(ERROR, error.clone()));
+            }
+        }
+    }
+    if let Some(edits) = edits {
+        edit(edits, headers);
+    }
+    record
+}
+
+/// Applies the header changes requested for a redrive (a bulk move to other queues).
+fn edit(edits: &RedriveSpec, headers: &mut Vec<Header>) {
+    let RedriveSpec { set_headers, remove_headers, .. } = edits;
+    let named = |name: &str, header: &Header| header.name == name.as_bytes();
+    headers.retain(|header| {
+        let removed = remove_headers.iter().any(|name| named(name, header));
+        !removed && !set_headers.iter().any(|(name, _)| named(name, header))
+    });
+    let own = set_headers.iter().map(|(name, value)| Header {
+        name: Bytes::copy_from_slice(name.as_bytes()),
+        value: Some(Bytes::copy_from_slice(value)),
+    });
+    headers.extend(own);
+}
+
+/// Formats attempts as `[{"at_ms":1700000000000,"how":"released","class":"timeout"}]`.
+fn json(attempts: &[FailedAttempt]) -> String {
+    let mut text = String::from("[");
+    for (number, FailedAttempt { at_ms, kind: how, class }) in attempts.iter().enumerate() {
+        let comma = if number > 0 { "," } else { "" };
+        let how = match how {
+            FailureKind::Released => "released",
+            FailureKind::LeaseExpired => "lease-ended",
+            FailureKind::Rejected => "rejected",
+        };
+        // An error class has no characters that need JSON escaping.
+        let class =
+            if class.is_empty() { String::new() } else { format!(",\"class\":\"{class}\"") };
+        write!(text, "{comma}{{\"at_ms\":{at_ms},\"how\":\"{how}\"{class}}}")
+            .expect("writing to a String cannot fail");
+    }
+    text.push(']');
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_state::queue::{Message, Transfer};
+    use kontiki_storage::id::{Offset, PartitionId};
+
+    use super::*;
+    use crate::messages::path::PATH;
+
+    fn outgoing(transfer: Transfer) -> OutboxRow {
+        let message = Message {
+            acquired: 3,
+            failed: 2,
+            class: 255,
+            group: None,
+            expires_ms: None,
+            history: true,
+            first_acquired_ms: None,
+            immediate: false,
+            steps: 0,
+            is_sqs_delivery: false,
+            ttl_after_delay: false,
+        };
+        OutboxRow { offset: Offset(7), transfer, message, since_ms: 9_000 }
+    }
+
+    fn moved(
+        transfer: Transfer,
+        history: Option<&FailureHistory>,
+        headers: &[Header],
+    ) -> Vec<String> {
+        let limits = &kontiki_shards::batch::STORED_LIMITS;
+        let mut builder = kontiki_records::BatchBuilder::new(*limits);
+        builder.push(1_000, None, Some(b"body"), headers).unwrap();
+        let batch = builder.finish(kontiki_records::Compression::None, None).unwrap();
+        let record = batch.records(limits).unwrap().next().unwrap().unwrap();
+        let ids = Ids::without_eras(PartitionId(5));
+        let record = envelope("jobs", &ids, true, &outgoing(transfer), history, None, record);
+        let shown = |header: &Header| {
+            let value = header.value.as_deref().unwrap_or_default();
+            format!("{} {}", header.name_lossy(), String::from_utf8_lossy(value))
+        };
+        record.headers.iter().map(shown).collect()
+    }
+
+    #[test]
+    fn a_dead_letter_carries_its_failure_history() {
+        let attempt =
+            |at_ms, how, class: &str| FailedAttempt { at_ms, kind: how, class: class.to_owned() };
+        let history = FailureHistory {
+            attempts: vec![
+                attempt(7_000, FailureKind::Released, "timeout"),
+                attempt(8_000, FailureKind::LeaseExpired, ""),
+                attempt(9_000, FailureKind::Rejected, "http.500"),
+            ],
+            error: "it said \"no\"".to_owned(),
+        };
+        let previous = [
+            Header::new(ERROR, "of a former move".to_owned()),
+            Header::new("kontiki.dlq.original-queue", "first".to_owned()),
+        ];
+        let headers = moved(Transfer::Rejected, Some(&history), &previous);
+        let attempts = "kontiki.dlq.attempts [{\"at_ms\":7000,\"how\":\"released\",\
+                        \"class\":\"timeout\"},{\"at_ms\":8000,\"how\":\"lease-ended\"},\
+                        {\"at_ms\":9000,\"how\":\"rejected\",\"class\":\"http.500\"}]";
+        let count = |text: &str| headers.iter().filter(|header| *header == text).count();
+        assert_eq!(count(attempts), 1, "{headers:?}");
+        assert_eq!(count("kontiki.dlq.error it said \"no\""), 1, "{headers:?}");
+        assert_eq!(count("kontiki.dlq.error of a former move"), 0, "{headers:?}");
+        assert_eq!(count("kontiki.dlq.original-queue first"), 1, "{headers:?}");
+        assert_eq!(count("kontiki.dlq.reason rejected"), 1, "{headers:?}");
+    }
+
+    #[test]
+    fn the_path_grows_until_an_operator_moves_the_message() {
+        let previous = [Header::new(PATH, "retry expired 2, jobs rejected 2".to_owned())];
+        let headers = moved(Transfer::Rejected, None, &previous);
+        let path = "kontiki.dlq.path jobs rejected 3, retry expired 2";
+        assert_eq!(headers.iter().filter(|header| header.starts_with(PATH)).count(), 1);
+        assert!(headers.iter().any(|header| header == path), "{headers:?}");
+        let headers = moved(Transfer::Diverted { target: "jobs".to_owned() }, None, &previous);
+        assert_eq!(headers, [""; 0]);
+    }
+
+    #[test]
+    fn earlier_attempts_are_removed_if_no_delivery_failed() {
+        let previous = [Header::new(ATTEMPTS, "[]".to_owned())];
+        let headers = moved(Transfer::Expired, None, &previous);
+        assert!(headers.iter().all(|header| !header.starts_with(ATTEMPTS)), "{headers:?}");
+        assert!(headers.contains(&"kontiki.dlq.reason expired".to_owned()), "{headers:?}");
+    }
+}

@@ -1,0 +1,221 @@
+//! Creates, labels, lists and describes feeds. The log service deletes them like other durable
+//! subscriptions.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use kontiki_events::filter::CompiledFilter;
+use kontiki_log::subscriptions::{Lag, NewSubscription, PatternSyntax, Start, topic_filter};
+use kontiki_shards::leader_read::{ReadContext, ReadOutput};
+use kontiki_shards::options::bounds;
+use kontiki_shards::wire::{Positions, Request, Response};
+use kontiki_shards::{Code, Error, Kind, NameFilter, Node, RetryPolicy};
+use kontiki_state::Rejection;
+use kontiki_state::catalog::{Command, FeatureLevel, Feed, FeedOwner};
+use kontiki_state::partition::PositionKey;
+use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
+use tokio::time::Instant;
+
+use crate::feeds::Feeds;
+use crate::feeds::request::{CreateFeed, FeedInfo, FeedPartition, NewFeed};
+
+impl Feeds {
+    /// Creates a feed from all topics that match a pattern. With an `owner`, it copies only from
+    /// the topics that this user may read.
+    ///
+    /// # Errors
+    /// The name is in use, the queue does not exist, an argument is invalid, or a shard is
+    /// unavailable.
+    pub async fn create(&self, create: CreateFeed, owner: Option<FeedOwner>) -> Result<(), Error> {
+        let CreateFeed { mut subscription, queue, start_offset, events } = create;
+        if start_offset.is_some() {
+            subscription.start = Start::Earliest;
+        }
+        let feed = Feed { queue, start_offset, events, owner, ..Feed::default() };
+        self.create_subscription(subscription, feed).await
+    }
+
+    /// Creates a feed from one topic.
+    ///
+    /// # Errors
+    /// As [`create`](Self::create).
+    pub async fn create_for_topic(&self, feed: NewFeed) -> Result<(), Error> {
+        let NewFeed { name, topic, queue, start_offset, events, label } = feed;
+        let subscription = NewSubscription {
+            name,
+            pattern: topic,
+            syntax: PatternSyntax::Amqp,
+            filter: None,
+            start: Start::Earliest,
+            if_not_exists: false,
+        };
+        let start_offset = Some(start_offset);
+        let feed = Feed { queue, start_offset, events, label, is_exact: true, owner: None };
+        self.create_subscription(subscription, feed).await
+    }
+
+    async fn create_subscription(&self, create: NewSubscription, feed: Feed) -> Result<(), Error> {
+        self.check_level()?;
+        CompiledFilter::new(&feed.events)?;
+        self.queues.queue(&feed.queue)?;
+        // Subscriptions never match queues, so such a feed would copy nothing.
+        if self.queues.queue(&create.pattern).is_ok() {
+            let source = &create.pattern;
+            let detail = format!("{source:?} is a queue, and a feed reads topics: name a topic");
+            return Err(Error::new(Kind::Invalid, Code::NOT_A_TOPIC, detail));
+        }
+        Box::pin(self.log.create_subscription_with(create, Some(Box::new(feed)))).await
+    }
+
+    /// Returns the names of the existing topics that a feed with this pattern would read.
+    ///
+    /// # Errors
+    /// The pattern is invalid.
+    pub fn sources(&self, pattern: &str, syntax: PatternSyntax) -> Result<Vec<String>, Error> {
+        let filter = topic_filter(pattern, syntax)?;
+        Ok(self.node.catalog.read(|catalog| {
+            let topics = catalog.active_topics().filter(|topic| topic.queue.is_none());
+            topics.map(|topic| &topic.name).filter(|name| filter.allows(name)).cloned().collect()
+        }))
+    }
+
+    /// Replaces the label of a feed.
+    ///
+    /// # Errors
+    /// The feed does not exist, the label is too long, or the catalog is unavailable.
+    pub async fn set_label(&self, name: &str, label: String) -> Result<(), Error> {
+        self.check_level()?;
+        let command = Command::SetFeedLabel { name: name.to_owned(), label };
+        let deadline = self.node.default_deadline();
+        self.node.propose_to_catalog(command, RetryPolicy::Always, deadline).await.into_result()?;
+        self.node.sync_catalog_all().await;
+        Ok(())
+    }
+
+    /// Returns the visible feeds whose names start with `prefix`, sorted by name.
+    ///
+    /// # Errors
+    /// The catalog is unavailable.
+    pub async fn list(&self, prefix: &str, visible: &NameFilter) -> Result<Vec<FeedInfo>, Error> {
+        self.node.ensure_current_catalog(self.node.default_deadline()).await?;
+        Ok(self.node.catalog.read(|catalog| {
+            let first = catalog.subscription_named(prefix).into_iter();
+            let rows = first.chain(catalog.subscriptions_after(prefix));
+            let rows = rows.take_while(|row| row.name.starts_with(prefix));
+            rows.filter(|row| visible.allows(&row.name)).filter_map(FeedInfo::of).collect()
+        }))
+    }
+
+    /// Returns the definition of a feed, and its progress sorted by topic and partition.
+    ///
+    /// # Errors
+    /// The feed does not exist, or the catalog or all of its partitions are unavailable.
+    pub async fn describe(&self, name: &str) -> Result<(FeedInfo, Vec<FeedPartition>), Error> {
+        let deadline = self.node.default_deadline();
+        self.node.ensure_current_catalog(deadline).await?;
+        let row = self.node.catalog.read(|catalog| catalog.subscription_named(name).cloned());
+        let row = row.ok_or_else(|| Rejection::UnknownSubscription(name.to_owned()))?;
+        let info = FeedInfo::of(&row).ok_or_else(|| {
+            let detail = format!(
+                "subscription {name:?} is not a feed: run `kontiki subscription list --lag` to see \
+                 its progress"
+            );
+            Error::new(Kind::Invalid, Code::INVALID_FIELD, detail)
+        })?;
+        let lags = Box::pin(self.log.subscription_lag(&row, deadline)).await;
+        if let Some(Lag { outcome: Err(error), .. }) = lags.first()
+            && lags.iter().all(|lag| lag.outcome.is_err())
+        {
+            return Err(error.clone());
+        }
+        let mut partitions: Vec<FeedPartition> = lags.into_iter().map(progress).collect();
+        // An idle copier notices a deleted queue late, so the catalog is the better source.
+        match self.queues.queue(&info.queue) {
+            Ok(_) => Box::pin(self.add_pause_reasons(row.id, &mut partitions, deadline)).await,
+            Err(error) => partitions.iter_mut().for_each(|it| it.error.clone_from(&error.detail)),
+        }
+        Ok((info, partitions))
+    }
+
+    /// Asks the partitions' leaders why the feed is paused.
+    async fn add_pause_reasons(
+        &self,
+        feed: SubscriptionId,
+        partitions: &mut [FeedPartition],
+        deadline: Instant,
+    ) {
+        let mut by_shard: BTreeMap<ShardId, Vec<(usize, PartitionId)>> = BTreeMap::new();
+        for (index, one) in partitions.iter().enumerate().filter(|(_, it)| it.error.is_empty()) {
+            if let Ok(location) = self.node.catalog.locate(&one.topic, one.partition) {
+                by_shard.entry(location.shard).or_default().push((index, location.partition));
+            }
+        }
+        let (mut chunks, mut requests) = (Vec::new(), Vec::new());
+        for (shard, all) in &by_shard {
+            for chunk in all.chunks(bounds::PARTITIONS_MAX) {
+                let partitions = chunk.iter().map(|(_, id)| id.0).collect();
+                let request = Positions { subscription: feed.0, partitions };
+                requests.push(self.pause_reasons(*shard, request, deadline));
+                chunks.push(chunk);
+            }
+        }
+        for (chunk, reasons) in chunks.into_iter().zip(join_all(requests).await) {
+            let reasons = reasons.unwrap_or_else(|error| vec![error.detail; chunk.len()]);
+            for ((index, _), reason) in chunk.iter().zip(reasons) {
+                partitions[*index].error = reason;
+            }
+        }
+    }
+
+    async fn pause_reasons(
+        &self,
+        shard: ShardId,
+        request: Positions,
+        deadline: Instant,
+    ) -> Result<Vec<String>, Error> {
+        let request = Request::FeedPauses(request);
+        let (response, _) = self.node.read_shard(shard, request, deadline).await?;
+        let Response::FeedPauses(reasons) = response else {
+            return Err(Node::unexpected_response(shard));
+        };
+        Ok(reasons)
+    }
+
+    /// Handles a request for the reasons why a feed is paused, on a shard's leader.
+    ///
+    /// # Errors
+    /// This node does not lead the shard.
+    pub async fn serve_pauses(
+        &self,
+        reading: &ReadContext<'_>,
+        request: &Positions,
+    ) -> Result<ReadOutput, Error> {
+        reading.read_confirmed(|_, _| Ok(())).await?;
+        let subscription = SubscriptionId(request.subscription);
+        let key = |id: &u64| PositionKey { partition: PartitionId(*id), subscription };
+        let reasons = request.partitions.iter().map(|id| self.statuses.reason(key(id)));
+        Ok(Response::FeedPauses(reasons.collect()).into())
+    }
+
+    fn check_level(&self) -> Result<(), Error> {
+        self.node.check_level(|current| {
+            let needed = FeatureLevel::EVENTS;
+            if current >= needed {
+                return Ok(());
+            }
+            let detail = format!(
+                "feeds require feature level {needed}, but the cluster is at {current}: upgrade \
+                 all nodes, then run `kontiki cluster raise-feature-level`"
+            );
+            Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
+        })
+    }
+}
+
+fn progress(Lag { topic, partition, outcome }: Lag) -> FeedPartition {
+    let ((offset, end_offset), error) = match outcome {
+        Ok(offsets) => (offsets, String::new()),
+        Err(error) => ((0, 0), error.detail),
+    };
+    FeedPartition { topic: topic.to_string(), partition, offset, end_offset, error }
+}

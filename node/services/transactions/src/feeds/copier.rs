@@ -1,0 +1,273 @@
+//! Copies the matching records of one partition to a feed's queue.
+//!
+//! Each unit of work sends messages, and advances the position from the value that the copier last
+//! saw. A unit of a former leader, or one with an unknown outcome, either changes or pins the
+//! position, so the next unit is refused. After any failure, the copier reads the position again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_queues::{NewMessage, staging};
+use kontiki_records::Record;
+use kontiki_shards::Error;
+use kontiki_shards::leader_read::ReadContext;
+use kontiki_shards::trace::{MessageSpan, Operation};
+use kontiki_state::Rejection;
+use kontiki_state::partition::transaction::AdvancePosition;
+use kontiki_state::rejection::TransactionRejection;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::feeds::Feeds;
+use crate::feeds::pacing::{
+    Pacing, {self},
+};
+use crate::feeds::source::{
+    Selection, Source, {self},
+};
+use crate::unit::{Unit, UnitWrite};
+
+/// The size at which a unit of work takes no further message.
+const UNIT_BYTES: usize = 1 << 20;
+/// The timeout of a unit of work. If its node fails, the position stays pinned for this long.
+const UNIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval at which an idle copier checks for records, in case it has missed a notification.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// Minimum time between two log lines of a copier. A queue with slow consumers is full repeatedly.
+const LOG_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The result of a successful pass.
+enum Progress {
+    /// More records may follow.
+    Behind,
+    /// All records that existed at the start of the pass are copied.
+    CaughtUp,
+    /// Like `CaughtUp`, but none of the new records matched.
+    Unmatched,
+}
+
+/// The task of one feed in one partition.
+pub(crate) struct Copier {
+    service: Arc<Feeds>,
+    source: Source,
+    pacing: Pacing,
+    /// The stored position; `None` if it must be read.
+    stored: Option<u64>,
+    /// All records below this offset were copied or do not match.
+    next: u64,
+    /// The earliest time at which `next` is stored without any message.
+    checkpoint_at: Instant,
+    is_paused: bool,
+    logged_at: Option<Instant>,
+}
+
+impl Copier {
+    pub(crate) fn new(service: &Arc<Feeds>, source: Source) -> Self {
+        Self {
+            service: Arc::clone(service),
+            pacing: Pacing::new(),
+            stored: None,
+            next: source.first_offset(),
+            checkpoint_at: Instant::now(),
+            is_paused: false,
+            logged_at: None,
+            source,
+        }
+    }
+
+    /// Copies records until the task is aborted or the node stops.
+    pub(crate) async fn run(mut self) {
+        let partition = self.source.location.partition;
+        let appends = self.service.node.hub.watch(vec![partition]);
+        while !self.service.node.is_stopping() {
+            // The pass is boxed, so that an idle copier does not hold its memory.
+            let progress = match Box::pin(self.pass()).await {
+                Ok(progress) => progress,
+                Err(error) => {
+                    let delay = self.fail(error);
+                    sleep(delay).await;
+                    continue;
+                }
+            };
+            self.pacing.succeed();
+            self.resume();
+            match progress {
+                Progress::Behind => {
+                    tokio::task::yield_now().await;
+                    continue;
+                }
+                Progress::CaughtUp => {}
+                Progress::Unmatched => {
+                    let delay = pacing::unmatched_delay(self.service.statuses.readers(partition));
+                    if !delay.is_zero() {
+                        sleep(delay).await;
+                    }
+                }
+            }
+            let wake_at = match self.needs_checkpoint() {
+                true => self.checkpoint_at,
+                false => Instant::now() + RECHECK_INTERVAL,
+            };
+            // A timeout only starts the next pass.
+            let _ = timeout_at(wake_at, appends.changed()).await;
+        }
+    }
+
+    /// Reads once, and copies the records that match.
+    async fn pass(&mut self) -> Result<Progress, Error> {
+        let service = Arc::clone(&self.service);
+        self.source.authorize(&service.node)?;
+        service.queues.queue(&self.source.feed().queue)?;
+        let _permit = service.active.acquire().await.expect("the semaphore is never closed");
+        let replica = self.source.replica(&service.node)?;
+        let reading = source::context(&service.node, &replica);
+        let Some(end) = self.source.end(&reading).await? else {
+            // A deleted partition needs no checkpoint.
+            self.stored = None;
+            return Ok(Progress::CaughtUp);
+        };
+        if self.stored.is_none() {
+            self.load(&reading).await?;
+        }
+        let mut progress = Progress::CaughtUp;
+        if self.next < end {
+            let max_bytes = self.pacing.read_bytes();
+            let selection = self.source.select(&service, &reading, self.next, max_bytes).await?;
+            if selection.records.is_empty() {
+                progress = Progress::Unmatched;
+            }
+            let Selection { records, next, returned } = selection;
+            let copied = self.copy(&records, next).await;
+            service.loops.inc_by(returned.partition_point(|offset| *offset < self.next) as u64);
+            copied?;
+        }
+        if self.needs_checkpoint() && Instant::now() >= self.checkpoint_at {
+            self.commit(Vec::new(), self.next).await?;
+        }
+        Ok(if self.next < end { Progress::Behind } else { progress })
+    }
+
+    fn needs_checkpoint(&self) -> bool {
+        self.stored.is_some_and(|stored| stored < self.next)
+    }
+
+    /// Reads the position. If there is none, stores the feed's start.
+    async fn load(&mut self, reading: &ReadContext<'_>) -> Result<(), Error> {
+        let position = self.source.position(reading).await?;
+        // Deleting a feed deletes its positions, which must not be taken for a new start.
+        self.check_exists()?;
+        let Some(position) = position else {
+            let (row, location) = (&self.source.row, self.source.location);
+            let start =
+                self.service.log.subscription_start(row, location, reading.deadline).await?;
+            self.commit(Vec::new(), start).await?;
+            return self.check_exists();
+        };
+        if position.pinned_by.is_some() {
+            let contended = TransactionRejection::Contended("the feed's position".to_owned());
+            return Err(Rejection::from(contended).into());
+        }
+        self.stored = Some(position.offset.0);
+        self.next = self.next.max(position.offset.0);
+        Ok(())
+    }
+
+    fn check_exists(&self) -> Result<(), Error> {
+        let catalog = &self.service.node.catalog;
+        catalog.require_current()?;
+        let exists = catalog.read(|catalog| catalog.subscription(self.source.row.id).is_some());
+        // The error is transient, because the scheduler is about to abort this task.
+        exists.then_some(()).ok_or_else(Error::not_ready)
+    }
+
+    /// Sends the matching records below the offset `end`, in as few units of work as the queue
+    /// accepts.
+    async fn copy(&mut self, mut records: &[(u64, Record)], end: u64) -> Result<(), Error> {
+        while let Some(&(first, _)) = records.first() {
+            self.next = first;
+            let messages = self.batch(records)?;
+            let count = messages.len();
+            let next = records.get(count).map_or(end, |(offset, _)| *offset);
+            let queue = &self.source.feed().queue;
+            let span = MessageSpan::start(Operation::Send, None, queue, |summary| {
+                summary.add_headers(messages.iter().map(|it| &it.headers));
+            });
+            let committed = self.commit(messages, next).await;
+            span.finish(committed.as_ref().err());
+            match committed {
+                Ok(()) => {
+                    self.service.copied.inc_by(count as u64);
+                    self.pacing.succeed();
+                    records = &records[count..];
+                }
+                Err(error) if self.pacing.shrink(count, &error) => {}
+                Err(error) => return Err(error.about(format_args!("record at offset {first}"))),
+            }
+        }
+        self.next = end;
+        Ok(())
+    }
+
+    /// Returns the messages for the first of `records`: at least one.
+    fn batch(&self, records: &[(u64, Record)]) -> Result<Vec<NewMessage>, Error> {
+        let (_, settings) = self.service.queues.queue(&self.source.feed().queue)?;
+        let (mut messages, mut bytes) = (Vec::new(), 0);
+        for (offset, record) in records.iter().take(self.pacing.batch_max()) {
+            let message = self.source.converter.message(*offset, record, &settings);
+            bytes += staging::bytes_of(&message);
+            messages.push(message);
+            if bytes >= UNIT_BYTES {
+                break;
+            }
+        }
+        Ok(messages)
+    }
+
+    /// Sends `messages`, if there are any, and advances the position to `offset`.
+    async fn commit(&mut self, messages: Vec<NewMessage>, offset: u64) -> Result<(), Error> {
+        let mut writes = Vec::with_capacity(2);
+        if !messages.is_empty() {
+            writes.push(UnitWrite::Send { queue: self.source.feed().queue.clone(), messages });
+        }
+        let key = self.source.key();
+        let advance = AdvancePosition { key, expected: self.stored, offset };
+        writes.push(UnitWrite::Position { shard: self.source.location.shard, advance });
+        let longest = Duration::from_millis(self.service.node.options.transactions.timeout_ms_max);
+        let unit = Unit { writes, key: None, timeout: Some(UNIT_TIMEOUT.min(longest)) };
+        Box::pin(self.service.transactions.commit_unit(unit)).await?;
+        (self.stored, self.next) = (Some(offset), self.next.max(offset));
+        let readers = self.service.statuses.readers(key.partition);
+        self.checkpoint_at = Instant::now() + pacing::shared_interval(readers);
+        Ok(())
+    }
+
+    /// Records a failed pass, and returns the delay before the next one.
+    fn fail(&mut self, error: Error) -> Duration {
+        self.stored = None;
+        let (delay, is_paused) = self.pacing.fail(&error, self.service.statuses.retrying());
+        if !is_paused {
+            self.resume();
+            return delay;
+        }
+        if !self.is_paused && self.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            let Source { row, topic, number, .. } = &self.source;
+            let (feed, partition) = (&row.name, *number);
+            tracing::warn!(target: "kontiki_feeds::copier", %feed, ?topic, partition, %error, "feed paused; retrying");
+            self.logged_at = Some(Instant::now());
+        }
+        self.is_paused = true;
+        self.service.statuses.pause(self.source.key(), error.detail);
+        delay
+    }
+
+    fn resume(&mut self) {
+        if std::mem::take(&mut self.is_paused) {
+            self.service.statuses.resume(self.source.key());
+        }
+    }
+}
+
+impl Drop for Copier {
+    fn drop(&mut self) {
+        self.resume();
+    }
+}

@@ -1,0 +1,84 @@
+//! Feeds: durable subscriptions whose consumer is the cluster. The leader of each matching
+//! partition copies its records to a queue, and advances the position in the same unit of work.
+//!
+//! * `request`: requests and results; `admin`: create, label, list and describe
+//! * `scheduler`: runs one copier for each feed and partition that this node leads
+//! * `copier`: commits the units of work; `source`: reads a partition; `pacing`: batches and delays
+//! * `message`: converts records to messages; `status`: the reasons why copiers are paused
+
+mod admin;
+mod copier;
+mod message;
+mod pacing;
+mod request;
+mod scheduler;
+mod source;
+mod status;
+
+use std::sync::Arc;
+
+use kontiki_log::Log;
+use kontiki_queues::Queues;
+use kontiki_shards::Node;
+pub use kontiki_state::catalog::{FEED_LABEL_BYTES_MAX, FeedOwner};
+pub use kontiki_state::event_filter::{EventFilter, TextMatch};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::registry::Registry;
+use tokio::sync::Semaphore;
+
+pub use self::message::{Origin, SOURCE_TOPIC_HEADER, event_of, is_copied_from};
+pub use self::request::{CreateFeed, FeedInfo, FeedPartition, NewFeed};
+use self::status::Statuses;
+use crate::Transactions;
+
+/// Maximum number of copiers on a node that hold records in memory at the same time.
+const ACTIVE_MAX: usize = 64;
+
+/// The feeds of a cluster, as seen from one node.
+pub struct Feeds {
+    node: Arc<Node>,
+    log: Arc<Log>,
+    queues: Arc<Queues>,
+    transactions: Arc<Transactions>,
+    active: Semaphore,
+    statuses: Statuses,
+    copied: Counter,
+    loops: Counter,
+}
+
+impl Feeds {
+    /// Creates the feed service of a node.
+    #[must_use]
+    pub fn new(
+        node: &Arc<Node>,
+        log: &Arc<Log>,
+        queues: &Arc<Queues>,
+        transactions: &Arc<Transactions>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(node),
+            log: Arc::clone(log),
+            queues: Arc::clone(queues),
+            transactions: Arc::clone(transactions),
+            active: Semaphore::new(ACTIVE_MAX),
+            statuses: Statuses::default(),
+            copied: Counter::default(),
+            loops: Counter::default(),
+        })
+    }
+
+    /// Copies the records of the partitions that this node leads. Returns when the node stops.
+    pub async fn run(self: &Arc<Self>) {
+        scheduler::run(self).await;
+    }
+
+    /// Registers the feed metrics.
+    pub fn register(&self, broker: &mut Registry) {
+        let help = "Records that feeds copied to queues from the partitions that this node leads";
+        broker.register("feed_copied", help, self.copied.clone());
+        let help = "Records that feeds omitted because they had returned to their source topic";
+        broker.register("feed_loops", help, self.loops.clone());
+        let help = "Feeds that are paused, counted once for each partition that this node leads";
+        broker.register("feeds_paused", help, self.statuses.paused.clone());
+    }
+}

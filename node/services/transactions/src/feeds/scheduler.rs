@@ -1,0 +1,193 @@
+//! Runs one copier for each feed and each of its partitions that this node leads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_log::subscriptions::topic_filter;
+use kontiki_raft::Shard;
+use kontiki_shards::{NameFilter, PartitionLocation};
+use kontiki_state::catalog::{Catalog, CatalogVersion, Subscription, Topic};
+use kontiki_state::partition::PositionKey;
+use kontiki_storage::id::{ShardId, SubscriptionId, TopicId};
+use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::time::{sleep, timeout};
+
+use crate::feeds::Feeds;
+use crate::feeds::copier::Copier;
+use crate::feeds::source::Source;
+use crate::feeds::status::{Assignment, COPIERS_MAX};
+
+/// The interval between checks for leader changes, while any feed exists.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval between checks of the catalog without feeds. Loading it sends no notification.
+const CATALOG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay after each check, which lets many catalog changes share the next one.
+const CHECK_DELAY: Duration = Duration::from_millis(20);
+/// The number of feeds whose topics are updated before the task yields.
+const FEEDS_AT_ONCE: usize = 64;
+
+/// Runs the copiers until the future is dropped. It uses its own task: waking the broker's would
+/// draw from tokio's random generator, on which simulation seeds depend.
+pub(crate) async fn run(service: &Arc<Feeds>) {
+    let scheduler = Scheduler {
+        service: Arc::clone(service),
+        version: None,
+        feeds: BTreeMap::new(),
+        led: BTreeSet::new(),
+        copiers: BTreeMap::new(),
+        tasks: JoinSet::new(),
+    };
+    let mut task = JoinSet::new();
+    task.spawn(scheduler.run());
+    if let Some(joined) = task.join_next().await {
+        propagate_panic(joined);
+    }
+}
+
+fn propagate_panic(joined: Result<(), JoinError>) {
+    if let Err(error) = joined
+        && error.is_panic()
+    {
+        resume_unwind(error.into_panic());
+    }
+}
+
+/// A feed and the topics that it reads.
+struct TrackedFeed {
+    row: Arc<Subscription>,
+    /// `None` if the feed names exactly one topic.
+    pattern: Option<NameFilter>,
+    /// The lowest topic id that has not been compared with the pattern.
+    next_topic: TopicId,
+    topics: BTreeSet<TopicId>,
+}
+
+impl TrackedFeed {
+    /// Returns `None` if the subscription is not a feed.
+    fn of(row: &Subscription) -> Option<Self> {
+        let pattern = match row.feed.as_ref()?.is_exact {
+            true => None,
+            // The pattern was validated when the feed was created.
+            false => Some(topic_filter(&row.pattern, row.syntax).ok()?),
+        };
+        let (row, topics) = (Arc::new(row.clone()), BTreeSet::new());
+        Some(Self { row, pattern, next_topic: TopicId(0), topics })
+    }
+
+    fn refresh(&mut self, catalog: &Catalog) {
+        let is_source = |topic: &&Topic| topic.is_active() && topic.queue.is_none();
+        self.topics.retain(|id| catalog.topic(*id).is_some_and(Topic::is_active));
+        if let Some(pattern) = &self.pattern {
+            let new = catalog.topics_from(self.next_topic).filter(is_source);
+            self.topics.extend(new.filter(|it| pattern.allows(&it.name)).map(|it| it.topic));
+        } else {
+            let topic = catalog.topic_named(&self.row.pattern).filter(is_source);
+            self.topics.extend(topic.map(|it| it.topic));
+        }
+        self.next_topic = catalog.next_topic();
+    }
+
+    /// Returns the feed's partitions in these shards, each with its topic and number.
+    fn partitions<'a>(
+        &self,
+        catalog: &'a Catalog,
+        shards: &BTreeSet<ShardId>,
+    ) -> Vec<(&'a Topic, u32, PartitionLocation)> {
+        let mut found = Vec::new();
+        let topics = self.topics.iter().filter_map(|id| catalog.topic(*id));
+        for topic in topics.filter(|topic| topic.is_active()) {
+            for (number, at) in (0..).zip(&topic.partitions) {
+                let (partition, shard) = (at.partition, at.shard);
+                let location = PartitionLocation { topic: topic.topic, partition, shard };
+                found.extend(shards.contains(&shard).then_some((topic, number, location)));
+            }
+        }
+        found
+    }
+}
+
+struct Scheduler {
+    service: Arc<Feeds>,
+    /// The catalog's version of topics and subscriptions that `feeds` reflects.
+    version: Option<CatalogVersion>,
+    feeds: BTreeMap<SubscriptionId, TrackedFeed>,
+    /// The shards that this node leads; empty if there are no feeds.
+    led: BTreeSet<ShardId>,
+    copiers: BTreeMap<PositionKey, AbortHandle>,
+    tasks: JoinSet<()>,
+}
+
+impl Scheduler {
+    async fn run(mut self) {
+        let node = Arc::clone(&self.service.node);
+        while !node.is_stopping() {
+            let changed = node.catalog.streams_changed();
+            let version = Some(node.catalog.read(Catalog::streams_version));
+            let is_changed = std::mem::replace(&mut self.version, version) != version;
+            if is_changed {
+                self.refresh_feeds().await;
+            }
+            let (led, interval) = match self.feeds.is_empty() {
+                true => (BTreeSet::new(), CATALOG_CHECK_INTERVAL),
+                false => (node.led_shards().iter().map(Shard::id).collect(), LEADER_CHECK_INTERVAL),
+            };
+            if is_changed || led != self.led {
+                self.led = led;
+                node.catalog.read(|catalog| self.assign(catalog));
+                sleep(CHECK_DELAY).await;
+            }
+            while let Some(joined) = self.tasks.try_join_next() {
+                propagate_panic(joined);
+            }
+            // A timeout only starts the next check.
+            let _ = timeout(interval, changed).await;
+        }
+    }
+
+    async fn refresh_feeds(&mut self) {
+        let catalog = &self.service.node.catalog;
+        catalog.read(|catalog| {
+            self.feeds.retain(|id, _| catalog.subscription(*id).is_some());
+            for row in catalog.subscriptions_after("") {
+                if !self.feeds.contains_key(&row.id) {
+                    self.feeds.extend(TrackedFeed::of(row).map(|feed| (row.id, feed)));
+                }
+            }
+        });
+        for (index, feed) in self.feeds.values_mut().enumerate() {
+            catalog.read(|catalog| feed.refresh(catalog));
+            if (index + 1).is_multiple_of(FEEDS_AT_ONCE) {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// Starts the missing copiers, and aborts the others. An abort is safe at any time, because a
+    /// proposed unit of work continues by itself.
+    fn assign(&mut self, catalog: &Catalog) {
+        let mut previous = std::mem::take(&mut self.copiers);
+        let mut assignment = Assignment::default();
+        for (&subscription, feed) in &self.feeds {
+            let partitions = feed.partitions(catalog, &self.led);
+            if assignment.omitted > 0 || self.copiers.len() + partitions.len() > COPIERS_MAX {
+                assignment.omitted_from.get_or_insert(subscription);
+                assignment.omitted += partitions.len();
+                continue;
+            }
+            for (topic, number, location) in partitions {
+                let key = PositionKey { partition: location.partition, subscription };
+                let copier = previous.remove(&key).unwrap_or_else(|| {
+                    let (row, is_store) = (Arc::clone(&feed.row), topic.settings().event_store);
+                    let source = Source::new(row, (&topic.name, number), location, is_store);
+                    self.tasks.spawn(Copier::new(&self.service, source).run())
+                });
+                self.copiers.insert(key, copier);
+                *assignment.readers.entry(key.partition).or_default() += 1;
+            }
+        }
+        previous.values().for_each(AbortHandle::abort);
+        self.service.statuses.assign(assignment);
+    }
+}

@@ -1,0 +1,210 @@
+//! Reads one partition for one feed, on the partition's leader.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kontiki_events::event::type_of;
+use kontiki_events::filter::CompiledFilter;
+use kontiki_raft::Shard;
+use kontiki_records::{Batch, Record};
+use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_shards::leader_read::{ReadContext, ReadOutput};
+use kontiki_shards::wire::{Response, Select, SelectPart, SelectedPart, SelectedRecords};
+use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, is_ready_leader};
+use kontiki_state::catalog::access::Access;
+use kontiki_state::catalog::{Feed, Subscription};
+use kontiki_state::partition::{PartitionState, Position, PositionKey, read};
+use kontiki_state::{Rejection, shard};
+use kontiki_storage::id::Offset;
+use tokio::time::Instant;
+
+use crate::feeds::Feeds;
+use crate::feeds::message::Converter;
+
+/// Maximum number of matching records of one read. A stored batch can have far more.
+const RECORDS_MAX: usize = 4_000;
+/// A read takes no further batch once it has decompressed this much. Each selected record keeps its
+/// whole batch in memory.
+const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
+
+/// The records that one read selects.
+#[derive(Debug, Default)]
+pub(crate) struct Selection {
+    /// The matching records in order, each with its offset.
+    pub(crate) records: Vec<(u64, Record)>,
+    /// The offset at which the next read starts.
+    pub(crate) next: u64,
+    /// The offsets of the records that were omitted because they had returned to their topic.
+    pub(crate) returned: Vec<u64>,
+}
+
+/// A partition as the source of a feed.
+pub(crate) struct Source {
+    /// The feed's subscription, whose `feed` is set.
+    pub(crate) row: Arc<Subscription>,
+    pub(crate) topic: String,
+    /// The partition's number within its topic.
+    pub(crate) number: u32,
+    pub(crate) location: PartitionLocation,
+    pub(crate) converter: Converter,
+    is_store: bool,
+    /// The event filter, once it is compiled.
+    events: Option<CompiledFilter>,
+    /// The latest users and rules under which the feed's owner may read the topic.
+    permitted: Option<Arc<Access>>,
+}
+
+impl Source {
+    pub(crate) fn new(
+        row: Arc<Subscription>,
+        (topic, number): (&str, u32),
+        location: PartitionLocation,
+        is_store: bool,
+    ) -> Self {
+        let (converter, topic) = (Converter::new(topic, number), topic.to_owned());
+        Self { row, topic, number, location, converter, is_store, events: None, permitted: None }
+    }
+
+    pub(crate) fn feed(&self) -> &Feed {
+        self.row.feed.as_deref().expect("only feeds have sources")
+    }
+
+    pub(crate) fn key(&self) -> PositionKey {
+        PositionKey { partition: self.location.partition, subscription: self.row.id }
+    }
+
+    /// Returns the lowest offset that the feed may copy. The stored position is lower if this
+    /// offset was beyond the end when the feed was created.
+    pub(crate) fn first_offset(&self) -> u64 {
+        let existed = self.location.partition < self.row.next_partition;
+        self.feed().start_offset.filter(|_| existed).unwrap_or(0)
+    }
+
+    /// Returns the partition's replica, if this node leads it.
+    pub(crate) fn replica(&self, node: &Node) -> Result<Shard, Error> {
+        let shard = self.location.shard;
+        let replica = node.raft.shard(shard).filter(is_ready_leader);
+        replica.ok_or_else(|| Error::not_leader(&format!("shard {shard}"), None))
+    }
+
+    /// Checks that the feed's owner, if it has one, may read the topic.
+    pub(crate) fn authorize(&mut self, node: &Node) -> Result<(), Error> {
+        let Some(owner) = &self.feed().owner else { return Ok(()) };
+        node.catalog.require_current()?;
+        let access = node.catalog.read(|catalog| Arc::clone(catalog.access()));
+        if self.permitted.as_ref().is_some_and(|known| Arc::ptr_eq(known, &access)) {
+            return Ok(());
+        }
+        let (user, topic) = (&owner.user, &self.topic);
+        let stored = access.user(user);
+        let is_deleted =
+            owner.created_ms.is_some() && owner.created_ms != stored.map(|it| it.created_ms);
+        if is_deleted || stored.is_some_and(|it| it.disabled) {
+            let detail = format!(
+                "{user:?}, who created the feed, is deleted or disabled; enable the user, or \
+                 create the feed again as another one"
+            );
+            return Err(Error::new(Kind::Denied, Code::NOT_PERMITTED, detail));
+        }
+        let mut roles = owner.roles.clone();
+        roles.extend(stored.into_iter().flat_map(|it| it.roles.iter().cloned()));
+        if !kontiki_access::readable_topics(&access, user, &roles).allows(topic) {
+            let detail = format!(
+                "{user:?}, who created the feed, may not read topic {topic:?}; an administrator \
+                 can allow it with `kontiki rule allow`"
+            );
+            return Err(Error::new(Kind::Denied, Code::NOT_PERMITTED, detail));
+        }
+        self.permitted = Some(access);
+        Ok(())
+    }
+
+    /// Returns the feed's position. It may be outdated, which the next unit of work detects.
+    pub(crate) async fn position(
+        &self,
+        reading: &ReadContext<'_>,
+    ) -> Result<Option<Position>, Error> {
+        let PositionKey { partition, subscription } = self.key();
+        let found = reading.read_rows(|view, space| {
+            let is_restoring = shard::is_restoring(view, space)?;
+            Ok((is_restoring, read::position(view, space, partition, subscription)?))
+        });
+        match reading.check_corruption(found).await? {
+            // The shard may have only some of its rows.
+            (true, _) => Err(Rejection::Restoring(self.location.shard).into()),
+            (false, position) => Ok(position),
+        }
+    }
+
+    /// Returns the partition's last stable offset; `None` if it is not created yet, or deleted.
+    pub(crate) async fn end(&self, reading: &ReadContext<'_>) -> Result<Option<u64>, Error> {
+        let partition = self.location.partition;
+        let found = reading.read_rows(|view, space| read::partition(view, space, partition));
+        let state = reading.check_corruption(found).await?.filter(PartitionState::is_live);
+        Ok(state.as_ref().map(PartitionState::last_stable_offset).map(|Offset(end)| end))
+    }
+
+    /// Reads about `max_bytes` of committed records at `offset`, which must be below the
+    /// [`end`](Self::end), and returns those that match.
+    pub(crate) async fn select(
+        &mut self,
+        service: &Feeds,
+        reading: &ReadContext<'_>,
+        offset: u64,
+        max_bytes: u32,
+    ) -> Result<Selection, Error> {
+        if self.is_store && self.events.is_none() {
+            self.events = Some(CompiledFilter::new(&self.feed().events)?);
+        }
+        let partitions = vec![SelectPart { partition: self.location.partition.0, offset }];
+        let select = Select { partitions, filter: self.row.filter.clone(), max_bytes, wait_ms: 0 };
+        let ReadOutput { response, payloads } = service.log.serve_select(reading, &select).await?;
+        let Response::Selected(mut parts) = response else {
+            return Err(Node::unexpected_response(self.location.shard));
+        };
+        match parts.pop() {
+            Some(SelectedPart::Done(selected)) if selected.next_offset > offset => {
+                self.decode(selected, payloads)
+            }
+            Some(SelectedPart::Failed { failed, .. }) => Err(failed.into()),
+            Some(SelectedPart::Done(_)) | None => {
+                let detail = format!("no record at offset {offset} could be read: retrying");
+                Err(Error::new(Kind::Unavailable, Code::NOT_READY, detail))
+            }
+        }
+    }
+
+    fn decode(&self, selected: SelectedRecords, payloads: Vec<Bytes>) -> Result<Selection, Error> {
+        let mut selection = Selection { next: selected.next_offset, ..Selection::default() };
+        let mut decompressed = 0;
+        for (payload, offsets) in payloads.into_iter().zip(selected.batches) {
+            let mut offsets = offsets.into_iter();
+            let records = Batch::from_verified(payload, &STORED_LIMITS)?.records(&STORED_LIMITS)?;
+            let is_full = decompressed >= DECOMPRESSED_BYTES_MAX;
+            decompressed += records.bytes_left();
+            for record in records {
+                let record = record?;
+                let offset = offsets.next().unwrap_or(record.offset.cast_unsigned());
+                if is_full || selection.records.len() + selection.returned.len() == RECORDS_MAX {
+                    return Ok(Selection { next: offset, ..selection });
+                }
+                match &self.events {
+                    Some(filter) if !matches(filter, &record) => {}
+                    None if self.converter.has_returned(&record) => selection.returned.push(offset),
+                    Some(_) | None => selection.records.push((offset, record)),
+                }
+            }
+        }
+        Ok(selection)
+    }
+}
+
+/// Returns the context for one read of `replica`.
+pub(crate) fn context<'a>(node: &'a Arc<Node>, replica: &'a Shard) -> ReadContext<'a> {
+    ReadContext { node, replica, deadline: node.default_deadline(), started: Instant::now() }
+}
+
+fn matches(filter: &CompiledFilter, record: &Record) -> bool {
+    let event_type = type_of(record.headers.as_refs().iter());
+    filter.matches(record.key.as_deref().unwrap_or_default(), event_type)
+}

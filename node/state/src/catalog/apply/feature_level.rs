@@ -1,0 +1,38 @@
+//! Changes the cluster's feature level and limits.
+
+use kontiki_storage::batch::WriteBatch;
+
+use crate::catalog::{Catalog, Cluster, FeatureLevel, Limits, NodeState, Reply};
+use crate::rejection::Rejection;
+
+pub(super) fn raise(
+    catalog: &mut Catalog,
+    level: FeatureLevel,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    let cluster = catalog.require_cluster()?.clone();
+    let current = cluster.feature_level;
+    if level < current {
+        return Err(Rejection::FeatureLevelDowngrade { current, requested: level });
+    }
+    for node in catalog.nodes().filter(|node| node.state != NodeState::Removed) {
+        node.spec.require_level(level)?;
+    }
+    if level > current {
+        catalog.put_cluster(Cluster { feature_level: level, ..cluster }, batch);
+    }
+    Ok(Reply::Done)
+}
+
+pub(super) fn set_limits(
+    catalog: &mut Catalog,
+    limits: Limits,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    let cluster = catalog.require_cluster()?.clone();
+    limits.validate()?;
+    if limits != cluster.limits {
+        catalog.put_cluster(Cluster { limits, ..cluster }, batch);
+    }
+    Ok(Reply::Done)
+}

@@ -1,0 +1,173 @@
+//! Applies the commands for Kafka's ACLs, SCRAM credentials and client quotas.
+
+use std::collections::BTreeSet;
+
+use kontiki_storage::batch::WriteBatch;
+
+use super::access::{check_count, check_password_owner, check_user, not_found, require_level};
+use crate::catalog::access::{
+    Password, RULES_MAX, Rights, RuleRow, ScramHash, ScramKeys, USERS_MAX, User,
+};
+use crate::catalog::client_quota::{
+    CLIENT_QUOTAS_MAX, ClientQuota, QuotaEntity, RateChange, Traffic,
+};
+use crate::catalog::kafka::{Acl, KafkaCommand};
+use crate::catalog::{Catalog, FeatureLevel, Reply};
+use crate::rejection::Rejection;
+use crate::stamp::Stamp;
+
+pub(super) fn apply(
+    catalog: &mut Catalog,
+    stamp: Stamp,
+    command: &KafkaCommand,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    require_level(catalog, FeatureLevel::KAFKA_ADMIN)?;
+    match command {
+        KafkaCommand::CreateAcls(acls) => create_acls(catalog, stamp, acls, batch)?,
+        KafkaCommand::DeleteAcls(acls) => delete_acls(catalog, acls, batch),
+        KafkaCommand::AlterScram { user, changes } => {
+            alter_scram(catalog, stamp, user, changes, batch)?;
+        }
+        KafkaCommand::AlterClientQuota { entity, changes } => {
+            alter_client_quota(catalog, entity, changes, batch)?;
+        }
+    }
+    Ok(Reply::Done)
+}
+
+fn create_acls(
+    catalog: &mut Catalog,
+    stamp: Stamp,
+    acls: &[Acl],
+    batch: &mut WriteBatch,
+) -> Result<(), Rejection> {
+    let access = catalog.access();
+    let mut new: BTreeSet<&Acl> = acls.iter().collect();
+    for existing in access.rules().filter(|row| row.acl.is_some()).flat_map(|row| row.acls()) {
+        new.remove(&existing);
+    }
+    let Some(others) = new.len().checked_sub(1) else { return Ok(()) };
+    check_count("rules", access.rules.len() + others, RULES_MAX)?;
+    for acl in new {
+        // Rule numbers are catalog versions, so the next version is unused.
+        catalog.counters.version.0 += 1;
+        let (number, rule) = (catalog.counters.version.0, acl.rule(Rights::default()));
+        let row = RuleRow { number, rule, created_ms: stamp.time_ms, acl: Some(acl.operation) };
+        catalog.put_rule(row, batch);
+    }
+    Ok(())
+}
+
+fn delete_acls(catalog: &mut Catalog, acls: &[Acl], batch: &mut WriteBatch) {
+    let deleted: BTreeSet<&Acl> = acls.iter().collect();
+    let rows: Vec<_> = catalog.access().rules().cloned().collect();
+    for row in rows {
+        let (gone, kept): (Vec<Acl>, Vec<Acl>) =
+            row.acls().into_iter().partition(|acl| deleted.contains(acl));
+        if gone.is_empty() {
+            continue;
+        }
+        if kept.is_empty() {
+            catalog.remove_rule(row.number, batch);
+            continue;
+        }
+        let mut row = RuleRow::clone(&row);
+        row.rule.rights = Rights(kept.iter().fold(0, |all, acl| all | acl.named_rights().0));
+        catalog.put_rule(row, batch);
+    }
+}
+
+fn alter_scram(
+    catalog: &mut Catalog,
+    stamp: Stamp,
+    name: &str,
+    changes: &[(ScramHash, Option<ScramKeys>)],
+    batch: &mut WriteBatch,
+) -> Result<(), Rejection> {
+    check_user(catalog, name)?;
+    check_password_owner(name)?;
+    let access = catalog.access();
+    let existing = access.user(name).map(|user| User::clone(user));
+    let current = existing.as_ref().and_then(|user| user.password.clone()).unwrap_or_default();
+    let password = changed_password(name, current, changes)?;
+    let was_separate = password.separate;
+    let has_keys = ScramHash::ALL.iter().any(|hash| password.keys(*hash).is_some());
+    let blank = User {
+        name: name.to_owned(),
+        password: None,
+        roles: Vec::new(),
+        keys: Vec::new(),
+        disabled: false,
+        quota: None,
+        created_ms: existing.as_ref().map_or(stamp.time_ms, |user| user.created_ms),
+    };
+    let base = existing.clone().unwrap_or_else(|| blank.clone());
+    let user = User { password: has_keys.then_some(password), ..base };
+    // Kafka has no request that deletes a user, so a user goes with its last credential unless
+    // something else is stored about it.
+    if was_separate && user == blank && access.permissions(name).next().is_none() {
+        catalog.remove_user(name, batch);
+    } else if existing.as_ref() != Some(&user) {
+        if existing.is_none() {
+            check_count("users", access.users.len(), USERS_MAX)?;
+        }
+        catalog.put_user(user, batch);
+    }
+    Ok(())
+}
+
+fn changed_password(
+    user: &str,
+    mut password: Password,
+    changes: &[(ScramHash, Option<ScramKeys>)],
+) -> Result<Password, Rejection> {
+    for (hash, _) in changes.iter().filter(|(_, keys)| keys.is_none()) {
+        if password.scram_keys(*hash).is_none() {
+            return Err(not_found(&format!("{hash} credential of user"), user));
+        }
+    }
+    // A password that was set as a whole is replaced as a whole. Otherwise it would stay valid with
+    // the other hash function.
+    if !password.separate && changes.iter().any(|(_, keys)| keys.is_some()) {
+        password = Password { separate: true, ..Password::default() };
+    }
+    for (hash, keys) in changes {
+        let keys = keys.clone().unwrap_or_default();
+        match hash {
+            ScramHash::Sha256 => password.sha256 = keys,
+            ScramHash::Sha512 => password.sha512 = keys,
+        }
+    }
+    Ok(password)
+}
+
+fn alter_client_quota(
+    catalog: &mut Catalog,
+    entity: &QuotaEntity,
+    changes: &[RateChange],
+    batch: &mut WriteBatch,
+) -> Result<(), Rejection> {
+    let quotas = catalog.access().client_quotas();
+    let unlimited = ClientQuota { entity: entity.clone(), produce: None, fetch: None };
+    let current = quotas.get(entity).map_or(&unlimited, |quota| &**quota);
+    let mut quota = current.clone();
+    for (traffic, rate) in changes {
+        match traffic {
+            Traffic::Produce => quota.produce = *rate,
+            Traffic::Fetch => quota.fetch = *rate,
+        }
+    }
+    if quota == *current {
+        return Ok(());
+    }
+    if *current == unlimited {
+        check_count("client quotas", quotas.len(), CLIENT_QUOTAS_MAX)?;
+    }
+    if quota == unlimited {
+        catalog.remove_client_quota(entity, batch);
+    } else {
+        catalog.put_client_quota(quota, batch);
+    }
+    Ok(())
+}

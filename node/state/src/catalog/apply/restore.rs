@@ -1,0 +1,195 @@
+//! Restores the catalog of a backup into a new, unused cluster.
+
+use std::sync::Arc;
+
+use kontiki_storage::batch::WriteBatch;
+use kontiki_storage::id::{Offset, ShardId};
+use kontiki_storage::{Family, key};
+
+use super::restore_access::AccessRows;
+use crate::catalog::restoring::{BackupCatalog, RestoreState, VERSION};
+use crate::catalog::schemas::Row;
+use crate::catalog::state::Counters;
+use crate::catalog::{BindingId, Catalog, Cluster, Command, FeatureLevel, Topic};
+use crate::codec;
+use crate::era::{Era, Lineage};
+use crate::rejection::Rejection;
+use crate::restore::{NewEra, Progress, QueueEnds, RestoreCommand, RestoreStatus, Step};
+
+/// While a backup is being restored, rejects the commands that would conflict with it, such as
+/// creating a topic.
+pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejection> {
+    let creates = matches!(
+        command,
+        Command::CreateTopic(_)
+            | Command::CreateTopicOn { .. }
+            | Command::AlterTopic(_)
+            | Command::AddPartitions { .. }
+            | Command::DeleteTopic { .. }
+            | Command::AllocateProducerIds { .. }
+            | Command::SetLimits { .. }
+            | Command::AddShards { .. }
+            | Command::CreateExchange(_)
+            | Command::DeleteExchange { .. }
+            | Command::Bind(_)
+            | Command::AlterExchange(_)
+            | Command::LabelExchange { .. }
+            | Command::SetParameter(_)
+            | Command::ClearParameter(_)
+            | Command::Unbind { .. }
+            | Command::CreateSubscription(_)
+            | Command::DeleteSubscription { .. }
+            | Command::SetFeedLabel { .. }
+            | Command::Schemas(_)
+    );
+    if creates && catalog.is_restoring() {
+        return Err(Rejection::Restoring(ShardId::CATALOG));
+    }
+    Ok(())
+}
+
+pub(super) fn apply(
+    catalog: &mut Catalog,
+    command: &RestoreCommand,
+    batch: &mut WriteBatch,
+) -> Result<RestoreStatus, Rejection> {
+    catalog.require_cluster()?;
+    let previous = catalog.restoring.as_ref().map(|restoring| restoring.progress);
+    let (step, progress) = Progress::step(previous, command)?;
+    match step {
+        Step::AlreadyApplied => return Ok(progress.done),
+        Step::Begin => check_unused(catalog).and_then(|()| check_started(catalog))?,
+        Step::StorePart => {}
+        Step::Finish => finish(catalog, command.new_era(), batch)?,
+    }
+    let space = catalog.space;
+    let restoring = catalog
+        .restoring
+        .get_or_insert_with(|| Box::new(RestoreState { progress, parts: Vec::new() }));
+    restoring.progress = progress;
+    if let (Step::StorePart, RestoreCommand::Part { number, rows, .. }) = (step, command) {
+        let row = codec::encode(VERSION, rows);
+        batch.put(Family::State, key::restored(space, *number), row);
+        restoring.parts.push(rows.clone());
+    }
+    batch.put(Family::State, key::restore(space), progress.encode());
+    Ok(progress.done)
+}
+
+/// Checks that nothing was ever created in this cluster. Ids that it has issued, even for resources
+/// deleted since, would collide with those in the backup.
+fn check_unused(catalog: &Catalog) -> Result<(), Rejection> {
+    let Counters { next_topic, next_partition, next_producer, last_binding, .. } = catalog.counters;
+    let fresh = Counters::default();
+    let is_unused = next_topic == fresh.next_topic
+        && next_partition == fresh.next_partition
+        && next_producer == fresh.next_producer
+        && last_binding == fresh.last_binding
+        && catalog.routes.exchanges_count() == 0
+        && catalog.subscriptions.is_empty()
+        && !catalog.schemas.is_used();
+    if is_unused {
+        return Ok(());
+    }
+    let text = "cannot restore into a cluster that has been used: bootstrap a new cluster, and \
+                restore before creating or writing anything";
+    Err(Rejection::NotRestorable(text.to_owned()))
+}
+
+/// Checks that no shard is starting. Its Raft group may still be replaced, with all its rows.
+fn check_started(catalog: &Catalog) -> Result<(), Rejection> {
+    let Some(shard) = catalog.starting_shards().next() else { return Ok(()) };
+    Err(Rejection::NotRestorable(format!(
+        "shard {shard} was added and is still starting: wait for `kontiki cluster add-shards` to \
+         finish, then restore"
+    )))
+}
+
+/// Replaces the catalog with the rows received from the backup, and makes them visible to clients.
+fn finish(
+    catalog: &mut Catalog,
+    new_era: Option<&NewEra>,
+    batch: &mut WriteBatch,
+) -> Result<(), Rejection> {
+    let current = catalog.require_cluster()?.clone();
+    let parts = catalog.restoring.as_ref().map(|restoring| &restoring.parts);
+    let rows = parts.into_iter().flatten().flatten();
+    let mut contents = BackupCatalog::read(catalog.space, rows.clone())?;
+    // Restore users and access rules only if the cluster's feature level guarantees that every node
+    // supports them. Otherwise the replicas would diverge.
+    let has_access = current.feature_level >= FeatureLevel::SQS_AMQP;
+    let access = AccessRows::read(catalog.space, rows.filter(|_| has_access))?;
+    let (Some(backup), Some(counters)) = (contents.cluster, contents.counters) else {
+        return Err(crate::restore::invalid_row("missing (cluster row)"));
+    };
+    check_compatible(&current, &backup)?;
+    let version = catalog.counters.version.max(counters.version);
+    catalog.counters = Counters { version, ..counters };
+    let lineage = new_era.map(|NewEra { era, ends }| {
+        let era = era.after(backup.lineage.as_ref().map_or(Era::FIRST, |lineage| lineage.era));
+        skip_ids(&mut catalog.counters, era);
+        contents.topics.values_mut().for_each(|topic| begin_era(topic, era, ends));
+        Lineage { origin_id: backup.origin_id().to_owned(), era }
+    });
+    for mut row in contents.schemas.into_values() {
+        if let (Row::Ids(ids), Some(lineage)) = (&mut row, &lineage) {
+            *ids = ids.restored(lineage.era);
+        }
+        catalog.put_schema_row(row, batch);
+    }
+    let Cluster { limits, hashed_shard_count, .. } = backup;
+    catalog.put_cluster(Cluster { limits, lineage, hashed_shard_count, ..current }, batch);
+    contents.topics.into_values().for_each(|topic| catalog.put_topic(topic, batch));
+    contents.exchanges.into_values().for_each(|exchange| catalog.put_exchange(exchange, batch));
+    contents.bindings.into_values().for_each(|binding| catalog.put_binding(binding, batch));
+    contents.subscriptions.into_values().for_each(|row| catalog.put_subscription(row, batch));
+    access.add_to(catalog, batch);
+    contents.parameters.into_values().for_each(|row| catalog.put_parameter(row, batch));
+    if let Some(restoring) = &mut catalog.restoring {
+        restoring.parts.clear();
+    }
+    batch.delete_range(Family::State, key::all_restored(catalog.space));
+    Ok(())
+}
+
+/// After a restore, advances the id counters past all ids that the original cluster may have issued
+/// since the backup. The catalog version is advanced too, because some ids are derived from it.
+fn skip_ids(counters: &mut Counters, era: Era) {
+    let Counters { version, next_topic, next_partition, next_producer, last_binding } = counters;
+    let binding = &mut last_binding.get_or_insert(BindingId(0)).0;
+    for counter in
+        [&mut version.0, &mut next_topic.0, &mut next_partition.0, &mut next_producer.0, binding]
+    {
+        *counter = era.first_id().max(*counter);
+    }
+}
+
+fn begin_era(topic: &mut Topic, era: Era, ends: &QueueEnds) {
+    if let (Some(_), Some(placement)) = (&topic.queue, topic.partitions.first()) {
+        let start = ends.get(&placement.partition).copied().unwrap_or(Offset(0));
+        Arc::make_mut(topic.eras.get_or_insert_default()).begin(era, start);
+    }
+}
+
+/// Checks that the backup is compatible: partitions keep their shards, so the shard counts must
+/// match, and the cluster must support the backup's feature level.
+fn check_compatible(current: &Cluster, backup: &Cluster) -> Result<(), Rejection> {
+    if current.shard_count != backup.shard_count {
+        return Err(Rejection::NotRestorable(format!(
+            "the backup has {} shards but this cluster has {}: bootstrap a new cluster with \
+             cluster.shards = {}",
+            backup.shard_count, current.shard_count, backup.shard_count
+        )));
+    }
+    if !(1..=backup.shard_count).contains(&backup.hashed_shards()) {
+        return Err(crate::restore::invalid_row("inconsistent (cluster row)"));
+    }
+    if current.feature_level < backup.feature_level {
+        return Err(Rejection::NotRestorable(format!(
+            "the backup has feature level {} but this cluster is at level {}: run the release that \
+             created the backup, or a later one, and raise the feature level",
+            backup.feature_level, current.feature_level
+        )));
+    }
+    Ok(())
+}

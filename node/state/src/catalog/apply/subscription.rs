@@ -1,0 +1,128 @@
+//! Creates and deletes durable subscriptions, and labels feeds.
+
+use kontiki_storage::batch::WriteBatch;
+use kontiki_storage::id::SubscriptionId;
+
+use crate::catalog::command::CreateSubscription;
+use crate::catalog::{
+    Catalog, FEED_LABEL_BYTES_MAX, FeatureLevel, Feed, PATTERN_BYTES_MAX, Reply, SUBSCRIPTIONS_MAX,
+    Subscription, validate_name, validate_queue_name,
+};
+use crate::codec;
+use crate::filter::FILTER_BYTES_MAX;
+use crate::rejection::Rejection;
+use crate::stamp::Stamp;
+
+pub(super) fn create(
+    catalog: &mut Catalog,
+    stamp: Stamp,
+    create: &CreateSubscription,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    catalog.require_cluster()?;
+    if validate_name(&create.name).is_err() {
+        let expected = "1 to 249 characters from [a-zA-Z0-9._-], and not \".\" or \"..\"";
+        return Err(Rejection::invalid("subscription", &create.name, expected));
+    }
+    if let Some(existing) = catalog.subscription_named(&create.name) {
+        if create.request.is_some() && existing.request == create.request {
+            return Ok(Reply::SubscriptionCreated { subscription: existing.id, existed: true });
+        }
+        return Err(Rejection::SubscriptionExists(create.name.clone()));
+    }
+    if create.pattern.len() > PATTERN_BYTES_MAX {
+        let expected = format!("at most {PATTERN_BYTES_MAX} bytes");
+        return Err(Rejection::invalid("pattern", &create.pattern, &expected));
+    }
+    let bytes = create.filter.as_ref().map_or(0, |filter| filter.text.len());
+    if bytes > FILTER_BYTES_MAX {
+        let expected = format!("at most {FILTER_BYTES_MAX} bytes");
+        return Err(Rejection::invalid("filter length", bytes, &expected));
+    }
+    if let Some(feed) = &create.feed {
+        check_feed(catalog, feed)?;
+    }
+    let count = u32::try_from(catalog.subscriptions.len()).unwrap_or(u32::MAX);
+    if count >= SUBSCRIPTIONS_MAX {
+        return Err(Rejection::SubscriptionsLimit(count));
+    }
+    // Use the next catalog version as the id. It is unique, because every command increases the
+    // version.
+    let subscription = SubscriptionId(catalog.version().0 + 1);
+    let row = Subscription {
+        id: subscription,
+        name: create.name.clone(),
+        pattern: create.pattern.clone(),
+        syntax: create.syntax,
+        filter: create.filter.clone(),
+        start: create.start,
+        next_partition: catalog.counters.next_partition,
+        created_ms: stamp.time_ms,
+        request: create.request,
+        feed: create.feed.clone(),
+    };
+    catalog.put_subscription(row, batch);
+    Ok(Reply::SubscriptionCreated { subscription, existed: false })
+}
+
+pub(super) fn delete(
+    catalog: &mut Catalog,
+    name: &str,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    let id = find(catalog, name)?.id;
+    catalog.remove_subscription(id, batch);
+    Ok(Reply::Done)
+}
+
+pub(super) fn set_label(
+    catalog: &mut Catalog,
+    name: &str,
+    label: &str,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    let mut row = find(catalog, name)?.clone();
+    let Some(feed) = &mut row.feed else {
+        return Err(Rejection::invalid("subscription", name, "the name of a feed"));
+    };
+    check_label(label)?;
+    if feed.label != label {
+        label.clone_into(&mut feed.label);
+        catalog.remove_subscription(row.id, batch);
+        catalog.put_subscription(row, batch);
+    }
+    Ok(Reply::Done)
+}
+
+fn find<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Subscription, Rejection> {
+    catalog.require_cluster()?;
+    catalog.subscription_named(name).ok_or_else(|| {
+        Rejection::UnknownSubscription(name.chars().take(crate::catalog::NAME_LENGTH_MAX).collect())
+    })
+}
+
+fn check_feed(catalog: &Catalog, feed: &Feed) -> Result<(), Rejection> {
+    let (level, needed) = (catalog.require_cluster()?.feature_level, FeatureLevel::EVENTS);
+    if level < needed {
+        let expected = format!(
+            "no queue at feature level {level}: upgrade all nodes and raise the feature level to \
+             {needed}"
+        );
+        return Err(Rejection::invalid("the subscription's queue", &feed.queue, &expected));
+    }
+    validate_queue_name(&feed.queue)?;
+    let bytes = codec::encode(0, &feed.events).len();
+    if bytes > FILTER_BYTES_MAX {
+        let expected = format!("at most {FILTER_BYTES_MAX} bytes");
+        return Err(Rejection::invalid("the size of the event filter", bytes, &expected));
+    }
+    check_label(&feed.label)
+}
+
+fn check_label(label: &str) -> Result<(), Rejection> {
+    if label.len() <= FEED_LABEL_BYTES_MAX {
+        return Ok(());
+    }
+    let expected = format!("at most {FEED_LABEL_BYTES_MAX} bytes");
+    Err(Rejection::invalid("label length", label.len(), &expected))
+}

@@ -1,0 +1,108 @@
+//! Durable subscriptions: a topic pattern and a record filter that persist while no consumer is
+//! connected. Their positions are stored in the shards of the partitions.
+
+use kontiki_storage::id::{PartitionId, SubscriptionId};
+use minicbor::{Decode, Encode};
+
+use super::topic::RequestId;
+use crate::event_filter::EventFilter;
+use crate::filter::{FilterText, PatternSyntax};
+
+/// Maximum number of durable subscriptions in a cluster, including feeds. Every node keeps all of
+/// them in memory: about 300 bytes each, or 600 for a feed, plus the filters and the label.
+pub const SUBSCRIPTIONS_MAX: u32 = 10_000;
+/// Maximum length of a pattern, in bytes.
+pub const PATTERN_BYTES_MAX: usize = 255;
+/// Maximum length of a feed's label, in bytes.
+pub const FEED_LABEL_BYTES_MAX: usize = 4 << 10;
+
+/// The start position of a subscription in partitions that existed before it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+pub enum Start {
+    /// At the log start.
+    #[n(0)]
+    Earliest,
+    /// At the log end.
+    #[default]
+    #[n(1)]
+    Latest,
+    /// At the first record with this timestamp or a later one, in milliseconds since the Unix
+    /// epoch.
+    #[n(2)]
+    Timestamp(#[n(0)] i64),
+}
+
+/// A stored durable subscription.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Subscription {
+    /// The subscription id: the catalog version that created it, so it is never reused.
+    #[cbor(n(0), with = "crate::codec::id")]
+    pub id: SubscriptionId,
+    /// The subscription name.
+    #[n(1)]
+    pub name: String,
+    /// The pattern that selects topics by name.
+    #[n(2)]
+    pub pattern: String,
+    /// The syntax of the pattern.
+    #[n(3)]
+    pub syntax: PatternSyntax,
+    /// The record filter; `None` selects all records.
+    #[n(4)]
+    pub filter: Option<FilterText>,
+    /// The start position in partitions that existed before the subscription.
+    #[n(5)]
+    pub start: Start,
+    /// The id of the first partition created after this subscription. It and all later partitions
+    /// are read from their first record.
+    #[cbor(n(6), with = "crate::codec::id")]
+    pub next_partition: PartitionId,
+    /// Creation time, in milliseconds since the Unix epoch.
+    #[n(7)]
+    pub created_ms: i64,
+    /// The id of the request that created the subscription, to recognize a retry of that request.
+    #[n(8)]
+    pub request: Option<RequestId>,
+    /// Set if the cluster copies the records to a queue. No client can attach then.
+    #[n(9)]
+    pub feed: Option<Box<Feed>>,
+}
+
+/// The properties that make a durable subscription a feed. Requires the feature level
+/// [`EVENTS`](crate::catalog::FeatureLevel::EVENTS).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Feed {
+    /// The name of the queue that records are copied to. It may have been deleted.
+    #[n(0)]
+    pub queue: String,
+    /// The first offset in partitions that existed before the feed. It replaces
+    /// [`Subscription::start`].
+    #[n(1)]
+    pub start_offset: Option<u64>,
+    /// Applied to the records of event stores.
+    #[n(2)]
+    pub events: EventFilter,
+    /// Text that a gateway attaches to the feed.
+    #[n(3)]
+    pub label: String,
+    /// Whether [`Subscription::pattern`] is the name of one topic instead of a pattern.
+    #[n(4)]
+    pub is_exact: bool,
+    /// If set, the feed copies only from topics that this user may read.
+    #[n(5)]
+    pub owner: Option<FeedOwner>,
+}
+
+/// The user who created a feed.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct FeedOwner {
+    /// The user's name.
+    #[n(0)]
+    pub user: String,
+    /// The roles that the user's token granted at that time, which are not stored anywhere else.
+    #[n(1)]
+    pub roles: Vec<String>,
+    /// The creation time of a stored user, which distinguishes it from a later one of that name.
+    #[n(2)]
+    pub created_ms: Option<i64>,
+}

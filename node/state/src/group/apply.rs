@@ -1,0 +1,173 @@
+//! Applies consumer group commands. Each command is validated before it writes anything.
+
+use kontiki_storage::engine::KeyRange;
+use kontiki_storage::key::{Space, group as keys};
+use kontiki_storage::{Error, Family, View, WriteBatch};
+
+use super::{
+    Command, CommittedOffset, GroupSummary, NAME_BYTES_MAX, OFFSETS_MAX, PartitionCommit, Reply,
+    SaveGroup,
+};
+use crate::apply::Context;
+use crate::mutant::{
+    Mutant, {self},
+};
+use crate::overlay;
+use crate::rejection::Rejection;
+
+/// Maximum number of a deleted group's offsets that are deleted row by row.
+const POINT_DELETES_MAX: usize = 1_024;
+/// Number of committed offsets that are read at a time.
+const SCAN_ROWS: usize = 1_024;
+
+/// Applies one committed command.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn apply(
+    space: Space,
+    context: Context<'_>,
+    command: &Command,
+) -> Result<Result<Reply, Rejection>, Error> {
+    let Context { view, stamp, batch, .. } = context;
+    let (group, expected) = command.group_and_version();
+    if let Err(rejection) = validate(group, command) {
+        return Ok(Err(rejection));
+    }
+    let current = summary(view, batch, space, group)?;
+    if current.version != expected {
+        return Ok(Ok(Reply::VersionConflict { version: current.version }));
+    }
+    let version = match command {
+        Command::Save(save) => {
+            let epoch = save.epoch.max(current.epoch);
+            save_group(space, batch, save, epoch, stamp.time_ms)
+        }
+        Command::Commit { offsets, .. } => {
+            for PartitionCommit { topic_partition: at, offset, leader_epoch, metadata } in offsets {
+                if mutant::is(Mutant::GroupLosesCommit) && offset % 3 == 2 {
+                    continue;
+                }
+                let committed = CommittedOffset {
+                    offset: offset + u64::from(mutant::is(Mutant::GroupCommitsAhead)),
+                    leader_epoch: *leader_epoch,
+                    metadata: metadata.clone(),
+                    committed_ms: stamp.time_ms,
+                    is_checkpoint: false,
+                };
+                let row_key = keys::committed(space, group, at.topic, at.partition);
+                batch.put(Family::State, row_key, committed.encode());
+            }
+            expected
+        }
+        Command::DeleteOffsets { partitions, .. } => {
+            for at in partitions {
+                let row_key = keys::committed(space, group, at.topic, at.partition);
+                batch.delete(Family::State, row_key);
+                batch.delete(Family::State, keys::pending(space, group, at.topic, at.partition));
+            }
+            expected
+        }
+        Command::Expire { used_ms, .. } if is_used_after(view, batch, space, group, *used_ms)? => {
+            expected
+        }
+        Command::Delete { .. } | Command::Expire { .. } => {
+            batch.delete(Family::State, keys::group(space, group));
+            batch.delete(Family::State, keys::state(space, group));
+            delete_offsets(view, batch, keys::all_committed(space, group))?;
+            delete_offsets(view, batch, keys::all_pending(space, group))?;
+            0
+        }
+    };
+    Ok(Ok(Reply::Done { version }))
+}
+
+/// Returns a group's summary; its version is 0 if the group does not exist.
+pub(crate) fn summary(
+    view: &dyn View,
+    batch: &WriteBatch,
+    space: Space,
+    group: &str,
+) -> Result<GroupSummary, Error> {
+    let row = overlay::get(view, batch, &keys::group(space, group))?;
+    Ok(row.map(|row| GroupSummary::decode(space.shard, &row)).transpose()?.unwrap_or_default())
+}
+
+/// Whether a group has pending offsets or a checkpoint, or has committed after `used_ms`.
+fn is_used_after(
+    view: &dyn View,
+    batch: &WriteBatch,
+    space: Space,
+    group: &str,
+    used_ms: i64,
+) -> Result<bool, Error> {
+    if !overlay::scan(view, batch, keys::all_pending(space, group), 1)?.is_empty() {
+        return Ok(true);
+    }
+    let mut rest = keys::all_committed(space, group);
+    loop {
+        let rows = overlay::scan(view, batch, rest.clone(), SCAN_ROWS)?;
+        let Some((last, _)) = rows.last() else { return Ok(false) };
+        rest = rest.after(last);
+        for (_, row) in &rows {
+            let committed = CommittedOffset::decode(space.shard, row)?;
+            if committed.is_checkpoint || committed.committed_ms > used_ms {
+                return Ok(true);
+            }
+        }
+    }
+}
+
+/// Deletes a range of a group's offsets. It deletes them one by one if there are few, because range
+/// tombstones slow down later reads, and thousands of groups may expire.
+fn delete_offsets(view: &dyn View, batch: &mut WriteBatch, range: KeyRange) -> Result<(), Error> {
+    let (mut rest, mut left) = (range, POINT_DELETES_MAX);
+    while left > 0 {
+        let rows = overlay::scan(view, batch, rest.clone(), left)?;
+        let Some((last, _)) = rows.last() else { return Ok(()) };
+        rest = rest.after(last);
+        left -= rows.len();
+        for (row_key, _) in rows {
+            batch.delete(Family::State, row_key);
+        }
+    }
+    batch.delete_range(Family::State, rest);
+    Ok(())
+}
+
+fn validate(group: &str, command: &Command) -> Result<(), Rejection> {
+    let offsets = match command {
+        Command::Commit { offsets, .. } => offsets.len(),
+        Command::DeleteOffsets { partitions, .. } => partitions.len(),
+        Command::Save(_) | Command::Delete { .. } | Command::Expire { .. } => 0,
+    };
+    check_limits(group, offsets)
+}
+
+/// Checks the length of a group's name and the number of offsets in one write.
+pub(crate) fn check_limits(group: &str, offsets: usize) -> Result<(), Rejection> {
+    if group.is_empty() || group.len() > NAME_BYTES_MAX {
+        let expected = format!("1 to {NAME_BYTES_MAX} bytes");
+        return Err(Rejection::invalid("the group name", group, &expected));
+    }
+    if offsets > OFFSETS_MAX {
+        let expected = format!("at most {OFFSETS_MAX}");
+        return Err(Rejection::invalid("the number of offsets", offsets, &expected));
+    }
+    Ok(())
+}
+
+fn save_group(
+    space: Space,
+    batch: &mut WriteBatch,
+    save: &SaveGroup,
+    epoch: u32,
+    saved_ms: i64,
+) -> u64 {
+    let SaveGroup { group, version, kind, members, protocol, state, .. } = save;
+    let (version, protocol) = (version + 1, protocol.clone());
+    let head = GroupSummary { version, kind: *kind, epoch, members: *members, protocol, saved_ms };
+    batch.put(Family::State, keys::group(space, group), head.encode());
+    batch.put(Family::State, keys::state(space, group), state.clone());
+    version
+}

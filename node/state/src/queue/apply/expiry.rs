@@ -1,0 +1,215 @@
+//! Expires messages according to the queue's current settings. A message stores only its own time
+//! to live, not a copy of the queue's.
+//!
+//! Messages are stored oldest first, so a queue only needs the offset up to which it has checked
+//! them: one offset for retention, and one for time to live. Leased messages are skipped, and
+//! checked again when they are released.
+//!
+//! The exception is a message with `ttl_after_delay`, whose age says nothing about its expiry. It
+//! gets a copy of the queue's time to live when its delay ends, and then expires like a message
+//! with its own.
+
+use kontiki_storage::Error;
+use kontiki_storage::id::Offset;
+
+use super::QueueUpdate;
+use super::purge::{RemovalCause, sweep};
+use crate::queue::batches;
+use crate::queue::message::MessageRow;
+use crate::queue::search::{
+    Detached, {self},
+};
+use crate::settings::UNLIMITED;
+
+/// Batches per scan when checking ages.
+const BATCHES_PER_SCAN: usize = 64;
+
+/// How long a message with a time to live of 0 is kept, so that a consumer that is between two
+/// receive requests can still get it.
+const ZERO_TTL_GRACE_MS: i64 = 100;
+
+/// Returns how long a message with this time to live is kept.
+pub(super) fn lifetime_ms(time_to_live_ms: i64) -> i64 {
+    if time_to_live_ms == 0 { ZERO_TTL_GRACE_MS } else { time_to_live_ms }
+}
+
+/// The time limit that a message has exceeded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ExpiryCause {
+    /// The queue's retention.
+    Retention,
+    /// The message's time to live, or the queue's.
+    TimeToLive,
+}
+
+/// One of a queue's two age limits: retention or time to live.
+#[derive(Clone, Copy)]
+struct AgeLimit {
+    cause: ExpiryCause,
+    span_ms: i64,
+    /// The offset up to which messages have been expired under this limit, except for leased ones.
+    expired_to: u64,
+}
+
+impl QueueUpdate<'_> {
+    /// Whether a message or its queue has a time to live of 0.
+    pub(super) fn is_immediate(&self, next: &Detached) -> bool {
+        next.message.immediate || self.settings.time_to_live_ms == 0
+    }
+
+    /// Returns why a message has expired (retention or time to live, whichever ended first), or
+    /// `None` if it has not. `stored_ms` is its append time, if known.
+    pub(super) fn expiry_cause(
+        &mut self,
+        next: &mut Detached,
+        stored_ms: Option<i64>,
+    ) -> Result<Option<ExpiryCause>, Error> {
+        let (retention_ms, ttl_ms) =
+            (self.settings.retention_ms, lifetime_ms(self.settings.time_to_live_ms));
+        let own = next.message.expires_ms;
+        if retention_ms == UNLIMITED && ttl_ms == UNLIMITED && own.is_none() {
+            return Ok(None);
+        }
+        let stored_ms = match stored_ms {
+            Some(stored_ms) => stored_ms,
+            None => {
+                let base = next.base.unwrap_or(next.offset);
+                let batch = batches::containing(&mut self.ctx, base)?;
+                next.base = Some(batch.base_offset);
+                batch.row.append_time
+            }
+        };
+        if let Some((before, copied_ms)) = self.queue.state.copied_ttl
+            && next.offset.0 < before
+            && own == Some(stored_ms.saturating_add(copied_ms))
+        {
+            next.message.expires_ms = None;
+        }
+        let after = |span_ms| (span_ms != UNLIMITED).then(|| stored_ms.saturating_add(span_ms));
+        let retention_end = after(retention_ms).map(|at| (at, ExpiryCause::Retention));
+        let queue_ttl_end = after(ttl_ms).filter(|_| !next.message.ttl_after_delay);
+        let ttl_end = queue_ttl_end.into_iter().chain(next.message.expires_ms).min();
+        let ttl_end = ttl_end.map(|at| (at, ExpiryCause::TimeToLive));
+        let first = retention_end.into_iter().chain(ttl_end).min_by_key(|(at, _)| *at);
+        Ok(first.filter(|(at, _)| *at <= self.ctx.stamp.time_ms).map(|(_, cause)| cause))
+    }
+
+    /// Starts the queue's time to live for a message whose delay has just ended, and returns its
+    /// row. A later call for the same message does not postpone its expiry.
+    pub(super) fn start_ttl(&mut self, offset: Offset, mut row: MessageRow) -> MessageRow {
+        let ttl_ms = lifetime_ms(self.settings.time_to_live_ms);
+        if row.message.ttl_after_delay && ttl_ms != UNLIMITED {
+            search::remove_row(self.queue, &mut self.ctx, offset, &row);
+            let at = self.ctx.stamp.time_ms.saturating_add(ttl_ms);
+            row.message.expires_ms = Some(row.message.expires_ms.map_or(at, |own| own.min(at)));
+            search::insert_row(self.queue, &mut self.ctx, offset, &row);
+        }
+        row
+    }
+
+    /// Makes the search for expired messages go back to a message whose lease has ended. The search
+    /// skips leased messages, so this one might otherwise never expire.
+    pub(super) fn rewind_expiry_scan(&mut self, next: &Detached) {
+        let base = next.base.expect("a leased message has a base offset").0;
+        let state = &mut self.queue.state;
+        let passed =
+            base < state.retained_to || base < state.expired_to && !next.message.ttl_after_delay;
+        if passed {
+            state.retained_to = state.retained_to.min(base);
+            state.expired_to = state.expired_to.min(base);
+            // Fire the queue's timer now, so that it recomputes when the next message expires.
+            state.wake_at(self.ctx.stamp.time_ms);
+        }
+    }
+
+    /// Clears a message's expiry time if an older release merely copied it from the queue's time to
+    /// live. Returns `true` if the message has not expired under the current settings.
+    pub(super) fn clear_copied_ttl(
+        &mut self,
+        offset: Offset,
+        row: &MessageRow,
+    ) -> Result<bool, Error> {
+        let mut next = Detached { offset, message: row.message, base: None };
+        if self.queue.state.copied_ttl.is_none() || self.expiry_cause(&mut next, None)?.is_some() {
+            return Ok(false);
+        }
+        search::remove_row(self.queue, &mut self.ctx, offset, row);
+        let row = MessageRow { message: next.message, ..*row };
+        search::insert_row(self.queue, &mut self.ctx, offset, &row);
+        Ok(true)
+    }
+
+    fn limits(&self) -> [AgeLimit; 2] {
+        let (state, settings) = (&self.queue.state, &self.settings);
+        [
+            AgeLimit {
+                cause: ExpiryCause::TimeToLive,
+                span_ms: lifetime_ms(settings.time_to_live_ms),
+                expired_to: state.expired_to,
+            },
+            AgeLimit {
+                cause: ExpiryCause::Retention,
+                span_ms: settings.retention_ms,
+                expired_to: state.retained_to,
+            },
+        ]
+    }
+}
+
+/// Removes unleased messages that exceed the queue's time to live or retention.
+pub(super) fn apply(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Error> {
+    for limit in update.limits() {
+        if limit.span_ms == UNLIMITED {
+            continue;
+        }
+        let expired_to = remove(update, left, limit)?;
+        match limit.cause {
+            ExpiryCause::Retention => update.queue.state.retained_to = expired_to,
+            ExpiryCause::TimeToLive => update.queue.state.expired_to = expired_to,
+        }
+    }
+    Ok(())
+}
+
+/// Removes messages that are older than `limit` allows. Returns the offset up to which all were
+/// checked.
+fn remove(update: &mut QueueUpdate<'_>, left: &mut u32, limit: AgeLimit) -> Result<u64, Error> {
+    let newest_ms = update.ctx.stamp.time_ms.saturating_sub(limit.span_ms);
+    let mut from = Offset(limit.expired_to);
+    let cause = match limit.cause {
+        ExpiryCause::Retention => RemovalCause::Retention,
+        ExpiryCause::TimeToLive => RemovalCause::TimeToLive,
+    };
+    while *left > 0 {
+        let mut to = from;
+        for batch in update.batches_from(from, BATCHES_PER_SCAN)? {
+            if batch.row.append_time > newest_ms {
+                break;
+            }
+            to = batch.next_offset();
+        }
+        if to == from {
+            break;
+        }
+        sweep(update, from..to, left, cause)?;
+        if *left > 0 {
+            from = to;
+            *left -= 1;
+        }
+    }
+    Ok(from.0)
+}
+
+/// Returns when the next stored batch reaches the queue's retention or time to live.
+pub(super) fn next_due(update: &mut QueueUpdate<'_>) -> Result<Option<i64>, Error> {
+    let mut due: Option<i64> = None;
+    for AgeLimit { span_ms, expired_to, .. } in update.limits() {
+        if span_ms == UNLIMITED {
+            continue;
+        }
+        let batch = update.batches_from(Offset(expired_to), 1)?.pop();
+        let at = batch.map(|batch| batch.row.append_time.saturating_add(span_ms));
+        due = due.into_iter().chain(at).min();
+    }
+    Ok(due)
+}

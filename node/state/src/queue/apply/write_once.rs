@@ -1,0 +1,104 @@
+//! Applies a node's writes at most once, by storing the results of each process's last command.
+
+use kontiki_storage::key::{Space, writer as keys};
+use kontiki_storage::{Error, Family};
+use minicbor::{Decode, Encode};
+
+use super::{enqueue, spill};
+use crate::apply::{ApplyError, Context, outcome};
+use crate::mutant::{
+    Mutant, {self},
+};
+use crate::partition::{AppendSource, append};
+use crate::queue::machine::Machine;
+use crate::queue::{EnqueueReply, Reply, Write, WriteOnce, WriteResult};
+use crate::rejection::Rejection;
+use crate::{codec, partition};
+
+const VERSION: u8 = 1;
+/// Rows per node and partition. With only one, a delayed command from before the node's restart
+/// would evict the row of the running process.
+const PROCESSES_KEPT: usize = 4;
+
+/// The last command that a process wrote to a partition.
+#[derive(Encode, Decode)]
+struct WriterRow {
+    #[n(0)]
+    sequence: u64,
+    /// Higher for a process that the partition first saw later. The lowest is evicted first.
+    #[n(1)]
+    rank: u64,
+    /// Includes rejections, because a delayed repeat must not store what was reported as rejected.
+    #[n(2)]
+    results: Vec<WriteResult>,
+}
+
+fn decode(space: Space, row: &[u8]) -> Result<WriterRow, Error> {
+    codec::decode(VERSION, row)
+        .map_err(|error| Error::corrupt_row(space.shard, "writer", error.to_string()))
+}
+
+pub(super) fn apply(
+    machine: &mut Machine<'_>,
+    mut context: Context<'_>,
+    command: &WriteOnce,
+) -> Result<Reply, ApplyError> {
+    let WriteOnce { partition, node, process, sequence, .. } = *command;
+    machine.partitions.live(partition)?;
+    let space = machine.partitions.space();
+    let row_key = keys::row(space, partition, node, process);
+    let last = machine.queues.pending.0.get(context.view, context.batch, &row_key)?;
+    let rank = match last.map(|row| decode(space, &row)).transpose()? {
+        None => admit_process(machine, &mut context, command)?,
+        Some(last) if last.sequence < sequence || mutant::is(Mutant::RepeatStoredAgain) => {
+            last.rank
+        }
+        Some(last) if last.sequence == sequence => return Ok(Reply::Written(last.results)),
+        Some(last) => {
+            let allowed = format!("at least {}", last.sequence);
+            return Err(Rejection::invalid("sequence", sequence, &allowed).into());
+        }
+    };
+    let mut results = Vec::with_capacity(command.writes.len());
+    for (at, one) in command.writes.iter().enumerate() {
+        let payloads = context.payloads.get(at..=at).unwrap_or_default();
+        results.push(outcome(write(machine, Context { payloads, ..context.reborrow() }, one))?);
+    }
+    let row = WriterRow { sequence, rank, results };
+    context.batch.put(Family::State, row_key, codec::encode(VERSION, &row));
+    Ok(Reply::Written(row.results))
+}
+
+/// Makes room for the row of a node's new process, and returns its rank.
+fn admit_process(
+    machine: &mut Machine<'_>,
+    context: &mut Context<'_>,
+    command: &WriteOnce,
+) -> Result<u64, Error> {
+    let space = machine.partitions.space();
+    let range = keys::of_node(space, command.partition, command.node);
+    let rows = machine.queues.pending.0.scan(context.view, context.batch, range, PROCESSES_KEPT)?;
+    let ranked = rows.into_iter().map(|(row_key, row)| Ok((decode(space, &row)?.rank, row_key)));
+    let ranked: Vec<_> = ranked.collect::<Result<_, Error>>()?;
+    if let Some((_, oldest)) = ranked.iter().min().filter(|_| ranked.len() == PROCESSES_KEPT) {
+        context.batch.delete(Family::State, oldest.clone());
+    }
+    Ok(ranked.iter().max().map_or(0, |(rank, _)| rank + 1))
+}
+
+fn write(
+    machine: &mut Machine<'_>,
+    context: Context<'_>,
+    write: &Write,
+) -> Result<Option<EnqueueReply>, ApplyError> {
+    match write {
+        Write::Enqueue(batch) => enqueue::apply(machine, context, batch).map(Some),
+        Write::Spill(batch) => spill::apply(machine, context, batch).map(|_| None),
+        Write::Append { append, wall_ms } => {
+            let source = wall_ms.map_or(AppendSource::Producer, AppendSource::ProducerAt);
+            let reply = append::apply(machine.partitions, context, append, source)?;
+            let partition::Reply::Appended(appended) = reply else { return Ok(None) };
+            Ok(Some(appended.into()))
+        }
+    }
+}

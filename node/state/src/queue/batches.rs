@@ -1,0 +1,95 @@
+//! Finds the record batch of a queue message, and removes batches once all their messages are
+//! settled.
+
+use bytes::{Buf, Bytes};
+use kontiki_storage::Error;
+use kontiki_storage::id::Offset;
+use kontiki_storage::key::{
+    queue as keys, {self},
+};
+use kontiki_storage::payload::PayloadRef;
+
+use super::machine::QueueContext;
+use crate::partition::read::Batch;
+use crate::partition::{PartitionState, decode_batch};
+
+/// Returns the batch that contains `offset`.
+pub(super) fn containing(ctx: &mut QueueContext<'_>, offset: Offset) -> Result<Batch, Error> {
+    let row_key = key::batch(ctx.space, ctx.id, offset);
+    if let Some(row) = ctx.get(&row_key)? {
+        return decode_batch(ctx.space.shard, &(row_key, row));
+    }
+    let range = key::batches(ctx.space, ctx.id, Offset(0), Offset(offset.0 + 1));
+    let found = ctx.last(&range)?;
+    let batch = found.map(|row| decode_batch(ctx.space.shard, &row)).transpose()?;
+    batch.filter(|batch| batch.next_offset() > offset).ok_or_else(|| {
+        ctx.corrupt("batch", format!("no batch contains offset {offset} of queue {}", ctx.id))
+    })
+}
+
+/// Records that `messages` more messages of a batch are settled. Removes the batch once all its
+/// messages are.
+pub(super) fn settle(
+    ctx: &mut QueueContext<'_>,
+    partition: &mut PartitionState,
+    batch: &Batch,
+    messages: u32,
+) -> Result<(), Error> {
+    let base = batch.base_offset;
+    let row_key = keys::settled(ctx.space, ctx.id, base);
+    let known = match batch.row.record_count {
+        1 => None,
+        _ => ctx.get(&row_key)?,
+    };
+    let before = match &known {
+        None => 0,
+        Some(row) => decode_count(ctx, row)?,
+    };
+    let settled = before + messages;
+    assert!(settled <= batch.row.record_count, "a message of batch {base} was settled twice");
+    if settled < batch.row.record_count {
+        ctx.put(row_key, encode_count(settled));
+        return Ok(());
+    }
+    if known.is_some() {
+        ctx.delete(row_key);
+    }
+    remove(ctx, partition, batch)
+}
+
+/// Returns the number of settled messages in a stored batch.
+pub(super) fn settled_count(ctx: &mut QueueContext<'_>, base: Offset) -> Result<u32, Error> {
+    let row = ctx.get(&keys::settled(ctx.space, ctx.id, base))?;
+    row.map_or(Ok(0), |row| decode_count(ctx, &row))
+}
+
+fn encode_count(settled: u32) -> Bytes {
+    Bytes::copy_from_slice(&settled.to_be_bytes())
+}
+
+fn decode_count(ctx: &QueueContext<'_>, mut row: &[u8]) -> Result<u32, Error> {
+    if row.len() == 4 { Ok(row.get_u32()) } else { Err(ctx.corrupt("settled", "invalid length")) }
+}
+
+fn remove(
+    ctx: &mut QueueContext<'_>,
+    partition: &mut PartitionState,
+    batch: &Batch,
+) -> Result<(), Error> {
+    ctx.delete(key::batch(ctx.space, ctx.id, batch.base_offset));
+    match batch.row.payload {
+        PayloadRef::Stored(location) => ctx.batch.release(location),
+        PayloadRef::Inline(_) => {}
+    }
+    let bytes = u64::try_from(batch.row.payload.len()).expect("a usize fits in u64");
+    assert!(bytes <= partition.bytes, "a batch is larger than its queue's byte count");
+    partition.bytes -= bytes;
+    partition.batches -= 1;
+    if batch.base_offset == partition.first_base_offset {
+        let rest = key::batches(ctx.space, ctx.id, batch.next_offset(), partition.log_end_offset);
+        let next = ctx.first(rest)?.and_then(|(row_key, _)| key::batch_offset(&row_key));
+        partition.first_base_offset = next.unwrap_or(partition.log_end_offset);
+        partition.log_start_offset = partition.log_start_offset.max(partition.first_base_offset);
+    }
+    Ok(())
+}

@@ -1,0 +1,305 @@
+//! Reads the state of queues directly from storage or from a snapshot. Safe to use while the state
+//! machine applies commands.
+
+use kontiki_storage::engine::{Order, ScanLimit};
+use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::key::{
+    Space, queue as keys, {self},
+};
+use kontiki_storage::{Error, Family, View};
+
+use super::consumers::ConsumerRow;
+use super::message::{Location, MessageRow};
+pub use super::message::{OutboxRow, ParkedRow};
+use super::redrive::RedriveTask;
+use super::state::QueueState;
+use crate::partition::decode_batch;
+use crate::partition::read::Batch;
+
+/// Placeholder target for dead letters that are set aside because their dead-letter queue or
+/// exchange does not exist.
+pub const MISSING_TARGET: PartitionId = PartitionId(0);
+
+/// Returns the state of a queue.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn queue(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+) -> Result<Option<QueueState>, Error> {
+    let row = view.get(Family::State, &keys::queue(space, queue))?;
+    row.map(|row| QueueState::decode(space.shard, &row)).transpose()
+}
+
+/// Returns at most `limit` queues with ids after `after`.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn queues(
+    view: &dyn View,
+    space: Space,
+    after: Option<PartitionId>,
+    limit: usize,
+) -> Result<Vec<(PartitionId, QueueState)>, Error> {
+    let mut range = keys::queues(space);
+    if let Some(after) = after {
+        range = range.after(&keys::queue(space, after));
+    }
+    let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
+    let short = || Error::corrupt_row(space.shard, "queue", "its key is too short");
+    rows.iter()
+        .map(|(row_key, value)| {
+            let id = key::partition_of(row_key).ok_or_else(short)?;
+            Ok((id, QueueState::decode(space.shard, value)?))
+        })
+        .collect()
+}
+
+/// Returns the batch that contains `offset`, or `None` if the batch was settled and removed.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn batch_of(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    offset: Offset,
+) -> Result<Option<Batch>, Error> {
+    let range = key::batches(space, queue, Offset(0), Offset(offset.0.saturating_add(1)));
+    let rows = view.scan(Family::State, range, Order::Reverse, ScanLimit::rows(1))?;
+    let batch = rows.first().map(|row| decode_batch(space.shard, row)).transpose()?;
+    Ok(batch.filter(|batch| batch.next_offset() > offset))
+}
+
+/// Returns at most `rows` of a queue's record batches, starting at offset `from`.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn batches(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    from: Offset,
+    rows: usize,
+) -> Result<Vec<Batch>, Error> {
+    let range = key::batches(space, queue, from, Offset(u64::MAX));
+    let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(rows))?;
+    rows.iter().map(|row| decode_batch(space.shard, row)).collect()
+}
+
+/// Returns the oldest `limit` messages that are in transit from this queue to others, with their
+/// sequence numbers.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn outbox(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    state: &QueueState,
+    limit: usize,
+) -> Result<Vec<(u64, OutboxRow)>, Error> {
+    let range = keys::outbox_range(space, queue, state.outbox_first, state.outbox_next);
+    let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
+    let short = || Error::corrupt_row(space.shard, "outbox", "its key is too short");
+    rows.iter()
+        .map(|(row_key, value)| {
+            let sequence = keys::offset_of(row_key).ok_or_else(short)?.0;
+            Ok((sequence, OutboxRow::decode(space.shard, value)?))
+        })
+        .collect()
+}
+
+/// Returns messages of `queue` that are waiting for the queue `target` to accept them, each with
+/// its sequence number. Starts at number `from` and returns at most `limit`.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn parked(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    (target, from): (PartitionId, u64),
+    limit: usize,
+) -> Result<Vec<(u64, ParkedRow)>, Error> {
+    let range = keys::parked_for(space, queue, target, from..u64::MAX);
+    let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
+    let short = || Error::corrupt_row(space.shard, "parked message", "its key is too short");
+    rows.iter()
+        .map(|(row_key, value)| {
+            let number = keys::offset_of(row_key).ok_or_else(short)?.0;
+            Ok((number, ParkedRow::decode(space.shard, value)?))
+        })
+        .collect()
+}
+
+/// Lists the target queues for which `queue` holds messages that they have not accepted yet.
+/// Returns at most `limit`, with ids greater than `after`.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn parked_targets(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    after: Option<PartitionId>,
+    limit: usize,
+) -> Result<Vec<PartitionId>, Error> {
+    let mut found = Vec::new();
+    let mut range = match after {
+        Some(after) => keys::parked_after(space, queue, after),
+        None => keys::all_parked(space, queue),
+    };
+    while found.len() < limit {
+        let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(1))?;
+        let Some((row_key, _)) = rows.first() else { break };
+        let short = || Error::corrupt_row(space.shard, "parked message", "its key is too short");
+        let target = keys::target_of(row_key).ok_or_else(short)?;
+        found.push(target);
+        range = keys::parked_after(space, queue, target);
+    }
+    Ok(found)
+}
+
+/// Returns a message's failure history, if one was recorded.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn history(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    offset: Offset,
+) -> Result<Option<super::FailureHistory>, Error> {
+    let row = view.get(Family::State, &keys::history(space, queue, offset))?;
+    row.map(|row| super::FailureHistory::decode(space.shard, &row)).transpose()
+}
+
+/// Returns the number that identifies a message's current lease, if it is leased. A pinned lease
+/// never expires, so it is left out once its deadline is at or before `now_ms`: its consumer may be
+/// gone.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn lease(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    offset: Offset,
+    now_ms: i64,
+) -> Result<Option<u64>, Error> {
+    let Some(row) = view.get(Family::State, &keys::delivery(space, queue, offset))? else {
+        return Ok(None);
+    };
+    let delivery = super::delivery::DeliveryRow::decode(space.shard, &row)?;
+    match delivery.state {
+        super::DeliveryState::Leased { lease, until_ms } => {
+            Ok((!delivery.is_pinned || now_ms < until_ms).then_some(lease))
+        }
+        super::DeliveryState::Returned { .. } => Ok(None),
+    }
+}
+
+/// The state of an unsettled message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MessageState {
+    /// Deliverable now, or as soon as its FIFO group is unblocked.
+    Available,
+    /// Leased until this time, in milliseconds since 1970.
+    Leased(i64),
+    /// Scheduled for delivery at this time, in milliseconds since 1970.
+    Scheduled(i64),
+    /// In transit to another queue.
+    Moving,
+}
+
+/// Returns a message's state and metadata, or `None` if it is settled.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn message_state(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    state: &QueueState,
+    offset: Offset,
+) -> Result<Option<(MessageState, super::Message)>, Error> {
+    if let Some(row) = view.get(Family::State, &keys::delivery(space, queue, offset))? {
+        let delivery = super::delivery::DeliveryRow::decode(space.shard, &row)?;
+        let message_state = match delivery.state {
+            super::DeliveryState::Leased { until_ms, .. } => MessageState::Leased(until_ms),
+            super::DeliveryState::Returned { due_ms: None } => MessageState::Available,
+            super::DeliveryState::Returned { due_ms: Some(due) } => MessageState::Scheduled(due),
+        };
+        return Ok(Some((message_state, delivery.message)));
+    }
+    if state.message_rows > 0
+        && let Some(row) = view.get(Family::State, &keys::message(space, queue, offset))?
+    {
+        let mark = MessageRow::decode(space.shard, &row)?;
+        let message_state = match mark.location {
+            Location::Settled => return Ok(None),
+            Location::InOrder { due_ms: Some(due) } => MessageState::Scheduled(due),
+            Location::InOrder { due_ms: None } | Location::Ready | Location::GroupHead => {
+                MessageState::Available
+            }
+            Location::Due { due_ms } if state.is_overdue(due_ms, offset) => MessageState::Available,
+            Location::Due { due_ms } => MessageState::Scheduled(due_ms),
+            Location::Outbox { .. } => MessageState::Moving,
+        };
+        return Ok(Some((message_state, mark.message)));
+    }
+    let is_queued = offset >= state.cursor;
+    Ok(is_queued.then(|| (MessageState::Available, super::Message::plain())))
+}
+
+/// Returns one of a queue's redrives (moves of its messages to other queues).
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn redrive(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    number: u64,
+) -> Result<Option<RedriveTask>, Error> {
+    let row = view.get(Family::State, &keys::redrive(space, queue, number))?;
+    row.map(|row| RedriveTask::decode(space.shard, &row)).transpose()
+}
+
+/// Returns a queue's running and recent redrives (moves of its messages to other queues), oldest
+/// first.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn redrives(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+) -> Result<Vec<(u64, RedriveTask)>, Error> {
+    let rows = ScanLimit::rows(2 * super::redrive::limits::FINISHED_MAX + 1);
+    let rows = view.scan(Family::State, keys::redrives(space, queue), Order::Forward, rows)?;
+    let short = || Error::corrupt_row(space.shard, "redrive", "its key is too short");
+    rows.iter()
+        .map(|(row_key, value)| {
+            let number = keys::offset_of(row_key).ok_or_else(short)?.0;
+            Ok((number, RedriveTask::decode(space.shard, value)?))
+        })
+        .collect()
+}
+
+/// Returns a queue's consumer.
+///
+/// # Errors
+/// A storage error.
+pub fn consumer(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    key: u64,
+) -> Result<Option<ConsumerRow>, Error> {
+    let row = view.get(Family::State, &keys::consumer(space, queue, key))?;
+    row.map(|row| ConsumerRow::decode(space.shard, &row)).transpose()
+}

@@ -1,0 +1,63 @@
+//! The command with which a node stores published messages, and which it can safely repeat.
+
+use kontiki_storage::id::{NodeId, PartitionId};
+use minicbor::{Decode, Encode};
+
+use crate::partition::Append;
+use crate::queue::{ConsumerWakeup, Enqueue, EnqueueReply};
+use crate::rejection::Rejection;
+
+/// Writes to one queue or stream that are applied at most once. A repeat gets the original results.
+/// Requires the feature level
+/// [`IDEMPOTENT_PUBLISH`](crate::level::FeatureLevel::IDEMPOTENT_PUBLISH).
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct WriteOnce {
+    /// The partition of all the writes.
+    #[cbor(n(0), with = "crate::codec::id")]
+    pub partition: PartitionId,
+    /// The proposing node.
+    #[cbor(n(1), with = "crate::codec::id")]
+    pub node: NodeId,
+    /// Random bytes that the node chooses at each start.
+    #[cbor(n(2), with = "minicbor::bytes")]
+    pub process: [u8; 16],
+    /// Increases with each command of the process. A command that arrives after a later one is
+    /// rejected, so a process may wait for only one command per partition at a time.
+    #[n(3)]
+    pub sequence: u64,
+    /// One write per payload, in the same order. Each refers to its payload by the index 0, and is
+    /// accepted or rejected on its own.
+    #[n(4)]
+    pub writes: Vec<Write>,
+}
+
+impl WriteOnce {
+    pub(crate) fn consumer_wakeup(&self) -> Option<ConsumerWakeup> {
+        let enqueues = matches!(self.writes.first(), Some(Write::Enqueue(_)));
+        enqueues.then_some(ConsumerWakeup::Messages(self.partition))
+    }
+}
+
+/// The write of one record batch.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub enum Write {
+    /// As [`Command::Enqueue`](crate::queue::Command::Enqueue).
+    #[n(0)]
+    Enqueue(#[n(0)] Enqueue),
+    /// As [`Command::Spill`](crate::queue::Command::Spill).
+    #[n(1)]
+    Spill(#[n(0)] Enqueue),
+    /// Appends to a stream.
+    #[n(2)]
+    Append {
+        /// The batch to append.
+        #[n(0)]
+        append: Append,
+        /// The wall-clock time, if it differs from the cluster's monotonic clock.
+        #[n(1)]
+        wall_ms: Option<i64>,
+    },
+}
+
+/// The result of a [`Write`]. Spilled messages have no position to report.
+pub type WriteResult = Result<Option<EnqueueReply>, Rejection>;

@@ -1,0 +1,44 @@
+//! The `list` command.
+
+use std::fmt::Write as _;
+
+use super::names::{
+    NamedItem, {self},
+};
+
+/// Returns the list of profiles, fault kinds, checks and mutants as text.
+#[must_use]
+pub fn list() -> String {
+    let mut text = String::new();
+    let mutants =
+        names::mutants().into_iter().map(|name| NamedItem { name, description: "" }).collect();
+    let tables: [(&str, Vec<NamedItem>); 4] = [
+        ("Profiles (--profile)", names::profiles()),
+        ("Fault kinds", names::fault_kinds()),
+        ("Checks and their invariants", names::checks()),
+        ("Mutants: deliberate bugs (--mutant)", mutants),
+    ];
+    for (title, rows) in tables {
+        let width = rows.iter().map(|row| row.name.len()).max().unwrap_or_default();
+        let _ = writeln!(text, "{title}");
+        for NamedItem { name, description } in rows {
+            let line = format!("  {name:width$}  {description}");
+            let _ = writeln!(text, "{}", line.trim_end());
+        }
+        text.push('\n');
+    }
+    text.trim_end().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_profiles_and_mutants_are_listed() {
+        let text = list();
+        for name in names::profiles().iter().map(|profile| profile.name).chain(names::mutants()) {
+            assert!(text.contains(&format!("\n  {name}")), "{name} is not in\n{text}");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! The names of simulation profiles, fault kinds, checks and deliberate bugs (mutants), for the
+//! command line and the `list` command. No other runner module knows these names.
+
+use clap::builder::{PossibleValue, PossibleValuesParser};
+use kontiki_checks::check::ALL;
+
+use crate::bug::Bug;
+use crate::faults::KINDS;
+use crate::profile::Profile;
+
+/// A name and its description.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NamedItem {
+    /// The name on the command line and in reports.
+    pub name: &'static str,
+    /// A one-sentence description.
+    pub description: &'static str,
+}
+
+const fn named(name: &'static str, description: &'static str) -> NamedItem {
+    NamedItem { name, description }
+}
+
+/// Returns all profiles.
+#[must_use]
+pub fn profiles() -> Vec<NamedItem> {
+    Profile::ALL.into_iter().map(|profile| named(profile.name(), profile.description())).collect()
+}
+
+/// Returns all fault kinds.
+#[must_use]
+pub fn fault_kinds() -> Vec<NamedItem> {
+    KINDS.iter().map(|kind| named(kind.name, kind.description)).collect()
+}
+
+/// Returns all checks, each with the invariant that it verifies.
+#[must_use]
+pub fn checks() -> Vec<NamedItem> {
+    ALL.iter().map(|check| named(check.name, check.guarantee)).collect()
+}
+
+/// Returns the names of all deliberate bugs that the simulation can enable.
+#[must_use]
+pub fn mutants() -> Vec<&'static str> {
+    Bug::all().map(Bug::name).collect()
+}
+
+/// Returns the simulation profile that detects the named deliberate bug soonest.
+#[must_use]
+pub fn profile_of(mutant: &str) -> &'static str {
+    let bug = Bug::all().find(|bug| bug.name() == mutant);
+    bug.map_or(Profile::Nemesis, Bug::profile).name()
+}
+
+/// Returns the events that must occur at least once in a large batch of simulation runs. If one is
+/// missing, the runs tested too little.
+#[must_use]
+pub fn required_states() -> &'static [&'static str] {
+    &["replica became leader", "replica opened with state", "snapshot installed"]
+}
+
+/// Returns the invariant that a check verifies.
+#[must_use]
+pub fn invariant(check: &str) -> Option<&'static str> {
+    checks().into_iter().find(|named| named.name == check).map(|named| named.description)
+}
+
+/// Returns the value parser for `--profile`.
+#[must_use]
+pub fn profile_parser() -> PossibleValuesParser {
+    let values = profiles().into_iter();
+    PossibleValuesParser::new(values.map(|p| PossibleValue::new(p.name).help(p.description)))
+}
+
+/// Returns the value parser for `--mutant`.
+#[must_use]
+pub fn mutant_parser() -> PossibleValuesParser {
+    PossibleValuesParser::new(mutants())
+}
