@@ -512,5 +512,4 @@ pub(crate) fn decode_applied(mut body: Bytes) -> Result<AppliedState> {
 }
 
 #[cfg(test)]
-#[path = "codec_test.rs"]
 mod tests;

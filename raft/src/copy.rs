@@ -150,5 +150,4 @@ pub fn checksum(rows: &[Row]) -> u32 {
 }
 
 #[cfg(test)]
-#[path = "copy_test.rs"]
 mod tests;

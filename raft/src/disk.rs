@@ -196,7 +196,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::{RaftNodeConfig, testing};
+    use crate::{RaftNodeConfig, tests};
 
     /// Compaction and snapshot transfers sync without the Raft log writer. A node that receives no
     /// log entries afterwards must still exit.
@@ -204,9 +204,9 @@ mod tests {
     async fn a_failed_sync_outside_the_log_writer_is_fatal() {
         for device in [Device::Rows, Device::Payloads] {
             let (disk, (sender, mut errors)) = (memory::Disk::new(), mpsc::channel(8));
-            let node = testing::start(RaftNodeConfig {
+            let node = tests::start(RaftNodeConfig {
                 fatal: Arc::new(move |error| drop(sender.try_send(error))),
-                ..testing::config(NodeId(1), &disk)
+                ..tests::config(NodeId(1), &disk)
             });
             tokio::time::sleep(Duration::from_secs(5)).await;
             assert!(errors.is_empty(), "{device:?}");

@@ -102,5 +102,4 @@ fn decode(value: Bytes) -> Result<u64, Error> {
 }
 
 #[cfg(test)]
-#[path = "lease_test.rs"]
 mod tests;

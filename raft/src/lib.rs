@@ -40,8 +40,7 @@ pub mod stored;
 mod supervisor;
 mod syncs;
 #[cfg(test)]
-#[path = "fixture_test.rs"]
-mod testing;
+mod tests;
 mod types;
 
 pub use self::clocks::ClockOffset;

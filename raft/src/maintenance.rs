@@ -210,5 +210,4 @@ async fn compact(node: &RaftNode, compactor: &mut Compactor) {
 }
 
 #[cfg(test)]
-#[path = "maintenance_test.rs"]
 mod tests;

@@ -342,5 +342,4 @@ fn take_snapshot(staging: &Staging, shard: ShardId) -> io::Result<Snapshot> {
 }
 
 #[cfg(test)]
-#[path = "replica_test.rs"]
 mod tests;

@@ -101,5 +101,4 @@ fn marker(replica: ReplicaId) -> Bytes {
 }
 
 #[cfg(test)]
-#[path = "reversion_test.rs"]
 mod tests;

@@ -176,5 +176,4 @@ impl StallGuard {
 }
 
 #[cfg(test)]
-#[path = "stall_test.rs"]
 mod tests;

@@ -155,5 +155,4 @@ impl AsyncRuntime for Runtime {
 }
 
 #[cfg(test)]
-#[path = "supervisor_test.rs"]
 mod tests;

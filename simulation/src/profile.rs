@@ -581,5 +581,4 @@ fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Workload> {
 }
 
 #[cfg(test)]
-#[path = "profile_test.rs"]
 mod tests;

@@ -351,5 +351,4 @@ enum PayloadLookup {
 }
 
 #[cfg(test)]
-#[path = "compaction_test.rs"]
 mod tests;

@@ -180,5 +180,4 @@ fn build_error(bucket: &str, variables: &[Variable], source: object_store::Error
 }
 
 #[cfg(test)]
-#[path = "bucket_test.rs"]
 mod tests;

@@ -146,5 +146,4 @@ pub(crate) async fn find(target: &Target, name: Option<&str>) -> Result<(String,
 }
 
 #[cfg(test)]
-#[path = "listing_test.rs"]
 mod tests;

@@ -121,5 +121,4 @@ async fn delete_files(target: &Target, backup: &Candidate) -> Result<(), Error> 
 }
 
 #[cfg(test)]
-#[path = "prune_test.rs"]
 mod tests;

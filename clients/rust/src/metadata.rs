@@ -258,5 +258,4 @@ fn merge(cached: Option<&Topic>, response: &v1::TopicMetadata, now: Instant) -> 
 }
 
 #[cfg(test)]
-#[path = "metadata_test.rs"]
 mod tests;

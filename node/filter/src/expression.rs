@@ -28,7 +28,7 @@ mod tokens;
 mod value;
 
 #[cfg(test)]
-mod differential_test;
+mod tests;
 
 use crate::cost::Budget;
 use crate::error::{EvaluationError, FilterError};

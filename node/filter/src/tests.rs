@@ -1,12 +1,12 @@
 //! Tests of the public filter API, and their shared fixtures.
 
-mod bounds_test;
-mod cel_test;
-mod cost_test;
-mod errors_test;
-mod number_test;
-mod policy_test;
-mod random_test;
+mod bounds;
+mod cel;
+mod cost;
+mod errors;
+mod number;
+mod policy;
+mod random;
 
 use crate::{Filter, Message, Meta, Scope};
 

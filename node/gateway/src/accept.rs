@@ -427,5 +427,4 @@ async fn is_encrypted(stream: &TcpStream, plain: PlainText) -> io::Result<bool> 
 }
 
 #[cfg(test)]
-#[path = "accept_test.rs"]
 mod tests;

@@ -171,5 +171,4 @@ pub async fn serve<Q, A, E>(
 }
 
 #[cfg(test)]
-#[path = "pipeline_test.rs"]
 mod tests;

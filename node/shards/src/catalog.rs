@@ -282,5 +282,4 @@ impl CatalogCopy {
 }
 
 #[cfg(test)]
-#[path = "catalog_test.rs"]
 mod tests;

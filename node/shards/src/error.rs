@@ -265,5 +265,4 @@ impl Error {
 }
 
 #[cfg(test)]
-#[path = "error_test.rs"]
 mod tests;

@@ -397,5 +397,4 @@ impl<M: EncodeMetric> DescribedMetric for M {
 }
 
 #[cfg(test)]
-#[path = "memory_test.rs"]
 mod tests;

@@ -131,5 +131,4 @@ impl<S> AsRef<[u8]> for ReservedBytes<S> {
 }
 
 #[cfg(test)]
-#[path = "read_limits_test.rs"]
 mod tests;

@@ -487,5 +487,4 @@ impl Response {
 }
 
 #[cfg(test)]
-#[path = "wire_test.rs"]
 mod tests;

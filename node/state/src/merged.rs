@@ -111,5 +111,4 @@ impl View for MergedView<'_> {
 }
 
 #[cfg(test)]
-#[path = "merged_test.rs"]
 mod tests;

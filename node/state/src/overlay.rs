@@ -101,5 +101,4 @@ fn changes(batch: &WriteBatch, within: &KeyRange) -> Changes {
 }
 
 #[cfg(test)]
-#[path = "overlay_test.rs"]
 mod tests;

@@ -301,5 +301,4 @@ impl<R: Read> Iterator for LineReader<R> {
 }
 
 #[cfg(test)]
-#[path = "lines_test.rs"]
 mod tests;

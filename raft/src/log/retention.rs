@@ -162,5 +162,4 @@ impl Retention {
 }
 
 #[cfg(test)]
-#[path = "retention_test.rs"]
 mod tests;

@@ -179,5 +179,4 @@ fn entry_bytes(entry: &Entry) -> u64 {
 }
 
 #[cfg(test)]
-#[path = "tail_test.rs"]
 mod tests;

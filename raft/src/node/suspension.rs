@@ -145,13 +145,13 @@ mod tests {
 
     use super::*;
     use crate::shard::Shard;
-    use crate::testing;
+    use crate::tests;
 
     const SHARD: ShardId = ShardId(1);
 
     async fn leader() -> (RaftNode, Shard) {
-        let node = testing::start(testing::config(NodeId(1), &Disk::new()));
-        let shard = testing::lead(&node, SHARD).await;
+        let node = tests::start(tests::config(NodeId(1), &Disk::new()));
+        let shard = tests::lead(&node, SHARD).await;
         (node, shard)
     }
 

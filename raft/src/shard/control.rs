@@ -138,5 +138,4 @@ pub(crate) fn control_error(error: &RaftError<Types, ClientWriteError<Types>>) -
 }
 
 #[cfg(test)]
-#[path = "control_test.rs"]
 mod tests;

@@ -150,5 +150,4 @@ fn field(f: &mut fmt::Formatter<'_>, name: &str, text: &str) -> fmt::Result {
 }
 
 #[cfg(test)]
-#[path = "failure_test.rs"]
 mod tests;

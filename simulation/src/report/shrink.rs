@@ -99,5 +99,4 @@ impl<F: FnMut(&[Vec<usize>]) -> Vec<bool>> Trials<F> {
 }
 
 #[cfg(test)]
-#[path = "shrink_test.rs"]
 mod tests;

@@ -201,5 +201,4 @@ fn write_report(dir: &Path, failure: &mut Failure) -> anyhow::Result<()> {
 }
 
 #[cfg(all(test, unix))]
-#[path = "analysis_test.rs"]
 mod tests;

@@ -241,5 +241,4 @@ fn crash_result(
 }
 
 #[cfg(all(test, unix))]
-#[path = "child_test.rs"]
 mod tests;

@@ -86,5 +86,4 @@ pub fn main() -> ExitCode {
 }
 
 #[cfg(test)]
-#[path = "cli_test.rs"]
 mod tests;

@@ -57,7 +57,7 @@ mod tests {
 
     use super::*;
     use crate::RocksEngine;
-    use crate::engine_test::{newest_file, open_error, put, test_options};
+    use crate::tests::engine::{newest_file, open_error, put, test_options};
 
     /// Inverts a byte of the first data block, which RocksDB doesn't read when it opens a store.
     fn flip(path: &Path) {

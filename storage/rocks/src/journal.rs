@@ -249,5 +249,4 @@ fn last_lap(mut bytes: &[u8]) -> Option<(Position, Vec<u8>)> {
 }
 
 #[cfg(test)]
-#[path = "journal_test.rs"]
 mod tests;

@@ -49,10 +49,4 @@ pub use options::{InvalidOption, Options};
 pub use overlay::Overlay;
 
 #[cfg(test)]
-mod corruption_test;
-#[cfg(test)]
-mod engine_test;
-#[cfg(test)]
-mod power_cut_test;
-#[cfg(test)]
-mod space_test;
+mod tests;

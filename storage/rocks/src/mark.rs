@@ -176,5 +176,4 @@ fn read(file: &File, slot: u64) -> io::Result<Option<u64>> {
 }
 
 #[cfg(test)]
-#[path = "mark_test.rs"]
 mod tests;

@@ -110,7 +110,7 @@ mod tests {
     use kontiki_storage::engine::Order;
 
     use super::*;
-    use crate::engine_test::{
+    use crate::tests::engine::{
         crash_image, newest_file, numbers, put, sync, test_options, with_journal,
     };
 

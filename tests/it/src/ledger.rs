@@ -229,5 +229,4 @@ impl Acknowledgements {
 }
 
 #[cfg(test)]
-#[path = "ledger_test.rs"]
 mod tests;

@@ -153,7 +153,7 @@ mod tests {
         ));
         let product: Vec<usize> = source.non_test_lines().map(|(number, _)| number).collect();
         assert_eq!(product, [1, 9]);
-        let sibling = Source::parse(PathBuf::from("raft/src/codec_test.rs"), "fn a() {}\n");
+        let sibling = Source::parse(PathBuf::from("raft/src/codec/tests.rs"), "fn a() {}\n");
         assert!(sibling.lines[0].is_test);
     }
 }

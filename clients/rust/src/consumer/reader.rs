@@ -361,5 +361,4 @@ impl FetchSession {
 }
 
 #[cfg(test)]
-#[path = "reader_test.rs"]
 mod tests;

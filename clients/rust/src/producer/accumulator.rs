@@ -244,5 +244,4 @@ fn count(batch: &PendingBatch) -> usize {
 }
 
 #[cfg(test)]
-#[path = "accumulator_test.rs"]
 mod tests;

@@ -336,5 +336,4 @@ impl<T> Pipeline<T> {
 }
 
 #[cfg(test)]
-#[path = "pipeline_test.rs"]
 mod tests;

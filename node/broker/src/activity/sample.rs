@@ -255,5 +255,4 @@ async fn fetch_report(services: &Services, node: NodeId, report: &mut NodeReport
 }
 
 #[cfg(test)]
-#[path = "sample_test.rs"]
 mod tests;

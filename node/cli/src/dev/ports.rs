@@ -188,5 +188,4 @@ impl<P: Fn(u16) -> io::Result<()>> PortAllocator<P> {
 }
 
 #[cfg(test)]
-#[path = "ports_test.rs"]
 mod tests;

@@ -248,5 +248,4 @@ impl NewContent {
 }
 
 #[cfg(test)]
-#[path = "content_test.rs"]
 mod tests;

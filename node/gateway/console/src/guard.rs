@@ -84,5 +84,4 @@ fn is_cross_site(host: &str, headers: &HeaderMap) -> bool {
 }
 
 #[cfg(test)]
-#[path = "guard_test.rs"]
 mod tests;

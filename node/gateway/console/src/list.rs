@@ -138,5 +138,4 @@ fn contains(text: &str, part: &str) -> bool {
 }
 
 #[cfg(test)]
-#[path = "list_test.rs"]
 mod tests;

@@ -119,5 +119,4 @@ impl Tls {
 }
 
 #[cfg(test)]
-#[path = "reload_test.rs"]
 mod tests;

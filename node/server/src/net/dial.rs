@@ -148,6 +148,8 @@ impl Dialer for PeerDialer {
 
 #[cfg(test)]
 mod tests {
+    mod tls_migration;
+
     use super::*;
 
     fn cached_addresses(peers: &PeerDialer) -> Vec<String> {
@@ -190,7 +192,3 @@ mod tests {
         tonic::client::GrpcService::<tonic::body::Body>::poll_ready(channel, cx)
     }
 }
-
-#[cfg(test)]
-#[path = "tls_migration_test.rs"]
-mod rounds;

@@ -57,5 +57,4 @@ impl Metrics {
 }
 
 #[cfg(test)]
-#[path = "metrics_test.rs"]
 mod tests;

@@ -298,11 +298,9 @@ impl Grants {
 }
 
 #[cfg(test)]
-#[path = "grants_acls_test.rs"]
-mod acl_tests;
-
-#[cfg(test)]
 mod tests {
+    mod acls;
+
     use super::*;
 
     fn rule(allow: bool, rights: &[Right], kind: Option<Kind>, names: ResourceNames) -> Rule {

@@ -180,5 +180,4 @@ impl signature::Verifier<Vec<u8>> for Verifier {
 }
 
 #[cfg(test)]
-#[path = "tokens_test.rs"]
 mod tests;

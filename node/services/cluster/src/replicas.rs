@@ -411,5 +411,4 @@ impl Cluster {
 }
 
 #[cfg(test)]
-#[path = "replicas_test.rs"]
 mod tests;

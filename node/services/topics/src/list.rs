@@ -89,5 +89,4 @@ fn summarize(topic: &Topic) -> TopicSummary {
 }
 
 #[cfg(test)]
-#[path = "list_test.rs"]
 mod tests;

@@ -262,5 +262,4 @@ fn quoted(text: &str) -> String {
 }
 
 #[cfg(test)]
-#[path = "settings_test.rs"]
 mod tests;

@@ -136,5 +136,4 @@ pub(crate) fn split(writes: Vec<PlannedWrite>, key: Option<(ShardId, KeyClaim)>)
 }
 
 #[cfg(test)]
-#[path = "parts_test.rs"]
 mod tests;

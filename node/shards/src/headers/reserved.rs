@@ -153,5 +153,4 @@ pub fn sanitize(headers: &mut Vec<Header>, trusted: Option<&str>) -> Result<bool
 }
 
 #[cfg(test)]
-#[path = "reserved_test.rs"]
 mod tests;

@@ -161,5 +161,4 @@ impl Drop for Reservation {
 }
 
 #[cfg(test)]
-#[path = "connections_test.rs"]
 mod tests;

@@ -223,5 +223,4 @@ fn may_have_arrived(status: &Status) -> bool {
 }
 
 #[cfg(test)]
-#[path = "read_test.rs"]
 mod tests;

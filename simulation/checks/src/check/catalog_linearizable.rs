@@ -165,5 +165,4 @@ fn violation(text: String, ops: &[&Op]) -> Violation {
 }
 
 #[cfg(test)]
-#[path = "catalog_linearizable_test.rs"]
 mod tests;

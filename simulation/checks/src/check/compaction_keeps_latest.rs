@@ -165,5 +165,4 @@ fn violation(text: &str, op: &Op, write: Option<&Op>) -> Violation {
 }
 
 #[cfg(test)]
-#[path = "compaction_keeps_latest_test.rs"]
 mod tests;

@@ -131,5 +131,4 @@ fn first_gap(
 }
 
 #[cfg(test)]
-#[path = "liveness_during_faults_test.rs"]
 mod tests;

@@ -263,5 +263,4 @@ impl<'e> Account<'e> {
 }
 
 #[cfg(test)]
-#[path = "messages_conserved_test.rs"]
 mod tests;

@@ -345,5 +345,4 @@ fn check_not_early(evidence: &Evidence) -> Result<(), Violation> {
 }
 
 #[cfg(test)]
-#[path = "queues_test.rs"]
 pub(super) mod tests;

@@ -89,5 +89,4 @@ fn read_violation(read: &Read<'_>, text: &str, others: &[&Op]) -> Violation {
 }
 
 #[cfg(test)]
-#[path = "units_atomic_test.rs"]
 mod tests;

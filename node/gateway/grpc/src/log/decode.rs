@@ -136,5 +136,4 @@ fn corrupt_batch(offset: u64, cause: &kontiki_records::Error) -> Error {
 }
 
 #[cfg(test)]
-#[path = "decode_test.rs"]
 mod tests;

@@ -229,5 +229,4 @@ fn add_records(
 }
 
 #[cfg(test)]
-#[path = "fetch_test.rs"]
 mod tests;

@@ -321,5 +321,4 @@ fn end_status(error: Error, wire: impl Fn(Error) -> v1::Error) -> Status {
 }
 
 #[cfg(test)]
-#[path = "fetch_stream_test.rs"]
 mod tests;

@@ -174,5 +174,4 @@ fn error_result(topic: String, partition: u32, error: v1::Error) -> v1::ProduceR
 }
 
 #[cfg(test)]
-#[path = "produce_test.rs"]
 mod tests;

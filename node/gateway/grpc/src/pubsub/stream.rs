@@ -234,5 +234,4 @@ fn record_to_wire((offset, record): (u64, kontiki_records::Record)) -> v1::Recor
 }
 
 #[cfg(test)]
-#[path = "stream_test.rs"]
 mod tests;

@@ -244,5 +244,4 @@ fn parse_action(action: Option<v1::settlement::Action>) -> Result<ParsedAction, 
 }
 
 #[cfg(test)]
-#[path = "stream_test.rs"]
 mod tests;

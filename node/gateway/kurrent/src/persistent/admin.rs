@@ -292,5 +292,4 @@ fn queue_settings(definition: &Definition) -> BTreeMap<String, String> {
 }
 
 #[cfg(test)]
-#[path = "admin_test.rs"]
 mod tests;

@@ -187,5 +187,4 @@ pub(super) fn place(key: &Key, number: impl std::fmt::Display) -> String {
 }
 
 #[cfg(test)]
-#[path = "settings_test.rs"]
 mod tests;

@@ -213,5 +213,4 @@ fn sampling(options: &TelemetryOptions, variables: &mut Variables<'_>) -> Sampli
 }
 
 #[cfg(test)]
-#[path = "settings_test.rs"]
 mod tests;

@@ -405,5 +405,4 @@ pub(super) fn format_list(noun: &str, all: &[impl Display]) -> String {
 }
 
 #[cfg(test)]
-#[path = "problems_test.rs"]
 mod tests;

@@ -178,5 +178,4 @@ impl Availability<'_> {
 }
 
 #[cfg(test)]
-#[path = "readiness_test.rs"]
 mod tests;

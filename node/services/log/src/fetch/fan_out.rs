@@ -326,5 +326,4 @@ fn trim_to_limit(
 }
 
 #[cfg(test)]
-#[path = "fan_out_test.rs"]
 mod tests;

@@ -81,5 +81,4 @@ impl Iterator for ByteBudget {
 }
 
 #[cfg(test)]
-#[path = "limits_test.rs"]
 mod tests;

@@ -427,5 +427,4 @@ async fn fetch_from_shard(
 }
 
 #[cfg(test)]
-#[path = "reader_test.rs"]
 mod tests;

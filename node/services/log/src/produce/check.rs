@@ -329,5 +329,4 @@ pub(super) fn record_bytes(record: &Record) -> usize {
 }
 
 #[cfg(test)]
-#[path = "check_test.rs"]
 mod tests;

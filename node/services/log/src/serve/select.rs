@@ -385,5 +385,4 @@ pub(super) async fn attach(
 }
 
 #[cfg(test)]
-#[path = "select_test.rs"]
 mod tests;

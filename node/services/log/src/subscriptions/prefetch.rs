@@ -161,5 +161,4 @@ pub(super) fn trace_delivery(topic: &str, records: &[(u64, Record)]) {
 }
 
 #[cfg(test)]
-#[path = "prefetch_test.rs"]
 mod tests;

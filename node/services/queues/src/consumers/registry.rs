@@ -584,5 +584,4 @@ impl ConsumerRegistry {
 }
 
 #[cfg(test)]
-#[path = "registry_test.rs"]
 mod tests;

@@ -198,5 +198,4 @@ pub(super) fn interleave(waiters: &[ReceiveWaiter], granted: &mut [Vec<Grant>]) 
 }
 
 #[cfg(test)]
-#[path = "rotation_test.rs"]
 mod tests;

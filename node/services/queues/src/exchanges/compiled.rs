@@ -392,5 +392,4 @@ pub(super) fn routing_error(error: &kontiki_routing::Error) -> Error {
 }
 
 #[cfg(test)]
-#[path = "compiled_test.rs"]
 mod tests;

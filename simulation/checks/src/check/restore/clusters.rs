@@ -43,5 +43,4 @@ fn restored_outcome(op: &Op, restore: RestoreRecord) -> Option<Outcome> {
 }
 
 #[cfg(test)]
-#[path = "clusters_test.rs"]
 mod tests;

@@ -116,5 +116,4 @@ fn compatible(evidence: &Evidence) -> Result<(), Violation> {
 }
 
 #[cfg(test)]
-#[path = "registry_test.rs"]
 mod tests;

@@ -96,5 +96,4 @@ fn is_possible(track: &Track) -> bool {
 }
 
 #[cfg(test)]
-#[path = "tracking_test.rs"]
 mod tests;

@@ -1,0 +1,210 @@
+//! The configuration of a node. Sources, in increasing precedence: defaults, a TOML file,
+//! `KONTIKI_*` environment variables, flags. Each setting is documented once, on the field of its
+//! `Options` struct; `kontiki config print` shows that doc comment.
+
+mod descriptions;
+mod exposure;
+mod gateway;
+mod layers;
+mod listen;
+pub mod log_filter;
+mod node;
+mod print;
+mod server;
+mod telemetry;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+pub use kontiki_console::Mode as ConsoleMode;
+use serde::{Deserialize, Serialize};
+
+pub use self::gateway::{GATEWAYS, Gateway, OFF};
+pub use self::layers::{Layer, load, with_origin};
+pub use self::listen::{ListenOptions, ListenProtocol};
+pub use self::node::NodeOptions;
+pub use self::print::to_toml;
+pub use self::server::{ClientOptions, DialOptions, PageOptions, PeerOptions, ServerOptions};
+pub use self::telemetry::{LogFormat, TelemetryOptions};
+
+/// All settings of a node, by section.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Config {
+    /// Identity and addresses of this node, and addresses of its peers.
+    pub node: NodeOptions,
+    /// Additional client listeners, by name.
+    pub listen: BTreeMap<String, ListenOptions>,
+    /// Worker threads, connection limits and shutdown.
+    pub server: ServerOptions,
+    /// TLS certificates and policy.
+    pub tls: kontiki_gateway::tls::TlsOptions,
+    /// Authentication, authorization and quotas.
+    pub access: kontiki_broker::access::Options,
+    /// Cluster bootstrap and maintenance.
+    pub cluster: kontiki_broker::cluster::Options,
+    /// Request limits and timeouts.
+    pub broker: kontiki_broker::Options,
+    /// Raft limits and timeouts.
+    pub raft: kontiki_raft::Options,
+    /// The key-value store (RocksDB).
+    pub storage: kontiki_storage_rocks::Options,
+    /// Segment files, which store payloads.
+    pub segments: kontiki_storage::files::Options,
+    /// The native gRPC API.
+    pub grpc: kontiki_grpc::Options,
+    /// The Kafka gateway.
+    pub kafka: kontiki_kafka::Options,
+    /// The SQS and SNS gateway.
+    pub sqs: kontiki_sqs::Options,
+    /// The AMQP 0-9-1 gateway.
+    pub amqp: kontiki_amqp::Options,
+    /// The RabbitMQ management API.
+    pub management: kontiki_management::Options,
+    /// The KurrentDB gateway.
+    pub kurrentdb: kontiki_kurrent::Options,
+    /// The web console.
+    pub console: kontiki_console::Options,
+    /// Logging and tracing.
+    pub telemetry: TelemetryOptions,
+}
+
+/// An error from loading the configuration.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    /// The configuration file cannot be read.
+    #[error("failed to read configuration file {}: {source}", path.display())]
+    Unreadable {
+        /// Path of the file.
+        path: PathBuf,
+        /// The underlying I/O error.
+        source: std::io::Error,
+    },
+    /// The file is not valid TOML, or contains an unknown or mistyped setting.
+    #[error("configuration file {} is invalid: {reason}", path.display())]
+    File {
+        /// Path of the file.
+        path: PathBuf,
+        /// Location and description of the problem.
+        reason: String,
+    },
+    /// An environment variable or flag names an unknown setting or has an invalid value.
+    #[error("{origin}: {reason}")]
+    Override {
+        /// Name of the variable or flag.
+        origin: String,
+        /// Description of the problem.
+        reason: String,
+    },
+    /// A setting failed validation.
+    #[error("{text}{}", origin_suffix(origin.as_deref()))]
+    Invalid {
+        /// The error message, which names the setting and its constraint.
+        text: String,
+        /// The file, variable or flag that set the value, or `None` for a default.
+        origin: Option<String>,
+    },
+}
+
+fn origin_suffix(origin: Option<&str>) -> String {
+    origin.map(|origin| format!(" (from {origin})")).unwrap_or_default()
+}
+
+/// A setting that failed validation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InvalidSetting {
+    /// Full key, such as `raft.heartbeat_ms`.
+    pub key: String,
+    /// The error message, which includes the key.
+    pub text: String,
+}
+
+impl Config {
+    /// Validates all settings.
+    ///
+    /// # Errors
+    /// Returns the first invalid setting.
+    pub fn validate(&self) -> Result<(), InvalidSetting> {
+        let joined = |section: &str, key: &str, reason: &str| InvalidSetting {
+            key: format!("{section}.{key}"),
+            text: format!("{section}.{key} {reason}"),
+        };
+        self.node.validate().map_err(|(key, reason)| joined("node", key, &reason))?;
+        listen::validate(&self.listen, &self.node)
+            .map_err(|(key, reason)| joined("listen", &key, &reason))?;
+        self.server.validate().map_err(|(key, reason)| joined("server", &key, &reason))?;
+        self.tls.validate().map_err(|(key, reason)| joined("tls", key, &reason))?;
+        self.access.validate().map_err(|error| InvalidSetting {
+            key: format!("access.{}", error.field),
+            text: error.to_string().replacen("broker.", "access.", 1),
+        })?;
+        self.console.validate().map_err(|(key, reason)| joined("console", key, &reason))?;
+        self.telemetry.validate().map_err(|(key, reason)| joined("telemetry", &key, &reason))?;
+        self.cluster.validate().map_err(|error| InvalidSetting {
+            // Unlike in the sections below, `error.field` is already the full key. Remove the wrong
+            // `broker.` prefix from the message.
+            key: error.field.to_owned(),
+            text: error.to_string().trim_start_matches("broker.").to_owned(),
+        })?;
+        self.broker.validate().map_err(|error| InvalidSetting {
+            key: format!("broker.{}", error.field),
+            text: error.to_string(),
+        })?;
+        self.raft.validate().map_err(|error| InvalidSetting {
+            key: format!("raft.{}", error.field),
+            text: error.to_string(),
+        })?;
+        self.storage.validate().map_err(|error| InvalidSetting {
+            key: format!("storage.{}", error.field),
+            text: format!("storage.{error}"),
+        })?;
+        self.segments.validate().map_err(|error| InvalidSetting {
+            key: format!("segments.{}", error.field),
+            text: format!("segments.{error}"),
+        })?;
+        self.check_protocols()?;
+        self.check_free_bytes()
+    }
+
+    fn check_protocols(&self) -> Result<(), InvalidSetting> {
+        let invalid = |section: &str, field: &str, error: &dyn std::error::Error| InvalidSetting {
+            key: format!("{section}.{field}"),
+            text: error.to_string(),
+        };
+        for gateway in &GATEWAYS {
+            if let Some(Err(reason)) = gateway.explicit_address(&self.node).map(node::split) {
+                let key = format!("node.{}", gateway.key);
+                return Err(InvalidSetting { text: format!("{key} {reason}, or {OFF}"), key });
+            }
+        }
+        self.grpc.validate().map_err(|error| invalid("grpc", error.field, &error))?;
+        self.kafka.validate().map_err(|error| invalid("kafka", error.field, &error))?;
+        self.amqp.validate().map_err(|error| invalid("amqp", error.field, &error))?;
+        self.management.validate().map_err(|error| invalid("management", error.field, &error))?;
+        self.sqs.validate().map_err(|error| invalid("sqs", error.field, &error))?;
+        let signed = self.sqs.validate_with_access(self.access.enabled);
+        signed.map_err(|error| invalid("sqs", error.field, &error))
+    }
+
+    /// Checks that, as the disk fills, Raft starts rejecting writes before the storage layer
+    /// reaches its own free space limits, which would stop the node.
+    fn check_free_bytes(&self) -> Result<(), InvalidSetting> {
+        let limit = self.raft.free_bytes_append_min;
+        let segments = self.segments.free_bytes_min + self.segments.segment_bytes;
+        let needed = segments.max(self.storage.free_bytes_min);
+        if limit >= needed {
+            return Ok(());
+        }
+        Err(InvalidSetting {
+            key: "raft.free_bytes_append_min".to_owned(),
+            text: format!(
+                "raft.free_bytes_append_min = {limit}: must be at least {needed}, the larger of \
+                 storage.free_bytes_min and segments.free_bytes_min + segments.segment_bytes; \
+                 raise it or lower those settings"
+            ),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,73 @@
+//! `kontiki server`: one node, composed of its storage, its broker and its listeners.
+//!
+//! `data_dir` locks the data directory, `bind` binds the ports, `components` opens storage and the
+//! broker, `lifecycle` runs the node from startup to shutdown, and `standby` idles surplus worker
+//! threads.
+
+mod bind;
+mod components;
+mod data_dir;
+mod descriptors;
+mod lifecycle;
+mod listeners;
+mod memory_limit;
+mod preflight;
+mod standby;
+
+use anyhow::Context as _;
+use rustix::process::{Resource, Rlimit, Signal};
+
+pub use self::preflight::check;
+use crate::config::Config;
+use crate::exit::Failure;
+
+/// Runs a node until it receives a shutdown signal.
+///
+/// # Errors
+/// Startup failed or a fatal error occurred. The error includes the exit status.
+pub fn run(mut config: Config) -> Result<(), Failure> {
+    memory_limit::apply_defaults(&mut config);
+    raise_open_files();
+    let shares = descriptors::DescriptorBudget::of(&config, descriptors::limit());
+    config.storage.open_files_max = shares.rows;
+    config.segments.open_files_max = shares.segments;
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.enable_all().thread_name("kontiki");
+    if config.server.worker_threads > 0 {
+        runtime.worker_threads(config.server.worker_threads);
+    }
+    let runtime = runtime.build().context("failed to start the worker threads")?;
+    let adapts = config.server.worker_threads == 0 && runtime.metrics().num_workers() > 1;
+    let standby = adapts.then(|| standby::Standby::start(runtime.handle().clone())).transpose();
+    let standby = standby.context("failed to start the standby thread")?;
+    let result = runtime.block_on(lifecycle::run(config));
+    drop(standby);
+    // Stuck tasks, such as a client that is slow to disconnect, must not delay the exit.
+    runtime.shutdown_timeout(std::time::Duration::from_secs(1));
+    result
+}
+
+/// Arranges for this process to receive SIGTERM when its parent exits.
+///
+/// # Errors
+/// The parent has already exited, or the system call fails.
+pub fn exit_with_parent(parent: i32) -> Result<(), Failure> {
+    rustix::process::set_parent_process_death_signal(Some(Signal::TERM))
+        .context("failed to set the parent death signal")?;
+    let now = rustix::process::getppid().map(rustix::process::Pid::as_raw_pid);
+    if now == Some(parent) {
+        return Ok(());
+    }
+    Err(Failure::from(anyhow::anyhow!("parent process {parent} has already exited")))
+}
+
+/// Raises the soft limit of open files to the hard limit. Every connection uses a descriptor.
+fn raise_open_files() {
+    let limit = rustix::process::getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
+    // On failure the old limit stays in effect. The metrics report the effective limit.
+    let _ = rustix::process::setrlimit(Resource::Nofile, raised);
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,205 @@
+//! Frozen encodings of reads between nodes: nodes of different releases must stay compatible.
+
+use super::*;
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn requests() -> [(Request, &'static str); 3] {
+    let parts = vec![
+        FetchPart { partition: 1, offset: 2, max_bytes: 3 },
+        FetchPart { partition: u64::MAX, offset: 300, max_bytes: 70_000 },
+    ];
+    let fetch =
+        Fetch { partitions: parts, min_bytes: 4, max_bytes: 5, wait_ms: 6, isolation: None };
+    let queries = [OffsetSpec::Earliest, OffsetSpec::Latest, OffsetSpec::Timestamp(-1)];
+    let queries = queries.into_iter().map(|at| OffsetQuery { partition: 7, at }).collect();
+    [
+        (Request::Fetch(fetch), "01820081848283010203831bffffffffffffffff19012c1a00011170040506"),
+        (Request::Offsets(queries), "018201818382078200808207820180820782028120"),
+        (Request::Sizes(vec![8, 9]), "01820281820809"),
+    ]
+}
+
+fn responses() -> [(Response, &'static str); 3] {
+    // The expected bytes contain this exact text, so it is spelled out in case the wording changes.
+    let detail = "this node doesn't lead it: ask node 3".to_owned();
+    let error = Error { detail, ..Error::not_leader("it", Some(NodeId(3))) };
+    let fetched = Fetched {
+        high_watermark: 1,
+        log_start_offset: 2,
+        leader_epoch: 3,
+        next_offset: 4,
+        batches: 5,
+        ..Fetched::default()
+    };
+    let found =
+        Found { offset: Some(1), timestamp_ms: None, leader_epoch: 2, last_stable_offset: None };
+    let size = Size { log_start_offset: 1, high_watermark: 2, bytes: 3, last_stable_offset: None };
+    [
+        (
+            Response::Fetched(vec![FetchedPart::Done(fetched), Err(error).into()]),
+            "01820081828200818501020304058201818507190406782574686973206e6f646520\
+             646f65736e2774206c6561642069743a2061736b206e6f646520330300",
+        ),
+        (Response::Offsets(vec![FoundPart::Done(found)]), "01820181818200818301f602"),
+        (Response::Sizes(vec![SizePart::Done(size)]), "018202818182008183010203"),
+    ]
+}
+
+#[test]
+fn request_encodings_are_frozen() {
+    let encoded = requests().map(|(request, frozen)| {
+        let bytes = request.encode();
+        assert_eq!(Request::decode(&bytes), Ok(request));
+        (hex(&bytes), frozen)
+    });
+    let (encoded, frozen): (Vec<_>, Vec<_>) = encoded.into_iter().unzip();
+    assert_eq!(encoded, frozen);
+}
+
+#[test]
+fn response_encodings_are_frozen() {
+    let encoded = responses().map(|(response, frozen)| {
+        let bytes = response.encode();
+        assert_eq!(Response::decode(&bytes), Ok(response));
+        (hex(&bytes), frozen)
+    });
+    let (encoded, frozen): (Vec<_>, Vec<_>) = encoded.into_iter().unzip();
+    assert_eq!(encoded, frozen);
+}
+
+#[test]
+fn isolation_encodings_are_frozen() {
+    for (isolation, number) in [(Isolation::Committed, "01"), (Isolation::Filtered, "02")] {
+        let (partitions, isolation) = (Vec::new(), Some(isolation));
+        let request =
+            Request::Fetch(Fetch { partitions, min_bytes: 4, max_bytes: 5, wait_ms: 6, isolation });
+        assert_eq!(hex(&request.encode()), format!("018200818580040506{number}"));
+        assert_eq!(Request::decode(&request.encode()), Ok(request));
+    }
+    let (last_stable_offset, aborted) = (Some(7), Some(vec![(8, 9)]));
+    let fetched = Fetched { last_stable_offset, aborted, ..Fetched::default() };
+    let response = Response::Fetched(vec![FetchedPart::Done(fetched)]);
+    assert_eq!(
+        hex(&response.encode()),
+        "0182008181820081870000000000 07 81820809".replace(' ', "")
+    );
+    assert_eq!(Response::decode(&response.encode()), Ok(response));
+}
+
+#[test]
+fn redrive_encodings_are_frozen() {
+    let request = Request::Redrives(7);
+    assert_eq!(hex(&request.encode()), "01820b8107");
+    assert_eq!(Request::decode(&request.encode()), Ok(request));
+    // An empty list suffices: the encoding of a redrive itself is tested in the crate that defines
+    // it.
+    let response = Response::Redrives(Vec::new());
+    assert_eq!(hex(&response.encode()), "01820b8180");
+    assert_eq!(Response::decode(&response.encode()), Ok(response));
+}
+
+#[test]
+fn transaction_envelopes_are_frozen() {
+    let (request, response) = (Request::Transaction(vec![7]), Response::Transaction(vec![8]));
+    assert_eq!([hex(&request.encode()), hex(&response.encode())], ["01820d814107", "01820d814108"]);
+    assert_eq!(Request::decode(&request.encode()), Ok(request));
+    assert_eq!(Response::decode(&response.encode()), Ok(response));
+}
+
+#[test]
+fn receives_of_earlier_releases_name_no_consumer() {
+    let bytes = [1, 0x82, 3, 0x81, 0x84, 7, 10, 0, 5];
+    let receive = Receive { queue: 7, max: 10, lease_ms: 0, wait_ms: 5, ..Receive::default() };
+    let request = Request::Receive(receive.clone());
+    assert_eq!(Request::decode(&bytes), Ok(request.clone()));
+    assert_eq!(request.encode(), &bytes[..]);
+    let named = Receive { consumer: Some("a".to_owned()), priority: Some(-1), ..receive };
+    let bytes = Request::Receive(named.clone()).encode();
+    assert_eq!(hex(&bytes), "018203818607 0a0005616120".replace(' ', ""));
+    assert_eq!(Request::decode(&bytes), Ok(Request::Receive(named)));
+    let consumer = Consumer {
+        queue: 7,
+        consumer: "a".to_owned(),
+        event: ConsumerEvent::Disconnected,
+        attachment: None,
+    };
+    assert_eq!(
+        hex(&Request::Consumer(consumer).encode()),
+        "01820681830761618201 80".replace(' ', "")
+    );
+}
+
+#[test]
+fn a_partition_error_round_trips() {
+    let error = Error { retry_after_ms: 5, ..Error::not_leader("it", Some(NodeId(3))) };
+    assert_eq!(Error::from(PartFailure::from(error.clone())), error);
+}
+
+#[test]
+fn truncated_or_overlong_requests_are_rejected() {
+    let (request, _) = requests().into_iter().next().expect("three");
+    let bytes = request.encode();
+    for length in 0..bytes.len() {
+        assert!(Request::decode(&bytes[..length]).is_err(), "{length} bytes");
+    }
+    let longer = [&bytes[..], &[0]].concat();
+    assert!(Request::decode(&longer).is_err());
+}
+
+/// The requests and responses of subscriptions.
+fn selections() -> (Vec<Request>, Vec<Response>) {
+    use kontiki_state::filter::{FilterText, Language};
+    let filter = FilterText { language: Language::PolicyOnBody, text: "{}".to_owned() };
+    let partitions = vec![SelectPart { partition: 1, offset: 300 }];
+    let all = Select { partitions, filter: None, max_bytes: 4, wait_ms: 5 };
+    let some = Select { filter: Some(filter), ..all.clone() };
+    let attach =
+        |action| Request::Attach(Attach { subscription: 7, session: [9; 16], node: 2, action });
+    let positions = Positions { subscription: 7, partitions: vec![1, 2] };
+    let mut requests =
+        vec![Request::Select(all), Request::Select(some), Request::Positions(positions)];
+    let actions =
+        [AttachAction::Begin, AttachAction::TakeOver, AttachAction::Renew, AttachAction::End];
+    requests.extend(actions.map(attach));
+    let done = SelectedRecords {
+        partition: 1,
+        next_offset: 2,
+        end_offset: 3,
+        batches: vec![vec![], vec![0, 300]],
+        unmatched: 4,
+        failed: 5,
+    };
+    // The expected bytes contain this exact text, so it is spelled out in case the wording changes.
+    let detail = "this node is stopping; nothing was done: ask another node".to_owned();
+    let error = Error { detail, ..Error::stopping() };
+    let failed = SelectedPart::Failed { partition: 1, failed: error.into() };
+    let responses = vec![
+        Response::Selected(vec![SelectedPart::Done(done), failed]),
+        Response::Positions(vec![None, Some(300)]),
+        Response::Attached(AttachResponse { other: None, generation: None }),
+        Response::Attached(AttachResponse { other: Some(3), generation: None }),
+        Response::Attached(AttachResponse { other: None, generation: Some(300) }),
+    ];
+    (requests, responses)
+}
+
+#[test]
+fn subscription_encodings_are_frozen() {
+    let (requests, responses) = selections();
+    let mut encoded = Vec::new();
+    for request in requests {
+        let bytes = request.encode();
+        assert_eq!(Request::decode(&bytes), Ok(request));
+        encoded.push(hex(&bytes));
+    }
+    for response in responses {
+        let bytes = response.encode();
+        assert_eq!(Response::decode(&bytes), Ok(response));
+        encoded.push(hex(&bytes));
+    }
+    let frozen: Vec<&str> = include_str!("frozen.txt").lines().collect();
+    assert_eq!(encoded, frozen, "{}", encoded.join("\n"));
+}

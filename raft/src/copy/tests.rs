@@ -1,0 +1,113 @@
+//! Tests of copying a shard's rows while its writes are paused. They use one in-memory node that
+//! stores each command as a row.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_storage::id::{NodeId, PartitionId};
+use kontiki_storage::key::Space;
+use kontiki_storage::memory::Disk;
+use kontiki_storage::payload::PayloadRef;
+use kontiki_storage::{Family, View, WriteBatch};
+
+use super::*;
+use crate::node::RaftNodeConfig;
+use crate::{Machine, MachineFactory, Options, Stamp, tests};
+
+const SHARD: ShardId = ShardId(1);
+
+struct RowMachine(Space);
+
+impl MachineFactory for RowMachine {
+    fn create(&self, shard: ShardId) -> Box<dyn Machine> {
+        Box::new(Self(Space::first(shard)))
+    }
+}
+
+impl Machine for RowMachine {
+    fn reload(&mut self, _: &dyn View, space: Space) -> Result<(), Error> {
+        self.0 = space;
+        Ok(())
+    }
+
+    fn apply(
+        &mut self,
+        _: &dyn View,
+        _: Stamp,
+        command: &Bytes,
+        _: &[PayloadRef],
+        batch: &mut WriteBatch,
+    ) -> Result<Bytes, Error> {
+        let id = PartitionId(command[0].into());
+        batch.put(Family::State, key::partition(self.0, id), command.clone());
+        Ok(Bytes::new())
+    }
+
+    fn written(&mut self) {}
+}
+
+async fn leader() -> (RaftNode, Shard) {
+    let node = tests::start(RaftNodeConfig {
+        options: Options { snapshot_part_bytes: 4096, ..Options::default() },
+        machines: Arc::new(RowMachine(Space::first(SHARD))),
+        ..tests::config(NodeId(1), &Disk::new())
+    });
+    let shard = tests::lead(&node, SHARD).await;
+    (node, shard)
+}
+
+fn submit(shard: &Shard, number: u8) -> crate::Pending {
+    shard.submit(Bytes::copy_from_slice(&[number]), Vec::new())
+}
+
+fn numbers(copy: &ShardCopy, after: &[u8]) -> Vec<u8> {
+    let mut rows = copy.rows(after);
+    let mut numbers = Vec::new();
+    loop {
+        let part = rows.next_part().unwrap();
+        if part.is_empty() {
+            return numbers;
+        }
+        numbers.extend(part.iter().map(|row| row.value[0]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn copy_contains_only_commands_applied_before_the_hold() {
+    let (node, shard) = leader().await;
+    for number in 1..=3 {
+        submit(&shard, number).await.unwrap();
+    }
+    let until = Instant::now() + Duration::from_secs(60);
+    let held = node.hold(SHARD, until).await.unwrap();
+    let again = node.hold(SHARD, until).await;
+    assert!(matches!(again, Err(HoldError::Timeout(SHARD))), "only one hold at a time");
+    let mut pending = submit(&shard, 4);
+    let early = tokio::time::timeout(Duration::from_millis(50), &mut pending).await;
+    assert!(early.is_err(), "the command waits during the hold");
+    let copy = held.release().await.unwrap();
+    pending.await.unwrap();
+    assert_eq!(numbers(&copy, &[]), [1, 2, 3]);
+    let space = Space::first(SHARD);
+    let second = key::partition(space, PartitionId(2));
+    assert_eq!(numbers(&copy, key::strip_space(&second)), [3]);
+    drop(node.hold(SHARD, until).await.unwrap());
+    submit(&shard, 5).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_hold_resumes_commands_and_invalidates_the_copy() {
+    let (node, shard) = leader().await;
+    let held = node.hold(SHARD, Instant::now() + Duration::from_millis(50)).await.unwrap();
+    // Writes are paused for the copy, so this command completes only once the pause has timed out.
+    submit(&shard, 1).await.unwrap();
+    assert!(matches!(held.release().await, Err(HoldError::Timeout(SHARD))));
+}
+
+#[tokio::test]
+async fn only_a_leader_can_hold_a_shard() {
+    let (node, _) = leader().await;
+    let until = Instant::now() + Duration::from_secs(60);
+    let missing = node.hold(ShardId(2), until).await;
+    assert!(matches!(missing, Err(HoldError::Leader(ReadError::NotLeader { .. }))));
+}

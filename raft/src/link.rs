@@ -1,0 +1,78 @@
+//! The Raft transport: one gRPC stream in each direction between two nodes carries the messages of
+//! all shards. Queued frames are batched, so the heartbeats of many shards share a message.
+//!
+//! `client` connects and sends requests; `server` responds. `snapshot` uses a separate stream for
+//! each transfer, so that snapshots do not delay heartbeats.
+
+mod client;
+mod foreign;
+mod network;
+mod peers;
+mod quorum_probe;
+mod recipient;
+mod server;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+use futures_util::stream::{self, Stream};
+use kontiki_proto::node::{Frame, FrameKind, Frames, Hello};
+use tokio::sync::mpsc;
+
+pub(crate) use self::client::Links;
+pub use self::foreign::{ForeignCaller, ForeignCallers};
+pub(crate) use self::network::NetworkFactory;
+pub(crate) use self::quorum_probe::QuorumProbe;
+pub use self::recipient::{PeerChannel, RecipientCheck, is_misdirected};
+pub use self::server::RaftService;
+
+/// The version of the link protocol.
+pub(crate) const VERSION: u32 = 1;
+
+/// A batch of frames is sent once it reaches this many bytes.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+
+/// The maximum number of frames in one batch.
+const BATCH_FRAMES_MAX: usize = 512;
+
+fn frame_bytes(frame: &Frame) -> usize {
+    64 + frame.body.len() + frame.payloads.iter().map(Bytes::len).sum::<usize>()
+}
+
+/// Returns the outgoing stream of a link, which batches queued frames.
+fn outgoing(
+    hello: Option<Hello>,
+    frames: mpsc::Receiver<Frame>,
+) -> impl Stream<Item = Frames> + Send + 'static {
+    stream::unfold((hello, frames), |(hello, mut frames)| async move {
+        if hello.is_some() {
+            return Some((Frames { hello, frames: Vec::new() }, (None, frames)));
+        }
+        let first = frames.recv().await?;
+        let mut bytes = frame_bytes(&first);
+        let mut batch = vec![first];
+        while bytes < BATCH_BYTES_MAX && batch.len() < BATCH_FRAMES_MAX {
+            let Ok(frame) = frames.try_recv() else { break };
+            bytes += frame_bytes(&frame);
+            batch.push(frame);
+        }
+        Some((Frames { hello: None, frames: batch }, (None, frames)))
+    })
+}
+
+/// Builds the response to a request frame by copying its identifying fields and swapping sender and
+/// recipient.
+fn response_to(request: &Frame, kind: FrameKind, body: Bytes) -> Frame {
+    Frame {
+        kind: kind as i32,
+        shard: request.shard,
+        from: request.to,
+        to: request.from,
+        session: request.session,
+        sequence: request.sequence,
+        body,
+        payloads: Vec::new(),
+        clock: None,
+    }
+}

@@ -1,0 +1,103 @@
+//! Membership tests on three in-memory nodes with real connections.
+
+use futures_util::FutureExt as _;
+use kontiki_storage::id::{NodeId, ShardId};
+use kontiki_storage::memory::Disk;
+use tokio::net::TcpListener;
+
+use super::*;
+use crate::node::RaftNode;
+use crate::tests;
+
+const SHARD: ShardId = ShardId(1);
+const ONE: ReplicaId = ReplicaId(1 << 32 | 1);
+const TWO: ReplicaId = ReplicaId(2 << 32 | 1);
+const THREE: ReplicaId = ReplicaId(3 << 32 | 1);
+
+/// Starts a node with an empty replica.
+async fn start_node(
+    replica: ReplicaId,
+    listener: TcpListener,
+    peers: &BTreeMap<NodeId, String>,
+) -> (RaftNode, Shard) {
+    let node = tests::serve(tests::config(replica.node(), &Disk::new()), listener, peers);
+    let shard = node.create_replica(SHARD, replica).await.unwrap();
+    (node, shard)
+}
+
+/// Retries a membership change while an earlier one is in progress.
+async fn retry_change(
+    change: impl AsyncFn() -> Result<(), ControlError>,
+) -> Result<(), ControlError> {
+    loop {
+        let changed = change().await;
+        if !matches!(changed, Err(ControlError::Rejected(_))) {
+            return changed;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    }
+}
+
+fn assert_ok_or_not_leader(changed: Result<(), ControlError>) {
+    assert!(matches!(changed, Ok(()) | Err(ControlError::NotLeader { .. })), "{changed:?}");
+}
+
+#[tokio::test]
+async fn outgoing_leader_accepts_a_new_change_during_joint_consensus() {
+    let (mut peers, mut listeners) = (BTreeMap::new(), Vec::new());
+    for replica in [ONE, TWO, THREE] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        peers.insert(replica.node(), listener.local_addr().unwrap().to_string());
+        listeners.push((replica, listener));
+    }
+    let mut nodes = Vec::new();
+    for (replica, listener) in listeners {
+        nodes.push(start_node(replica, listener, &peers).await);
+    }
+    let (node, shard) = &nodes[0];
+    node.initialize(SHARD, &[ONE]).await.unwrap();
+    shard.watch().wait_for(|role| role.ready).await.unwrap();
+    for learner in [TWO, THREE] {
+        retry_change(async || shard.add_learner(learner).await).await.unwrap();
+    }
+    // Start a change and abandon it before the second step of joint consensus.
+    assert!(shard.change_voters([TWO].into(), false).now_or_never().is_none());
+    // This change removes the leader from the voters, so it may lose leadership before or after it
+    // responds.
+    assert_ok_or_not_leader(
+        retry_change(async || shard.change_voters([THREE].into(), false).await).await,
+    );
+    nodes[2].1.watch().wait_for(|role| role.ready).await.unwrap();
+    assert_eq!(nodes[2].1.status().voters, [THREE]);
+    // The old leader can now remove itself from the group. After that, it rejects membership
+    // changes.
+    assert_ok_or_not_leader(retry_change(async || shard.remove_learner(ONE).await).await);
+    let rejected = retry_change(async || shard.add_learner(ONE).await).await;
+    assert!(matches!(rejected, Err(ControlError::NotLeader { .. })), "{rejected:?}");
+}
+
+#[tokio::test]
+async fn no_replica_outlives_the_shutdown_of_its_node() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (node, _) = start_node(ONE, listener, &BTreeMap::new()).await;
+    let create = |shard| node.create_replica(ShardId(shard), ONE);
+    let (created, (), late) = tokio::join!(create(2), node.shutdown(), create(3));
+    let initialized = created.unwrap().0.raft.is_initialized().await;
+    assert!(matches!(initialized, Err(openraft::errors::Fatal::Stopped)), "{initialized:?}");
+    assert!(matches!(late, Err(ControlError::Stopped)));
+    assert!(node.open_replicas().await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_is_erased_only_after_its_state_machine_has_ended() {
+    let node = tests::start(tests::config(ONE.node(), &Disk::new()));
+    let shard = node.create_replica(SHARD, ONE).await.unwrap();
+    let (done, mut finished) = tokio::sync::oneshot::channel();
+    let work = async move {
+        tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+        let _ = done.send(());
+    };
+    shard.0.raft.external_state_machine_request(move |_| Box::pin(work)).await.unwrap();
+    node.drop_replica(SHARD, ONE).await.unwrap();
+    assert_eq!(finished.try_recv(), Ok(()));
+}

@@ -1,0 +1,223 @@
+//! Nodes with hanging or slow disks, on in-memory connections and a paused clock.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures_util::stream;
+use hyper_util::rt::TokioIo;
+use kontiki_storage::id::ShardId;
+use kontiki_storage::memory::{Device, Disk};
+use tokio::io::DuplexStream;
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use tonic::transport::{Channel, Endpoint, Server, Uri};
+
+use super::*;
+use crate::conformance::Stateless;
+use crate::{Dialer, ProposeError, RaftNode, RaftNodeConfig, ReadError, tests};
+
+const SHARD: ShardId = ShardId(1);
+/// How long the disk hangs in these tests. Timer ticks could fill openraft's internal channel twice
+/// in that time.
+const HANG: Duration = Duration::from_secs(300);
+const SOON: Duration = Duration::from_secs(10);
+
+const ECHO: Stateless = Stateless(|command| Ok(command.clone()));
+
+/// An in-memory network: for each node address, a channel that hands new connections to that node.
+struct Pipes(BTreeMap<String, mpsc::Sender<DuplexStream>>);
+
+impl Dialer for Pipes {
+    fn dial(&self, address: &str) -> Channel {
+        let listener = self.0[address].clone();
+        let connect = tower::service_fn(move |_: Uri| {
+            let (near, far) = tokio::io::duplex(1 << 20);
+            let sent = listener.try_send(far).map_err(|_| std::io::Error::other("no listener"));
+            std::future::ready(sent.map(|()| TokioIo::new(near)))
+        });
+        Endpoint::from_static("http://pipe").connect_with_connector_lazy(connect)
+    }
+}
+
+struct TestNode {
+    raft: RaftNode,
+    shard: Shard,
+    disk: Disk,
+}
+
+impl TestNode {
+    fn delay_syncs(&self, delay: Duration) {
+        self.disk.faults().set_sync_delay(Device::Rows, delay);
+    }
+
+    fn submit(&self) -> crate::Pending {
+        self.shard.submit(Bytes::from_static(b"x"), Vec::new())
+    }
+
+    /// Writes one command, retrying until it is applied. A leader may reject writes until it has
+    /// its lease.
+    async fn write(&self) -> crate::Applied {
+        loop {
+            match self.submit().await {
+                Ok(applied) => return applied,
+                Err(_) => sleep(Duration::from_millis(50)).await,
+            }
+        }
+    }
+}
+
+/// Starts nodes with one shard, whose leader is the first node.
+async fn cluster(count: u32) -> Vec<TestNode> {
+    let peers: BTreeMap<NodeId, String> = (1..=count).map(|n| (NodeId(n), n.to_string())).collect();
+    let (senders, listeners): (Vec<_>, Vec<_>) = (0..count).map(|_| mpsc::channel(16)).unzip();
+    let pipes = Arc::new(Pipes(peers.values().cloned().zip(senders).collect()));
+    let mut nodes = Vec::new();
+    for (id, mut listener) in peers.keys().copied().zip(listeners) {
+        let disk = Disk::new();
+        let config = tests::config(id, &disk);
+        let config = RaftNodeConfig { dialer: pipes.clone(), machines: Arc::new(ECHO), ..config };
+        let raft = tests::start_with_peers(config, &peers);
+        let incoming = stream::poll_fn(move |context| {
+            listener.poll_recv(context).map(|pipe| pipe.map(Ok::<_, std::io::Error>))
+        });
+        tokio::spawn(Server::builder().add_service(raft.service()).serve_with_incoming(incoming));
+        let shard = raft.create_replica(SHARD, ReplicaId::new(id, 1)).await.unwrap();
+        nodes.push(TestNode { raft, shard, disk });
+    }
+    sleep(Duration::from_secs(2)).await;
+    let voters: Vec<ReplicaId> = nodes.iter().map(|node| node.shard.replica()).collect();
+    nodes[0].raft.initialize(SHARD, &voters).await.unwrap();
+    timeout(SOON, nodes[0].write()).await.expect("the first node leads");
+    sleep(Duration::from_secs(1)).await;
+    nodes
+}
+
+/// Spawns a task that tells each node with a stalled disk which nodes have a working disk, as the
+/// cluster service does.
+fn exchange_disk_states(nodes: &[TestNode]) {
+    let all: Vec<RaftNode> = nodes.iter().map(|node| node.raft.clone()).collect();
+    tokio::spawn(async move {
+        loop {
+            for stalled in all.iter().filter(|node| node.is_disk_stalled()) {
+                all.iter().for_each(RaftNode::probe_disk);
+                let responsive = all.iter().filter(|node| node.is_disk_responsive());
+                stalled.set_responsive_peers(responsive.map(RaftNode::node).collect());
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_leader_is_replaced_and_returns_as_a_follower() {
+    let nodes = cluster(3).await;
+    exchange_disk_states(&nodes);
+    let stalled = &nodes[0];
+    stalled.delay_syncs(Duration::from_secs(40));
+    let outcome = timeout(SOON, stalled.submit()).await.expect("the command fails promptly");
+    assert_eq!(outcome, Err(ProposeError::Unknown));
+    sleep(Duration::from_secs(3)).await;
+    let leader =
+        nodes.iter().find(|node| node.shard.role().ready).expect("a new leader was elected");
+    let (hint, term) = (Some(leader.shard.replica()), leader.shard.role().term);
+    assert_ne!(hint, Some(stalled.shard.replica()));
+    // Run long enough for several slow syncs to complete.
+    for _ in 0..15 {
+        timeout(SOON, leader.write()).await.expect("the other nodes accept writes");
+        assert_eq!(stalled.submit().await, Err(ProposeError::NotLeader { leader: hint }));
+        assert_eq!(stalled.shard.read_barrier().await, Err(ReadError::NotLeader { leader: hint }));
+        sleep(SOON).await;
+    }
+    stalled.delay_syncs(Duration::ZERO);
+    let caught_up = stalled.shard.wait_applied(leader.write().await.index);
+    timeout(Duration::from_secs(60), caught_up).await.expect("the replica catches up");
+    assert!(!stalled.raft.is_disk_stalled() && !stalled.shard.is_withdrawn());
+    assert_eq!(leader.shard.role().term, term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_replica_elected_after_rejoining_steps_down_unless_needed() {
+    for is_needed in [false, true] {
+        let nodes = cluster(3).await;
+        let (elected, options) = (&nodes[1], Options::default());
+        let syncs = Arc::new(SyncMonitor::new(&options));
+        syncs.start_commit(Instant::now());
+        syncs.set_responsive_peers([NodeId(1), NodeId(3)].into());
+        let guard = StallGuard::new(elected.shard.clone(), syncs, &options);
+        let mut replaceable_since = Some(Instant::now());
+        sleep(guard.election_wait + SOON).await;
+        assert!(!guard.update_withdrawal(&mut replaceable_since), "the replica has rejoined");
+        if is_needed {
+            nodes[2].shard.quarantine("a test").await;
+        }
+        nodes[0].shard.transfer_leader(elected.shard.replica()).await.unwrap();
+        timeout(SOON, elected.write()).await.expect("the replica is elected");
+        sleep(SOON).await;
+        assert_eq!(guard.update_withdrawal(&mut replaceable_since), !is_needed);
+        assert_eq!(elected.shard.role().leads, is_needed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn withdrawn_replica_does_not_campaign_after_losing_its_leader() {
+    let nodes = cluster(3).await;
+    let (other, withdrawn) = (&nodes[1].shard, &nodes[2].shard);
+    for shard in [other, withdrawn] {
+        shard.0.raft.runtime_config().tick(false);
+    }
+    withdrawn.0.progress.set_withdrawn(true);
+    let term = withdrawn.role().term;
+    nodes[0].shard.0.raft.shutdown().await.unwrap();
+    sleep(SOON).await;
+    withdrawn.campaign().await;
+    sleep(SOON).await;
+    assert_eq!(withdrawn.role().term, term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_recovers_after_its_vote_sync_hangs_for_minutes() {
+    let nodes = cluster(3).await;
+    let (leader, stalled) = (&nodes[1], &nodes[2]);
+    stalled.delay_syncs(HANG);
+    nodes[0].shard.transfer_leader(leader.shard.replica()).await.unwrap();
+    timeout(SOON, leader.write()).await.expect("the other nodes accept writes");
+    sleep(SOON).await;
+    assert!(stalled.shard.0.progress.is_rejecting());
+    assert_eq!(stalled.shard.role().leader, Some(leader.shard.replica()));
+    stalled.delay_syncs(Duration::ZERO);
+    sleep(HANG).await;
+    let caught_up = stalled.shard.wait_applied(leader.write().await.index);
+    timeout(SOON, caught_up).await.expect("the replica catches up");
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_with_a_hanging_append_sync_rejects_requests() {
+    let nodes = cluster(3).await;
+    let (leader, stalled) = (&nodes[0], &nodes[2]);
+    stalled.delay_syncs(HANG);
+    let term = leader.write().await.term;
+    sleep(PENDING_MAX + SOON).await;
+    assert!(stalled.shard.0.progress.is_rejecting());
+    stalled.delay_syncs(Duration::ZERO);
+    sleep(HANG).await;
+    let last = leader.write().await;
+    timeout(SOON, stalled.shard.wait_applied(last.index)).await.expect("the replica catches up");
+    assert_eq!(last.term, term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_stays_when_all_disks_are_slow() {
+    for count in [1, 3] {
+        let nodes = cluster(count).await;
+        exchange_disk_states(&nodes);
+        let term = nodes[0].shard.role().term;
+        for node in &nodes {
+            node.delay_syncs(Duration::from_secs(4));
+        }
+        for _ in 0..10 {
+            let applied = timeout(SOON * 2, nodes[0].write()).await.expect("the write completes");
+            assert_eq!(applied.term, term, "{count} nodes");
+        }
+        assert!(nodes[0].raft.is_disk_stalled() && !nodes[0].shard.is_withdrawn());
+    }
+}

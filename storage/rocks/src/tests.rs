@@ -1,0 +1,6 @@
+//! Tests of the whole engine.
+
+mod corruption;
+pub(crate) mod engine;
+mod power_cut;
+mod space;

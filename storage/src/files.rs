@@ -1,0 +1,247 @@
+//! Payload segments on disk.
+//!
+//! A directory of append-only [files](format). All shards append to the newest segment, with one
+//! vectored write per call. A full segment is sealed and stays unchanged until it is removed. Reads
+//! open files on demand and verify checksums.
+//!
+//! After a failed write or sync, all writes fail until the directory is reopened: the kernel may
+//! have dropped the unwritten pages, and would report success on a retry.
+
+mod directory;
+mod format;
+mod options;
+mod positional_io;
+mod reader;
+mod recovery;
+mod release;
+mod table;
+mod writer;
+
+use std::fs::File;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+
+pub use self::options::{InvalidOption, Options};
+pub use self::reader::SegmentReader;
+
+use self::directory::Directory;
+use self::format::FRAME_HEADER_BYTES;
+use self::release::Releaser;
+use self::table::SegmentTable;
+use self::writer::Writer;
+use crate::error::Error;
+use crate::id::{SegmentId, ShardId};
+use crate::payload::{PayloadLocation, PayloadStats, Payloads, SegmentInfo, SegmentPin};
+use crate::pins::Pins;
+
+/// A payload store backed by the segment files in one directory.
+#[derive(Debug)]
+pub struct Files {
+    directory: Directory,
+    options: Options,
+    table: SegmentTable,
+    pins: Arc<Pins>,
+    releaser: Releaser,
+    writer: Mutex<Writer>,
+    /// Allows only one sync at a time. Otherwise a second sync could find nothing left to do, and
+    /// return while the first is still flushing.
+    syncing: Mutex<()>,
+    poison: OnceLock<String>,
+    appended_bytes: AtomicU64,
+    syncs: AtomicU64,
+}
+
+impl Files {
+    /// Opens the segment files in a directory, creating it if it is missing. Appends go to a new
+    /// segment, never to an existing one. If the disk is full, that segment is created at the next
+    /// append.
+    ///
+    /// # Errors
+    /// I/O fails, the directory is already open, or the options are invalid. A corrupt segment does
+    /// not fail the open, only reads from it.
+    pub fn open(directory: &Path, options: Options) -> Result<Self, Error> {
+        let invalid = |e| std::io::Error::new(std::io::ErrorKind::InvalidInput, e);
+        options.validate().map_err(|e| Error::io("validating options", invalid(e)))?;
+        let directory = Directory::open(directory, options.free_bytes_min)?;
+        let ids = directory.list()?;
+        let last = ids.last().copied().unwrap_or_default();
+        let mut found = Vec::with_capacity(ids.len());
+        for id in ids {
+            found.extend(recovery::recover(&directory, id)?);
+        }
+        let table = SegmentTable::new(found, options.open_files_max);
+        let mut writer = Writer::new(last);
+        match writer.start_segment(&directory, &table, &options, 0) {
+            Ok(()) => {
+                directory.sync()?;
+                writer.take_directory_dirty();
+            }
+            Err(error) if error.is_full() => {
+                tracing::warn!(%error, "disk is full; not creating a new segment yet");
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(Self {
+            directory,
+            options,
+            table,
+            pins: Arc::default(),
+            releaser: Releaser::start().map_err(|e| Error::io("starting the release thread", e))?,
+            writer: Mutex::new(writer),
+            syncing: Mutex::new(()),
+            poison: OnceLock::new(),
+            appended_bytes: AtomicU64::new(0),
+            syncs: AtomicU64::new(0),
+        })
+    }
+
+    fn writer(&self) -> MutexGuard<'_, Writer> {
+        self.writer.lock().expect("lock is not poisoned")
+    }
+
+    fn check_not_poisoned(&self) -> Result<(), Error> {
+        match self.poison.get() {
+            Some(reason) => Err(Error::Poisoned(reason.clone())),
+            None => Ok(()),
+        }
+    }
+
+    fn poison_with(&self, error: Error) -> Error {
+        if !error.is_full() {
+            // `set` fails if an earlier write error is already recorded; keep that one.
+            let _ = self.poison.set(error.to_string());
+        }
+        error
+    }
+
+    fn sync_blocking(&self) -> Result<(), Error> {
+        let _guard = self.syncing.lock().expect("lock is not poisoned");
+        self.check_not_poisoned()?;
+        let unsynced = self.writer().take_unsynced();
+        if unsynced.files.is_empty() {
+            return Ok(());
+        }
+        self.syncs.fetch_add(1, Ordering::Relaxed);
+        for (id, file) in &unsynced.files {
+            rustix::fs::fdatasync(file).map_err(|e| {
+                let op = format!("syncing {}", self.directory.path(*id).display());
+                self.poison_with(Error::io(op, e.into()))
+            })?;
+        }
+        if unsynced.directory {
+            self.directory.sync().map_err(|error| self.poison_with(error))?;
+        }
+        Ok(())
+    }
+
+    fn read_frame(&self, at: PayloadLocation) -> Result<Bytes, Error> {
+        let path = self.directory.path(at.segment);
+        let what = || format!("payload at offset {} of {}", at.offset, path.display());
+        let length = FRAME_HEADER_BYTES + at.length as usize;
+        let end = u64::from(at.offset) + length as u64;
+        let file = self.table.file(&at, end, || File::open(&path), what)?;
+        reader::read_payload(&file, at, what)
+    }
+
+    fn remove_blocking(&self, id: SegmentId) -> Result<bool, Error> {
+        self.check_not_poisoned()?;
+        let is_paced = self.options.segment_bytes > release::STEP_BYTES
+            && self.directory.space().is_ok_and(|(free, total)| {
+                release::has_room(free.saturating_sub(self.options.free_bytes_min), total)
+            });
+        if is_paced && self.releaser.is_full() {
+            return Ok(false);
+        }
+        let Some(segment) = self.table.take(id) else { return Ok(false) };
+        let open = || File::options().write(true).open(self.directory.path(id)).ok();
+        let file = is_paced.then(open).flatten();
+        // Make the newest segment file durable before removing this one. If a crash lost both, the
+        // removed segment's id could be reused.
+        let removed = if self.writer().take_directory_dirty() {
+            self.directory.sync().map_err(|error| self.poison_with(error))
+        } else {
+            Ok(())
+        };
+        if let Err(error) = removed.and_then(|()| self.directory.remove(id)) {
+            self.table.reinsert(id, segment);
+            return Err(error);
+        }
+        if let Some(file) = file {
+            self.releaser.release(file);
+        }
+        Ok(true)
+    }
+}
+
+impl Payloads for Files {
+    fn append(&self, shard: ShardId, payloads: &[Bytes]) -> Result<Vec<PayloadLocation>, Error> {
+        // A payload's end offset in its segment file must fit in 32 bits, and it may start up to 1
+        // GiB into the file.
+        let limit = u64::from(u32::MAX) - (1 << 30);
+        if let Some(large) = payloads.iter().find(|payload| payload.len() as u64 > limit) {
+            return Err(Error::TooLarge { what: "payload", size: large.len() as u64, limit });
+        }
+        let payloads: Vec<_> =
+            payloads.iter().map(|payload| (payload.clone(), crc32c::crc32c(payload))).collect();
+        let bytes = payloads.iter().map(|(payload, _)| format::frame_bytes(payload.len())).sum();
+        let mut writer = self.writer();
+        self.check_not_poisoned()?;
+        let appended = writer.append(&self.directory, &self.table, &self.options, shard, &payloads);
+        let locations = appended.map_err(|error| self.poison_with(error))?;
+        self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(locations)
+    }
+
+    fn sync(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async { crate::blocking::run(|| self.sync_blocking()) })
+    }
+
+    fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
+        self.read_frame(at).inspect_err(|error| {
+            // The segment file may be damaged, so write new data to a new file.
+            if error.is_unreadable() && self.table.mark_unreadable(at.segment) {
+                self.writer().end_segment();
+            }
+        })
+    }
+
+    fn pin(&self) -> SegmentPin {
+        self.pins.pin(|| self.table.newest())
+    }
+
+    fn segments(&self) -> Vec<SegmentInfo> {
+        self.table.infos()
+    }
+
+    fn remove(&self, segment: SegmentId) -> Result<bool, Error> {
+        self.pins
+            .unless_pinned(segment, || crate::blocking::run(|| self.remove_blocking(segment)))
+            .unwrap_or(Ok(false))
+    }
+
+    fn poison_reason(&self) -> Option<String> {
+        self.poison.get().cloned()
+    }
+
+    fn stats(&self) -> PayloadStats {
+        let (segments, disk_bytes) = self.table.size();
+        // If querying the disk space fails, report unlimited space, so that the disk does not look
+        // full.
+        let (free_bytes, total_bytes) = self.directory.space().unwrap_or((u64::MAX, u64::MAX));
+        PayloadStats {
+            segments,
+            disk_bytes,
+            appended_bytes: self.appended_bytes.load(Ordering::Relaxed),
+            syncs: self.syncs.load(Ordering::Relaxed),
+            free_bytes,
+            total_bytes,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
