@@ -64,4 +64,4 @@ pub use kontiki_transactions::feeds;
 
 pub use self::broker::{Broker, BrokerConfig, StartError};
 pub use self::peer::PeerService;
-pub use self::session::{Destination, Listener, Protocol, Publisher, Session};
+pub use self::session::{Destination, HIDDEN, Listener, Protocol, Publisher, Session};

@@ -78,6 +78,7 @@ use crate::services::Services;
 
 use self::caller::Caller;
 pub use self::exchanges::Publisher;
+pub use self::redaction::HIDDEN;
 pub use self::routes::Destination;
 
 /// The protocol that a client uses.

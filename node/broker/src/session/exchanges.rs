@@ -14,6 +14,8 @@ use crate::counters::Verb;
 use crate::headers;
 use crate::session::audit::Call;
 use crate::session::caller::{Caller, ItemResults, first_failure};
+use crate::session::redaction::{HIDDEN, refuse_placeholder};
+use crate::session::routes::DECLARATION_LABEL;
 use crate::session::{Destination, Protocol, Session, spans};
 
 impl Session {
@@ -43,7 +45,7 @@ impl Session {
         let call =
             call.ensure(self.check_route(verb, source, requested.map(Destination::exchange)))?;
         let call = call.ensure(self.check_labels(create.labels.keys().map(String::as_str)))?;
-        let call = call.ensure(self.caller.refuse_placeholder("alternate", requested))?;
+        let call = call.ensure(refuse_placeholder("alternate", requested))?;
         let result = Box::pin(self.services.queues.create_exchange(create)).await;
         call.finish(result)
     }
@@ -56,7 +58,7 @@ impl Session {
         let (verb, named) = (Verb::AlterExchange, alter.alternate.as_deref());
         let call = self.caller.start_with(verb, &alter.name, || alternate(named))?;
         let source = (Kind::Exchange, alter.name.as_str());
-        let is_kept = named.is_some_and(|it| self.caller.is_placeholder(it));
+        let is_kept = named == Some(HIDDEN);
         let named = named.filter(|_| !is_kept);
         let call = call.ensure(self.check_route(verb, source, named.map(Destination::exchange)))?;
         if is_kept {
@@ -174,7 +176,14 @@ impl Session {
                 && (is_left_to_gateway || self.caller.may_see(kind, name))
         };
         let result = self.services.queues.list_bindings(filter, is_visible);
-        call.finish(result)
+        let (mut page, more) = call.finish(result)?;
+        for binding in &mut page {
+            if let Some(shown) = self.caller.redacted_binding(&binding.spec.arguments) {
+                binding.spec.arguments = shown;
+                binding.spec.labels.remove(DECLARATION_LABEL);
+            }
+        }
+        Ok((page, more))
     }
 
     /// Publishes messages. Returns a result for each once all its target queues have it on disk.
@@ -214,6 +223,8 @@ impl Session {
         let (kind, name, destination) = destination_of(binding);
         let detail = || format!("{kind}={name:?} key={:?}", binding.key);
         let call = self.caller.start_with(verb, &binding.source, detail)?;
+        let dead_letter = sns::dead_letter_queue(&binding.arguments);
+        let call = call.ensure(refuse_placeholder(sns::DEAD_LETTER_ARGUMENT, dead_letter))?;
         let call = if matches!(verb, Verb::Unbind) {
             call.ensure(self.check_unbind(&binding.source, kind, name))?
         } else {

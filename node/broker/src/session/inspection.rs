@@ -1,8 +1,7 @@
 //! Searching, summarizing and deleting the messages of a queue.
 
-use kontiki_queues::inspection::{
-    Deleted, QueueScan, ScanPage, SummaryPage, {self as inspection},
-};
+use kontiki_access::Kind;
+use kontiki_queues::inspection::{self as inspection, Deleted, QueueScan, ScanPage, SummaryPage};
 use kontiki_shards::Error;
 
 use crate::counters::Verb;
@@ -28,7 +27,13 @@ impl Session {
     pub async fn summarize_queue(&self, scan: QueueScan) -> Result<SummaryPage, Error> {
         let call = self.caller.start(Verb::SummarizeQueue, &scan.queue)?;
         let (node, queues) = (&self.services.node, &self.services.queues);
-        call.finish(Box::pin(inspection::summarize(node, queues, &scan)).await)
+        let mut page = call.finish(Box::pin(inspection::summarize(node, queues, &scan)).await)?;
+        for group in &mut page.groups {
+            if self.caller.redact_name(Kind::Queue, &mut group.origin) {
+                group.disable_filter();
+            }
+        }
+        Ok(page)
     }
 
     /// Deletes up to 1,000 messages by their ids, also if they are leased.

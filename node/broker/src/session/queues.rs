@@ -18,7 +18,7 @@ use crate::counters::Verb;
 use crate::headers;
 use crate::session::audit::{self, Call};
 use crate::session::caller::first_failure;
-use crate::session::redaction::REDACTED_SETTINGS;
+use crate::session::redaction::{refuse_placeholders, remove_placeholders};
 use crate::session::{Destination, Protocol, Session, spans};
 
 /// Setting values as strings, by name.
@@ -71,10 +71,8 @@ impl Session {
         let detail = || audit::settings(&create.settings, &[], create.validate_only);
         let call = self.caller.start_with(Verb::CreateQueue, &name, detail)?;
         let call = call.ensure(self.check_labels(labels(&create.settings)))?;
+        let call = call.ensure(refuse_placeholders(&create.settings))?;
         let call = call.ensure(self.check_schema_subject(Verb::CreateQueue, &create.settings))?;
-        let call = call.ensure(REDACTED_SETTINGS.into_iter().try_for_each(|key| {
-            self.caller.refuse_placeholder(key, create.settings.get(key).map(String::as_str))
-        }))?;
         let permit = |settings: &QueueSettings| permit((Kind::Queue, &name), settings);
         call.finish(Box::pin(self.services.queues.create_queue(create, locator, permit)).await)
     }
@@ -106,9 +104,7 @@ impl Session {
         validate_only: bool,
         precondition: impl FnOnce(&QueueSettings) -> bool,
     ) -> Result<SettingMap, Error> {
-        set.retain(|key, value| {
-            !(REDACTED_SETTINGS.contains(&key.as_str()) && self.caller.is_placeholder(value))
-        });
+        remove_placeholders(&mut set);
         let detail = || audit::settings(&set, &reset, validate_only);
         let call = self.caller.start_with(Verb::AlterQueue, name, detail)?;
         let call = call.ensure(self.check_labels(labels(&set)))?;
@@ -124,7 +120,7 @@ impl Session {
         };
         let altered = self.services.queues.alter_queue(name, set, reset, validate_only, permit);
         let mut settings = call.finish(Box::pin(altered).await)?;
-        self.redact_queue_settings(&mut settings);
+        self.redact_queue_settings(name, &mut settings);
         Ok(settings)
     }
 
@@ -135,7 +131,7 @@ impl Session {
     pub async fn describe_queue(&self, name: &str) -> Result<Description, Error> {
         let call = self.caller.start(Verb::DescribeQueue, name)?;
         let mut description = call.finish(self.services.queues.describe_queue(name).await)?;
-        self.redact_queue_settings(&mut description.settings);
+        self.redact_queue_settings(name, &mut description.settings);
         Ok(description)
     }
 

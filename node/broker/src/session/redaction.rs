@@ -5,19 +5,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Right};
-use kontiki_queues::exchanges::Exchange;
+use kontiki_queues::exchanges::{Argument, Exchange, sns};
 use kontiki_shards::{Error, Kind as ErrorKind, Node};
 use kontiki_state::catalog::host;
+use serde_json::{Map, Value};
 
 use super::caller::{Caller, ItemResults};
 use super::routes::{DECLARATION_LABEL, kind_of};
 use super::{Protocol, Session};
 
-/// The text that replaces a name.
-const HIDDEN: &str = "(hidden)";
-/// The queue settings whose value can be replaced.
-pub(super) const REDACTED_SETTINGS: [&str; 3] =
-    ["dead_letter", "dead_letter_exchange", "dead_letter_routing_key"];
+/// The text that replaces the name of an object that the client may not describe.
+pub const HIDDEN: &str = "(hidden)";
+/// The settings whose value can be replaced.
+const REDACTED_SETTINGS: [&str; 4] =
+    ["dead_letter", "dead_letter_exchange", "dead_letter_routing_key", SCHEMA_SUBJECT];
+pub(super) const SCHEMA_SUBJECT: &str = "schema_subject";
+/// The setting in which the SQS gateway stores the queues that may send dead letters to a queue.
+const ALLOWED_SOURCES: &str = "label.sqs.RedriveAllowPolicy";
 /// The words that precede a name in errors.
 const NOUNS: [(&str, Kind); 4] = [
     ("queue ", Kind::Queue),
@@ -96,26 +100,27 @@ impl Caller {
         }
     }
 
-    /// Whether settings are redacted. SQS and AMQP clients compare them with their declarations.
+    /// Whether the settings of queues and exchanges are redacted. The SQS and AMQP gateways compare
+    /// the true values with declarations, and have them redacted when they write a response.
     fn redacts_settings(&self) -> bool {
         matches!(self.protocol, Protocol::Grpc | Protocol::Http)
     }
 
-    /// Whether the client has sent back the text that replaced a name in a setting.
-    pub(super) fn is_placeholder(&self, value: &str) -> bool {
-        value == HIDDEN && self.redacts_settings()
+    pub(super) fn redact_subject(&self, settings: &mut BTreeMap<String, String>) {
+        if let Some(subject) = settings.get_mut(SCHEMA_SUBJECT) {
+            self.redact_name(Kind::Subject, subject);
+        }
     }
 
-    /// Refuses that text for a new object, which has no value to keep.
-    pub(super) fn refuse_placeholder(
-        &self,
-        setting: &str,
-        value: Option<&str>,
-    ) -> Result<(), Error> {
-        if value.is_some_and(|it| self.is_placeholder(it)) {
-            return Err(Error::invalid(setting, HIDDEN, "the actual name of the destination"));
+    /// Returns the arguments to show for a binding, if they name a hidden dead-letter queue.
+    pub(super) fn redacted_binding(&self, arguments: &[Argument]) -> Option<Vec<Argument>> {
+        if self.may_see(Kind::Queue, sns::dead_letter_queue(arguments)?) {
+            return None;
         }
-        Ok(())
+        let mut shown = arguments.to_vec();
+        let argument = shown.iter_mut().find(|it| it.name == sns::DEAD_LETTER_ARGUMENT)?;
+        argument.value = Some(HIDDEN.as_bytes().to_vec());
+        Some(shown)
     }
 
     pub(super) fn redact_exchange(&self, exchange: &mut Arc<Exchange>) {
@@ -126,6 +131,28 @@ impl Caller {
             exchange.labels.remove(DECLARATION_LABEL);
         }
     }
+}
+
+/// Refuses [`HIDDEN`] where there is no current value to keep.
+pub(super) fn refuse_placeholder(setting: &str, value: Option<&str>) -> Result<(), Error> {
+    if value == Some(HIDDEN) {
+        return Err(Error::invalid(setting, HIDDEN, "the actual name"));
+    }
+    Ok(())
+}
+
+/// Refuses [`HIDDEN`] in the settings of a new queue or topic.
+pub(super) fn refuse_placeholders(settings: &BTreeMap<String, String>) -> Result<(), Error> {
+    REDACTED_SETTINGS
+        .into_iter()
+        .try_for_each(|key| refuse_placeholder(key, settings.get(key).map(String::as_str)))
+}
+
+/// Removes the redacted settings that a client has sent back, so that they keep their values.
+pub(super) fn remove_placeholders(set: &mut BTreeMap<String, String>) {
+    set.retain(|key, value| {
+        !(REDACTED_SETTINGS.contains(&key.as_str()) && value.as_str() == HIDDEN)
+    });
 }
 
 /// Returns the name with which `text` starts, with its length there and its kind. A name without
@@ -148,11 +175,91 @@ impl Session {
         }
     }
 
-    /// Replaces a hidden dead-letter destination in a queue's settings.
-    pub fn redact_queue_settings(&self, settings: &mut BTreeMap<String, String>) {
+    /// Whether responses may name this object.
+    #[must_use]
+    pub fn may_describe(&self, kind: Kind, name: &str) -> bool {
+        self.caller.may_see(kind, name)
+    }
+
+    /// Returns the text to show for a `RedrivePolicy` or `RedriveAllowPolicy` of SQS or SNS, if it
+    /// names a hidden queue.
+    #[must_use]
+    pub fn redacted_redrive_policy(&self, text: &str) -> Option<String> {
+        let mut fields: Map<String, Value> = serde_json::from_str(text).ok()?;
+        let mut is_changed = false;
+        let mut redact = |arn: &mut Value| {
+            let parts: Vec<&str> = arn.as_str().unwrap_or_default().splitn(6, ':').collect();
+            if parts.get(5).is_some_and(|name| !self.may_describe(Kind::Queue, name)) {
+                let shown = format!("{}:{HIDDEN}", parts[..5].join(":"));
+                *arn = shown.into();
+                is_changed = true;
+            }
+        };
+        if let Some(target) = fields.get_mut("deadLetterTargetArn") {
+            redact(target);
+        }
+        if let Some(Value::Array(sources)) = fields.get_mut("sourceQueueArns") {
+            sources.iter_mut().for_each(redact);
+        }
+        is_changed.then(|| Value::Object(fields).to_string())
+    }
+
+    /// Returns AMQP arguments, or the definition of a policy, with hidden destinations replaced.
+    #[must_use]
+    pub fn redacted_arguments(
+        &self,
+        virtual_host: &str,
+        arguments: &Map<String, Value>,
+    ) -> Map<String, Value> {
+        let mut shown = arguments.clone();
+        for (key, value) in &mut shown {
+            let Some(name) = value.as_str().filter(|name| !name.is_empty()) else { continue };
+            let name = host::native(virtual_host, name).into_owned();
+            let kind = match key.strip_prefix("x-").unwrap_or(key) {
+                "alternate-exchange" | "dead-letter-exchange" => Some(Kind::Exchange),
+                "dead-letter-routing-key" => {
+                    let exchange = arguments.get(&key.replace("routing-key", "exchange"));
+                    match exchange.and_then(Value::as_str) {
+                        Some("") => kind_of(&self.services.node, &name).or(Some(Kind::Queue)),
+                        Some(_) => None,
+                        // A queue may combine a policy's key with the default exchange.
+                        None => kind_of(&self.services.node, &name),
+                    }
+                }
+                _ => None,
+            };
+            if kind.is_some_and(|kind| !self.may_describe(kind, &name)) {
+                *value = HIDDEN.into();
+            }
+        }
+        shown
+    }
+
+    /// Whether a queue's AMQP declaration names a hidden destination. That need not be the one in
+    /// effect, because arguments override a policy.
+    fn declares_hidden(&self, queue: &str, declaration: &str) -> bool {
+        let declaration: Value = serde_json::from_str(declaration).unwrap_or_default();
+        let (virtual_host, _) = host::split(queue);
+        ["arguments", "policy"]
+            .into_iter()
+            .filter_map(|field| declaration[field].as_object())
+            .any(|it| self.redacted_arguments(&virtual_host, it) != *it)
+    }
+
+    /// Replaces hidden names in a queue's settings. Labels that contain one are omitted, so that
+    /// writing the settings back leaves them unchanged.
+    pub fn redact_queue_settings(&self, queue: &str, settings: &mut BTreeMap<String, String>) {
         let caller = &self.caller;
         if !caller.redacts_settings() {
             return;
+        }
+        caller.redact_subject(settings);
+        let declaration = format!("label.{DECLARATION_LABEL}");
+        if settings.get(&declaration).is_some_and(|it| self.declares_hidden(queue, it)) {
+            settings.remove(&declaration);
+        }
+        if settings.get(ALLOWED_SOURCES).and_then(|it| self.redacted_redrive_policy(it)).is_some() {
+            settings.remove(ALLOWED_SOURCES);
         }
         let exchange = settings.get("dead_letter_exchange").filter(|name| !name.is_empty());
         let host = exchange.and_then(|name| Some(host::of_default_exchange(name)?.to_string()));
@@ -165,7 +272,7 @@ impl Session {
         let name = host.map_or_else(|| value.clone(), |it| host::native(&it, value).into_owned());
         if !caller.may_see(kind, &name) {
             HIDDEN.clone_into(value);
-            settings.remove(&format!("label.{DECLARATION_LABEL}"));
+            settings.remove(&declaration);
         }
     }
 }

@@ -12,6 +12,7 @@ use kontiki_topics::{NewTopic, TopicDescription, TopicSummary, TopicVisibility};
 use tokio::time::Instant;
 
 use crate::counters::Verb;
+use crate::session::redaction::{SCHEMA_SUBJECT, refuse_placeholders, remove_placeholders};
 use crate::session::{Session, audit};
 
 /// Setting values as strings, by name.
@@ -37,6 +38,7 @@ impl Session {
     ) -> Result<(u64, u32), Error> {
         let detail = || audit_detail(&create.settings, &[], &configs, create.validate_only);
         let call = self.caller.start_with(Verb::CreateTopic, &create.topic, detail)?;
+        let call = call.ensure(refuse_placeholders(&create.settings))?;
         let call = call.ensure(self.check_schema_subject(Verb::CreateTopic, &create.settings))?;
         let result =
             Box::pin(self.services.topics.create_topic_with_configs(create, configs)).await;
@@ -101,11 +103,12 @@ impl Session {
     pub async fn alter_topic_with_configs(
         &self,
         topic: &str,
-        set: SettingMap,
+        mut set: SettingMap,
         reset: Vec<String>,
         configs: KafkaConfigs,
         validate_only: bool,
     ) -> Result<SettingMap, Error> {
+        remove_placeholders(&mut set);
         let detail = || audit_detail(&set, &reset, &configs, validate_only);
         let call = self.caller.start_on_configs(Verb::AlterTopic, topic, detail)?;
         let call = call.ensure(self.check_schema_subject(Verb::AlterTopic, &set))?;
@@ -115,7 +118,8 @@ impl Session {
     }
 
     /// Returns `settings`, or none if Kafka ACLs let the client describe only the topic itself.
-    fn visible_settings(&self, topic: &str, settings: SettingMap) -> SettingMap {
+    fn visible_settings(&self, topic: &str, mut settings: SettingMap) -> SettingMap {
+        self.caller.redact_subject(&mut settings);
         let is_hidden = self.client().acls_hide_configs(Kind::Topic, topic);
         if is_hidden { SettingMap::new() } else { settings }
     }
@@ -127,7 +131,7 @@ impl Session {
         verb: Verb,
         settings: &SettingMap,
     ) -> Result<(), Error> {
-        match settings.get("schema_subject").filter(|name| !name.is_empty()) {
+        match settings.get(SCHEMA_SUBJECT).filter(|name| !name.is_empty()) {
             Some(name) => self.caller.authorize_for(verb, Right::Read, Kind::Subject, name),
             None => Ok(()),
         }
@@ -189,7 +193,11 @@ impl Session {
     pub async fn topic_settings(&self, topic: &str) -> Result<(Vec<Setting>, KafkaConfigs), Error> {
         let call = self.caller.start_on_configs(Verb::DescribeTopic, topic, String::new)?;
         let result = self.services.topics.topic_settings(topic).await;
-        call.finish(result)
+        let (mut settings, configs) = call.finish(result)?;
+        if let Some(subject) = settings.iter_mut().find(|it| it.name == SCHEMA_SUBJECT) {
+            self.caller.redact_name(Kind::Subject, &mut subject.value);
+        }
+        Ok((settings, configs))
     }
 
     /// Whether `topic` exists and its cleanup policy is `compact`. Does not check permissions.

@@ -47,6 +47,12 @@ impl Session {
                 .exchanges
                 .values_mut()
                 .for_each(|it| self.caller.redact_exchange(&mut it.exchange));
+            for edge in &mut graph.edges {
+                if let Some(shown) = self.caller.redacted_binding(&edge.binding.route.arguments) {
+                    let binding = Arc::make_mut(&mut edge.binding);
+                    binding.route.arguments = shown;
+                }
+            }
             Ok(graph)
         };
         let result = Box::pin(found).await;

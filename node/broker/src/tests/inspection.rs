@@ -175,3 +175,15 @@ async fn only_deletion_requires_the_feature_level() {
     let error = node.session.delete_messages("dead", found).await.unwrap_err();
     assert_eq!(error.code, Code::UNSUPPORTED, "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_summary_names_no_hidden_origin() {
+    let node = dead_letter_queue().await;
+    dead_letter(&node, "secret", 2).await;
+    wait_for_dead_letters(&node, 2).await;
+    let ann = super::routes::ann(&node, &["allow all any dead"]).await;
+    let group = ann.summarize_queue(scan("")).await.unwrap().groups.remove(0);
+    assert_eq!((group.origin.as_str(), group.count), ("(hidden)", 2));
+    assert!(!group.filter.contains("secret"), "{}", group.filter);
+    assert!(ids(&node, scan(&group.filter)).await.is_empty());
+}

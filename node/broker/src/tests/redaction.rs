@@ -8,12 +8,13 @@ use kontiki_state::settings::Overrides;
 use super::exchanges::{bind, publication};
 use super::node::{TestNode, node};
 use super::routes::{ann, is_permitted};
-use crate::exchanges::{BindingQuery, CreateExchange, ExchangeKind, Publish};
+use crate::exchanges::{Argument, BindingQuery, CreateExchange, ExchangeKind, Publish, sns};
 use crate::feeds::NewFeed;
 use crate::groups::coordinator::{CoordinatorRequest, Heartbeat, Subscription};
 use crate::groups::offsets::Offset;
 use crate::queues::Redrive;
-use crate::testing::eventually;
+use crate::schemas::Format;
+use crate::testing::{eventually, orders};
 use crate::{Routing, Session};
 
 const QUEUE: &str = "a secret: queue";
@@ -97,4 +98,46 @@ async fn a_group_neither_names_a_denied_topic_nor_changes_its_offsets() {
     assert_hidden(&node, async |it| it.describe_group("g", routing).await.unwrap()).await;
     let member = ann.describe_group("g", routing).await.unwrap().members.remove(0);
     assert!(member.assignment.0.is_empty() && member.target.0.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_and_labels_name_no_hidden_object() {
+    let node = node().await;
+    let ann = ann(&node, &["allow all any own", "allow all any log"]).await;
+    orders::register_as(&node.session, "secret", Format::Json, orders::SCHEMA, "").await;
+    let settings = [
+        ("schema_subject", "secret"),
+        ("label.amqp.declared", r#"{"policy":{"dead-letter-exchange":"secret"}}"#),
+        ("label.sqs.RedriveAllowPolicy", r#"{"sourceQueueArns":["arn:aws:sqs:r:0:secret"]}"#),
+    ];
+    node.create_queue("own", &settings).await;
+    node.create("log", 1, Overrides::default()).await;
+    for (session, subject) in [(&node.session, "secret"), (&ann, "(hidden)")] {
+        let set = [("schema_subject".to_owned(), subject.to_owned())].into();
+        let altered = session.alter_topic("log", set, Vec::new(), false).await.unwrap();
+        assert_eq!(altered["schema_subject"], subject);
+    }
+    assert_hidden(&node, async |it| it.describe_queue("own").await.unwrap()).await;
+    assert_hidden(&node, async |it| it.describe_topic("log").await.unwrap()).await;
+    assert_hidden(&node, async |it| it.topic_settings("log").await.unwrap()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_binding_names_no_hidden_dead_letter_queue() {
+    let node = node().await;
+    let ann = ann(&node, &["allow all any own"]).await;
+    node.create_queue("own", &[]).await;
+    node.session.create_exchange(CreateExchange::new("own", ExchangeKind::Headers)).await.unwrap();
+    bind(&node, "own", "own", "").await;
+    let newest =
+        |it: &Session| it.list_bindings(&BindingQuery::default()).unwrap().0.pop().unwrap().spec;
+    let mut binding = newest(&node.session);
+    let name = sns::DEAD_LETTER_ARGUMENT.to_owned();
+    binding.arguments = vec![Argument { name, value: Some(b"secret".to_vec()) }];
+    node.session.bind(binding).await.unwrap();
+    let shown = newest(&ann);
+    assert_eq!(sns::dead_letter_queue(&shown.arguments), Some("(hidden)"));
+    let graph = ann.exchange_graph("own", "").await.unwrap();
+    assert!(graph.edges.iter().any(|it| it.binding.route.arguments == shown.arguments));
+    node.session.bind(shown).await.unwrap_err();
 }

@@ -47,7 +47,7 @@ pub(crate) fn definition(host: &VirtualHost, exchange: &DeclareExchange) -> Valu
     let DeclareExchange { name, kind, durable, auto_delete, internal, arguments, .. } = exchange;
     json!({
         "vhost": host.name(), "name": name, "type": kind, "durable": durable,
-        "auto_delete": auto_delete, "internal": internal, "arguments": arguments,
+        "auto_delete": auto_delete, "internal": internal, "arguments": host.redacted(arguments),
     })
 }
 

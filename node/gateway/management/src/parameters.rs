@@ -19,16 +19,21 @@ pub(crate) fn document(row: &Parameter) -> Value {
     serde_json::from_str(&row.value).unwrap_or_default()
 }
 
-fn to_json(row: &Parameter) -> Value {
+fn to_json(call: &RequestContext, row: &Parameter) -> Value {
     let ParameterKey { component, host, name } = &row.key;
     match component {
         Component::Permission => merged(document(row), json!({ "vhost": host, "user": name })),
         Component::Global => json!({ "name": name, "value": document(row) }),
-        Component::Host
-        | Component::Policy
-        | Component::OperatorPolicy
-        | Component::Limit
-        | Component::Stream => merged(document(row), json!({ "vhost": host, "name": name })),
+        Component::Policy => {
+            let mut policy = document(row);
+            if let Some(Value::Object(definition)) = policy.get_mut("definition") {
+                *definition = call.session.redacted_arguments(host, definition);
+            }
+            merged(policy, json!({ "vhost": host, "name": name }))
+        }
+        Component::Host | Component::OperatorPolicy | Component::Limit | Component::Stream => {
+            merged(document(row), json!({ "vhost": host, "name": name }))
+        }
     }
 }
 
@@ -46,7 +51,7 @@ pub(crate) fn list(
     host: Option<&str>,
 ) -> Result<Vec<Value>> {
     check_read(call, component, host)?;
-    Ok(call.session.parameters(component, host).iter().map(|row| to_json(row)).collect())
+    Ok(call.session.parameters(component, host).iter().map(|row| to_json(call, row)).collect())
 }
 
 pub(crate) fn get(
@@ -57,7 +62,7 @@ pub(crate) fn get(
 ) -> Result<Value> {
     check_read(call, component, Some(host))?;
     let row = call.session.parameter(&ParameterKey::new(component, host, name));
-    row.map(|row| to_json(&row)).ok_or_else(ApiError::not_found)
+    row.map(|row| to_json(call, &row)).ok_or_else(ApiError::not_found)
 }
 
 /// Lists the limits of each virtual host that has any.

@@ -140,7 +140,7 @@ pub(crate) async fn put(host: &VirtualHost, name: &str, body: &Value) -> Result 
 pub(crate) fn definition(host: &VirtualHost, queue: &Queue) -> Value {
     json!({
         "vhost": host.name(), "name": queue.name, "type": queue.kind, "durable": queue.durable,
-        "auto_delete": queue.auto_delete, "arguments": queue.arguments(),
+        "auto_delete": queue.auto_delete, "arguments": host.redacted(queue.arguments()),
     })
 }
 
@@ -187,7 +187,7 @@ fn to_json(host: &VirtualHost, queue: &Queue, policies: &Policies) -> Value {
     let mut more = json!({
         "exclusive": queue.exclusive, "node": node_name(host.session().node().0), "state": "down",
         "policy": policy, "operator_policy": operator_policy,
-        "effective_policy_definition": effective_definition,
+        "effective_policy_definition": host.redacted(&effective_definition),
     });
     if let Some(limit) = queue.delivery_limit() {
         more["delivery_limit"] = if limit < 0 { "unlimited".into() } else { limit.into() };

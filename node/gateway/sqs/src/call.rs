@@ -150,6 +150,15 @@ impl<'a> RequestContext<'a> {
         }
     }
 
+    /// Replaces a denial that may name one of `queues`, if that queue is hidden from the caller.
+    pub(crate) fn redact_denial(&self, queues: &[&str], fault: Fault) -> Fault {
+        let is_visible = queues.iter().all(|name| self.session.may_describe(Kind::Queue, name));
+        if is_visible || fault.code != Code::AccessDenied {
+            return fault;
+        }
+        Code::AccessDenied.with("Access to a queue that this request affects is denied.")
+    }
+
     /// Checks that the caller has a permission on a resource. Call it before the lookup, so that
     /// errors do not reveal whether the resource exists.
     pub(crate) fn authorize(

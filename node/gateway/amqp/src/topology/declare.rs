@@ -171,7 +171,7 @@ impl VirtualHost {
         let mut names = validation::names()
             .filter(|name| !current.foreign || desired.arguments.contains_key(name));
         names.try_for_each(|name| {
-            check_same_argument(&name, resource, &desired.arguments, &current.arguments)
+            check_same_argument(self, &name, resource, &desired.arguments, &current.arguments)
         })
     }
 

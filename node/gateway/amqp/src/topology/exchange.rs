@@ -117,7 +117,12 @@ impl DeclareExchange {
         Ok(property.as_str().map(|name| format!("kontiki.amqp.{}", name.replace('_', "-"))))
     }
 
-    fn check_equivalent(&self, exchange: &Exchange, resource: &str) -> Result<(), AmqpError> {
+    fn check_equivalent(
+        &self,
+        host: &VirtualHost,
+        exchange: &Exchange,
+        resource: &str,
+    ) -> Result<(), AmqpError> {
         let current = Self::from_native(exchange);
         check_same_property("type", resource, &*self.kind, &*current.kind)?;
         if exchange.labels.contains_key(DECLARATION_LABEL) || current.is_built_in() {
@@ -125,7 +130,7 @@ impl DeclareExchange {
         }
         check_same_property("auto_delete", resource, self.auto_delete, current.auto_delete)?;
         check_same_property("internal", resource, self.internal, current.internal)?;
-        check_same_argument(ALTERNATE, resource, &self.arguments, &current.arguments)
+        check_same_argument(host, ALTERNATE, resource, &self.arguments, &current.arguments)
     }
 }
 
@@ -178,7 +183,7 @@ impl VirtualHost {
         self.authorize("create_exchange", Right::Create, ResourceKind::Exchange, name)?;
         if let Ok(exchange) = self.native_exchange(name) {
             self.session.await_catalog_sync().await;
-            return request.check_equivalent(&exchange, &resource);
+            return request.check_equivalent(self, &exchange, &resource);
         }
         check_name(ResourceKind::Exchange, name)?;
         if let Some(alternate) = request.string_argument(ALTERNATE) {
@@ -207,7 +212,7 @@ impl VirtualHost {
             // this one.
             Ok(false) | Err(_) => {
                 self.session.catalog_barrier().await?;
-                request.check_equivalent(&*self.native_exchange(name)?, &resource)
+                request.check_equivalent(self, &*self.native_exchange(name)?, &resource)
             }
         }
     }

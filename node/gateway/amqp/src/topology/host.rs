@@ -8,8 +8,8 @@ use kontiki_broker::{
 };
 use serde_json::Value;
 
-use super::AmqpError;
 use super::hosts::{QueueOwner, is_remote_guest, not_allowed};
+use super::{AmqpError, Arguments};
 
 /// A virtual host opened with a client's session. Cheap to clone.
 #[derive(Clone)]
@@ -106,6 +106,12 @@ impl VirtualHost {
     /// broker.
     pub(super) fn contains(&self, native: &str) -> bool {
         host::native(&self.name, host::local(native)) == native
+    }
+
+    /// Returns arguments, or the definition of a policy, as the client may see them.
+    #[must_use]
+    pub fn redacted(&self, arguments: &Arguments) -> Arguments {
+        self.session.redacted_arguments(&self.name, arguments)
     }
 
     /// Waits until the connection's virtual host is deleted.

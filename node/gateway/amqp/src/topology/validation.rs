@@ -1,10 +1,11 @@
 //! Validation and comparison of known queue arguments. Unknown arguments are stored but have no
 //! effect.
 
+use kontiki_broker::HIDDEN;
 use serde_json::Value;
 
 use super::tables::text;
-use super::{AmqpError, Arguments, QueueType};
+use super::{AmqpError, Arguments, QueueType, VirtualHost};
 
 const TEN_YEARS_MS: i64 = 315_360_000_000;
 const DAY_MS: i64 = 86_400_000;
@@ -88,6 +89,8 @@ impl ArgumentType {
             Self::OneOf(words) => {
                 (word.is_some_and(|word| words.contains(&word)), words.join(" or "))
             }
+            // Storing a redacted name would send messages to a destination that does not exist.
+            Self::Name if word == Some(HIDDEN) => (false, "the actual name".to_owned()),
             Self::Name => (
                 word.is_some_and(|word| word.len() <= 255 && !word.contains(char::is_control)),
                 "a name of at most 255 bytes".to_owned(),
@@ -179,10 +182,16 @@ pub(super) fn check_same_property<T: Into<Value>>(
 
 /// Fails if a redeclaration differs from the current declaration in an argument.
 pub(super) fn check_same_argument(
+    host: &VirtualHost,
     name: &str,
     resource: &str,
     received: &Arguments,
     current: &Arguments,
 ) -> Result<(), AmqpError> {
-    check_same_property(name, resource, received.get(name).cloned(), current.get(name).cloned())
+    if received.get(name) == current.get(name) {
+        return Ok(());
+    }
+    // The values still differ after redaction, because validation refuses the placeholder.
+    let shown = host.redacted(current).remove(name);
+    check_same_property(name, resource, received.get(name).cloned(), shown)
 }

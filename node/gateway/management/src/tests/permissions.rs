@@ -110,3 +110,33 @@ async fn only_an_impersonator_publishes_with_another_user_id() {
         assert_eq!(node.call("ann:a long pear", request, &message).await.0, expected, "{tags}");
     }
 }
+
+#[tokio::test]
+async fn arguments_and_policies_name_no_hidden_destination() {
+    let node = imported().await;
+    let own = json!({ "configure": "^ann", "write": "^ann", "read": "^ann" });
+    node.call(ROOT, "PUT permissions/shop/pat", own).await;
+    let by_key = json!({ "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "secret" });
+    let definition = json!({ "dead-letter-exchange": "secret" });
+    let alternate = json!({ "alternate-exchange": "secret" });
+    for (path, body) in [
+        ("policies/shop/a", json!({ "pattern": "^ann", "priority": 99, "definition": definition })),
+        ("queues/shop/ann.q", json!({ "arguments": { "x-dead-letter-exchange": "secret" } })),
+        ("queues/shop/ann.key", json!({ "arguments": by_key })),
+        ("exchanges/shop/ann.e", json!({ "type": "direct", "arguments": alternate })),
+    ] {
+        let (get, put) = (format!("GET {path}"), format!("PUT {path}"));
+        assert_eq!(node.call(ROOT, &put, body).await.0, 201, "{path}");
+        let shown = node.call("pat:lime", &get, "").await.1.to_string();
+        assert!(shown.contains("(hidden)") && !shown.contains("secret"), "{shown}");
+        assert_eq!(node.call("pat:lime", &put, shown).await.0, 400, "{path}");
+        assert!(node.call(ROOT, &get, "").await.1.to_string().contains("secret"), "{path}");
+    }
+    for (request, body) in [
+        ("PUT queues/shop/ann.q", json!({})),
+        ("PUT exchanges/shop/ann.e", json!({ "type": "direct" })),
+    ] {
+        let error = node.call("pat:lime", request, body).await.1.to_string();
+        assert!(error.contains("inequivalent") && error.contains("(hidden)"), "{error}");
+    }
+}

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_broker::HIDDEN;
 use kontiki_broker::exchanges::sns::{DEAD_LETTER_ARGUMENT, dead_letter_queue};
 use kontiki_broker::exchanges::{
     Argument, BindingSpec, BindingTarget, FilterText, Language, PatternSyntax,
@@ -127,10 +128,18 @@ impl Subscription {
         let arn = fields.get("deadLetterTargetArn").and_then(serde_json::Value::as_str);
         let name =
             call.options().name_in_arn("sqs", arn.ok_or("deadLetterTargetArn is missing")?)?;
+        if name == HIDDEN {
+            return Err(format!("Replace {HIDDEN} with the actual name of the queue"));
+        }
         if name.ends_with(names::FIFO_SUFFIX) && !self.exchange.ends_with(names::FIFO_SUFFIX) {
             return Err("A standard topic cannot have a FIFO dead-letter queue".to_owned());
         }
         Ok(Some(name.to_owned()))
+    }
+
+    /// Returns the subscribed queue and the dead-letter queue, if any.
+    pub(super) fn queues(&self) -> Vec<&str> {
+        std::iter::once(self.queue.as_str()).chain(self.dead_letter.as_deref()).collect()
     }
 
     /// Returns the id at the end of the subscription's ARN.

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use kontiki_broker::HIDDEN;
 use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::exchanges::sns::{AWAITS_QUEUE_LABEL, NEEDS_POLICY_LABEL};
 use kontiki_broker::exchanges::{BindingQuery, BindingSpec, BindingTarget};
@@ -56,7 +57,10 @@ pub(super) async fn subscribe(call: &RequestContext<'_>, out: &mut Writer) -> Re
             return Err(Fault::invalid("Subscription already exists with different attributes."));
         }
         Some(_) if !is_suspended(call, &requested)? => call.session.await_catalog_sync().await,
-        Some(_) | None => drop(session.bind(binding(&requested, queue.as_ref())).await?),
+        Some(_) | None => {
+            let bound = session.bind(binding(&requested, queue.as_ref())).await;
+            bound.map_err(|error| call.redact_denial(&requested.queues(), error.into()))?;
+        }
     }
     out.text("SubscriptionArn", &format!("{}:{}", topic.arn, requested.id()));
     Ok(())
@@ -92,7 +96,9 @@ fn authorize_dead_letter(
 ) -> Result<(), Fault> {
     let Some(name) = &subscription.dead_letter else { return Ok(()) };
     match call.queue_named(name, Sqs::SendMessage, Some(topic)) {
-        Err(fault) if fault.code != Code::QueueDoesNotExist => Err(fault),
+        Err(fault) if fault.code != Code::QueueDoesNotExist => {
+            Err(call.redact_denial(&[name.as_str()], fault))
+        }
         Ok(_) | Err(_) => Ok(()),
     }
 }
@@ -134,14 +140,25 @@ pub(super) async fn unsubscribe(call: &RequestContext<'_>) -> Result<(), Fault> 
     let queue = call.queue_named(&subscription.queue, Sqs::SendMessage, Some(&topic.arn));
     let session = queue.as_ref().map_or(call.session, |queue| &queue.session);
     for binding in bindings {
-        session.unbind(binding).await?;
+        let unbound = session.unbind(binding).await;
+        unbound.map_err(|error| call.redact_denial(&subscription.queues(), error.into()))?;
     }
     Ok(())
 }
 
 pub(super) fn get(call: &RequestContext<'_>, out: &mut Writer) -> Result<(), Fault> {
     let (_, found) = find_by_arn(call)?;
-    out.text_map(ATTRIBUTES, found.subscription.attributes(call.options()));
+    let mut attributes = found.subscription.attributes(call.options());
+    for (name, text) in &mut attributes {
+        if *name == "Endpoint" && !is_visible(call, &found.subscription) {
+            *text = call.options().arn("sqs", HIDDEN);
+        } else if *name == "RedrivePolicy"
+            && let Some(shown) = call.session.redacted_redrive_policy(text)
+        {
+            *text = shown;
+        }
+    }
+    out.text_map(ATTRIBUTES, attributes);
     Ok(())
 }
 
@@ -151,12 +168,13 @@ pub(super) async fn set(call: &RequestContext<'_>) -> Result<(), Fault> {
     let value = call.input.text("AttributeValue")?.unwrap_or_default();
     subscription.set(call, call.input.required("AttributeName")?, value)?;
     let call = &topic.context(call);
-    let queue = authorize_queue(call, &topic.arn, &subscription.queue)?;
+    let redact = |fault: Fault| call.redact_denial(&subscription.queues(), fault);
+    let queue = authorize_queue(call, &topic.arn, &subscription.queue).map_err(redact)?;
     authorize_dead_letter(call, &topic.arn, &subscription)?;
     let session = queue.as_ref().map_or(call.session, |queue| &queue.session);
     // Create the new binding before deleting the old ones, so that no message is lost.
     let new = binding(&subscription, queue.as_ref());
-    session.bind(new.clone()).await?;
+    session.bind(new.clone()).await.map_err(|error| redact(error.into()))?;
     for old in bindings {
         if (&old.key, &old.arguments) != (&new.key, &new.arguments) {
             session.unbind(old).await?;

@@ -118,6 +118,13 @@ pub(super) async fn get(
     if all["KmsMasterKeyId"].is_none() && all[KEY_REUSE].as_deref() == Some(KEY_REUSE_DEFAULT) {
         all.remove(KEY_REUSE);
     }
+    for name in ["RedrivePolicy", "RedriveAllowPolicy"] {
+        if let Some(Some(text)) = all.get_mut(name)
+            && let Some(shown) = queue.session.redacted_redrive_policy(text)
+        {
+            *text = shown;
+        }
+    }
     let is_requested = |name| names.contains(&"All") || names.contains(&name);
     // Only the message counts require a request to the queue's leader.
     if COUNTS.into_iter().any(is_requested) {

@@ -1,5 +1,6 @@
 //! The `RedrivePolicy` and `RedriveAllowPolicy` attributes.
 
+use kontiki_broker::HIDDEN;
 use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::queues::QueueSettings;
 use serde_json::{Value, json};
@@ -31,6 +32,13 @@ pub(super) fn read_policy(
 ) -> Result<(String, u32), Fault> {
     let invalid = |reason: &str| Fault::invalid_value("RedrivePolicy", text, reason);
     let (name, count) = parse_policy(text, call.options()).map_err(|reason| invalid(&reason))?;
+    // A client that sends back a redacted policy keeps the target.
+    if name == HIDDEN {
+        let current = call.gateway.catalog.queue_info(queue).ok();
+        let target = current.and_then(|it| it.settings.dead_letter.as_deref().map(str::to_owned));
+        let target = target.ok_or_else(|| invalid("Specify the actual name of the target"))?;
+        return Ok((target, count));
+    }
     call.authorize(call.session, Right::Write, Kind::Queue, &name)?;
     let target = call.gateway.catalog.queue_info(&name);
     let target = target.map_err(|_| invalid("Dead letter target does not exist"))?;

@@ -112,8 +112,9 @@ async fn check_origins(call: &RequestContext<'_>, redrive: &mut Redrive) -> Resu
         )));
     };
     for origin in origins.intersection(&denying) {
-        // The error and audit entry are then the same as for an explicit destination.
-        call.queue_named(origin, Sqs::SendMessage, None)?;
+        // The audit entry is then the same as for an explicit destination.
+        call.queue_named(origin, Sqs::SendMessage, None)
+            .map_err(|fault| call.redact_denial(&[origin.as_str()], fault))?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_broker::Kind;
+use kontiki_broker::{HIDDEN, Kind};
 
 use super::attributes::{self, RETENTION_S_MAX, lease_ms};
 use super::{DELAY_S_MAX, MESSAGE_BYTES_MAX, VISIBILITY_S_MAX, WAIT_S_MAX, dead_letters};
@@ -219,7 +219,10 @@ fn label_value(
             text
         }
         "RedriveAllowPolicy" => {
-            dead_letters::allowed_sources(value, call.options()).map_err(invalid)?;
+            let sources = dead_letters::allowed_sources(value, call.options()).map_err(invalid)?;
+            if sources.iter().flatten().any(|source| source == HIDDEN) {
+                return Err(invalid(format!("Replace {HIDDEN} with the actual name of the queue")));
+            }
             compact().map_err(invalid)?
         }
         _ => return attributes::check_unknown(name, call.options()).map(|()| None),

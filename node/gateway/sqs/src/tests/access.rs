@@ -11,7 +11,7 @@ use kontiki_state::catalog::access::{ADMINISTRATOR, WRITER};
 use percent_encoding::utf8_percent_encode;
 use serde_json::{Value, json};
 
-use super::node::{TestNode, post, wait_until};
+use super::node::{HttpResponse, TestNode, post, wait_until};
 use super::sns::TOPIC;
 use crate::names::RESERVED;
 use crate::signature::Signature;
@@ -45,6 +45,10 @@ impl<'a> User<'a> {
     }
 
     async fn call_at(&self, signed_ms: i64, action: &str, parameters: Value) -> String {
+        self.response(signed_ms, action, parameters).await.outcome()
+    }
+
+    async fn response(&self, signed_ms: i64, action: &str, parameters: Value) -> HttpResponse {
         let now = chrono::DateTime::from_timestamp_millis(signed_ms).unwrap();
         let (time, body) = (now.format("%Y%m%dT%H%M%SZ").to_string(), parameters.to_string());
         let unsigned = format!(
@@ -63,11 +67,15 @@ impl<'a> User<'a> {
             Signature::from_request(&head).unwrap().expected(&head, body.as_bytes(), &self.secret);
         let head = post(action, body.len());
         let head = format!("{head}\r\nx-amz-date: {time}\r\nauthorization: {unsigned}{hex_value}");
-        self.node.raw(&head, &body).await.outcome()
+        self.node.raw(&head, &body).await
     }
 
     /// Calls an SNS action on the topic `news`.
     async fn sns(&self, action: &str, parameters: &[(&str, &str)]) -> String {
+        self.sns_response(action, parameters).await.outcome()
+    }
+
+    async fn sns_response(&self, action: &str, parameters: &[(&str, &str)]) -> HttpResponse {
         let now = chrono::DateTime::from_timestamp_millis(self.node.session().wall_ms()).unwrap();
         let time = now.format("%Y%m%dT%H%M%SZ").to_string();
         let mut body = format!("Action={action}&TopicArn={TOPIC}:news");
@@ -89,7 +97,7 @@ impl<'a> User<'a> {
              authorization: {unsigned}{hex_value}",
             body.len()
         );
-        self.node.raw(&head, &body).await.outcome()
+        self.node.raw(&head, &body).await
     }
 
     async fn set_topic_policy(&self, statement: Value) {
@@ -293,5 +301,69 @@ async fn signature_checks_follow_clock_steps() {
         assert_eq!(root.call_at(now_ms, "ListQueues", json!({})).await, OK);
         let stale = root.call_at(BEGIN_MS, "ListQueues", json!({})).await;
         assert_eq!(stale, "403 SignatureDoesNotMatch");
+    }
+}
+
+const SECRET: &str = "arn:aws:sqs:us-east-1:000000000000:secret";
+
+/// Creates the queues `jobs` and `secret`, an administrator, and a user who is denied `secret`.
+async fn with_hidden_queue(node: &TestNode) -> (User<'_>, User<'_>) {
+    let root = User::new(node, "root", &[ADMINISTRATOR]).await;
+    let ann = User::new(node, "ann", &[]).await;
+    for (allow, prefix) in [(true, ""), (false, "secret")] {
+        let rights = Rights::of(&[Right::Describe, Right::Read, Right::Write, Right::Alter]);
+        let subject = RuleSubject::User("ann".to_owned());
+        let names = ResourceNames::Prefix(prefix.to_owned());
+        let rule = Rule { subject, allow, rights, kind: None, names };
+        node.broker.authenticator().add_rule(rule).await.unwrap();
+    }
+    for name in ["jobs", "secret"] {
+        assert_eq!(root.call("CreateQueue", json!({"QueueName": name})).await, OK);
+    }
+    wait_until(async || ann.send().await == OK).await;
+    (root, ann)
+}
+
+#[tokio::test]
+async fn redrive_policies_name_no_hidden_queue_and_survive_being_written_back() {
+    let node = start().await;
+    let (root, ann) = with_hidden_queue(&node).await;
+    let target = json!({"deadLetterTargetArn": SECRET, "maxReceiveCount": 3});
+    let sources = json!({"redrivePermission": "byQueue", "sourceQueueArns": [SECRET]});
+    for (name, policy, is_accepted) in
+        [("RedrivePolicy", target, true), ("RedriveAllowPolicy", sources, false)]
+    {
+        let get = async |user: &User<'_>| {
+            let (now, names) = (node.session().wall_ms(), json!({"AttributeNames": [name]}));
+            user.response(now, "GetQueueAttributes", names).await.json()
+        };
+        let set = json!({"Attributes": {name: policy.to_string()}});
+        assert_eq!(root.call("SetQueueAttributes", set).await, OK);
+        let (stored, shown) = (get(&root).await, get(&ann).await);
+        assert_ne!(shown, stored);
+        assert_eq!(shown.to_string(), stored.to_string().replace("secret", "(hidden)"));
+        assert_eq!(ann.call("SetQueueAttributes", shown).await == OK, is_accepted, "{name}");
+        assert_eq!(get(&root).await, stored);
+    }
+}
+
+#[tokio::test]
+async fn a_subscription_names_no_hidden_queue() {
+    let node = start().await;
+    let (root, ann) = with_hidden_queue(&node).await;
+    assert_eq!(root.sns("CreateTopic", &[("Name", "news")]).await, OK);
+    let created =
+        root.sns_response("Subscribe", &[("Protocol", "sqs"), ("Endpoint", SECRET)]).await;
+    let arn = created.body.split(['<', '>']).find(|it| it.starts_with("arn:")).unwrap();
+    let arn = ("SubscriptionArn", arn);
+    let policy = json!({"deadLetterTargetArn": SECRET}).to_string();
+    let set = [arn, ("AttributeName", "RedrivePolicy"), ("AttributeValue", policy.as_str())];
+    assert_eq!(root.sns("SetSubscriptionAttributes", &set).await, OK);
+    let shown = ann.sns_response("GetSubscriptionAttributes", &[arn]).await.body;
+    assert_eq!(shown.matches("(hidden)").count(), 2, "{shown}");
+    let set = [arn, ("AttributeName", "RawMessageDelivery"), ("AttributeValue", "true")];
+    for action in ["SetSubscriptionAttributes", "Unsubscribe"] {
+        let denial = ann.sns_response(action, &set).await;
+        assert!(denial.outcome() != OK && !denial.body.contains("secret"), "{}", denial.body);
     }
 }

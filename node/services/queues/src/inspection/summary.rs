@@ -37,6 +37,14 @@ pub struct MessageGroup {
     pub filter: String,
 }
 
+impl MessageGroup {
+    /// Replaces the filter, which names the origin, with one that selects nothing: a wider one
+    /// would redrive or delete other groups. The reason stays, as callers merge groups by filter.
+    pub fn disable_filter(&mut self) {
+        self.filter = format!("{} && false", condition(REASON, &self.reason));
+    }
+}
+
 /// The result of one step of a summary. Callers add up the groups of all steps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SummaryPage {

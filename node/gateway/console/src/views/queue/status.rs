@@ -50,7 +50,7 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
             let text = format!("The figures are unknown: {}", error.detail);
             problems.push(Badge::new("critical", text));
             let mut settings = queue_settings::show(&info.settings);
-            session.redact_queue_settings(&mut settings);
+            session.redact_queue_settings(&name, &mut settings);
             settings
         }
     };
