@@ -52,23 +52,31 @@ image: ## Build a container image (compiles inside a container)
 
 .PHONY: check
 check: ## Run the format check, lints and unit tests of changed crates; BASE=HEAD
-	@scripts/prepare test
+	@scripts/prepare lint
 	@scripts/check $(BASE)
 
 .PHONY: test
-test: ## Run lints, unit, integration and client tests, and the simulation
+test: ## Run unit and integration tests, fixed simulation seeds, released data and the example programs
 	@scripts/prepare test
-	@scripts/test
+	@scripts/test test
+
+# Targets that are given together share one run, in which they overlap.
+.PHONY: lint test-compat test-sim checks
+lint: checks ## Run the format checks, lints and type checks of all languages
+test-compat: checks ## Test third-party clients, the console in a browser, the chart and the packages
+test-sim: checks ## Run a few fresh simulation seeds, and detect each deliberate bug
+checks:
+	@scripts/prepare $(if $(filter test-compat,$(MAKECMDGOALS)),compat,lint)
+	@scripts/test $(patsubst test-%,%,$(filter lint test-compat test-sim,$(MAKECMDGOALS)))
 
 .PHONY: test-all
-test-all: ## Run `make test`, then release build tests, long simulations and cargo-deny
-	@scripts/prepare test
-	@scripts/test all
-
-.PHONY: lint
-lint: ## Run only the format check and lints
-	@scripts/prepare test
-	@scripts/lint
+test-all: test ## Run all of the above, release build tests, long simulations and cargo-deny
+	@$(MAKE) --no-print-directory lint test-compat
+	BUILD=release scripts/test integration released tutorial python
+	BUILD=release scripts/test clients deployment
+	BUILD=release scripts/test differential
+	BUILD=release scripts/test benchmarks
+	scripts/test deny long-simulation
 
 .PHONY: bench
 bench: build ## Run a short version of each benchmark; SAVE=yes updates docs/performance.md

@@ -45,7 +45,7 @@ def free_port(following: tuple[int, ...] = ()) -> int:
     """A port with others that are so much higher."""
     while True:
         # Below the ephemeral range, where an outgoing connection could take it first.
-        port = random.randrange(12_000, 20_000)
+        port = random.randrange(11_000, 11_950)
         try:
             for more in (0, *following):
                 with socket.socket() as other:

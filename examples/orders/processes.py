@@ -53,7 +53,7 @@ def wait_until_ready(process: "subprocess.Popen[str]") -> DevCluster:
 
 def free_ports(count: int) -> int:
     """Returns the first of `count` consecutive free ports, below the ephemeral range."""
-    for first in random.sample(range(20_000, 30_000, count), 100):
+    for first in random.sample(range(30_000, 32_700, count), 50):
         with contextlib.suppress(OSError):
             for port in range(first, first + count):
                 socket.create_server(("127.0.0.1", port)).close()

@@ -24,7 +24,7 @@ ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith("KONTIKI_
 @contextmanager
 def cluster() -> Iterator[dict[str, str]]:
     """Yields the second word of each line that `kontiki dev` prints, by the first."""
-    for base in random.sample(range(22_000, 30_000), 5):
+    for base in random.sample(range(14_500, 15_500), 5):
         with tempfile.TemporaryDirectory() as folder:
             log = Path(folder, "log")
             command = [os.environ["KONTIKI_BIN"], "dev", "--nodes=3"]

@@ -23,7 +23,7 @@ def free_ports(count):
     # Below the ephemeral range, so that no outgoing connection takes the port of a stopped node.
     ports = set()
     while len(ports) < count:
-        port = random.randrange(10_000, 20_000)
+        port = random.randrange(10_000, 11_000)
         with socket.socket() as probe:
             try:
                 probe.bind(("127.0.0.1", port))

@@ -11,9 +11,8 @@ use crate::process::{Node, NodeSpec};
 use crate::scratch::ScratchDir;
 use crate::wait;
 
-/// Limits how many test clusters run at once under `cargo test`. For nextest,
-/// `.config/nextest.toml` sets the limit.
-static CLUSTERS: Semaphore = Semaphore::const_new(3);
+/// Limits how many test clusters run at once, however many test threads there are.
+static CLUSTERS: Semaphore = Semaphore::const_new(4);
 
 /// Settings with long election timeouts. A node must stall for over 4 s (the two timeouts added) to
 /// trigger an election. The first election also takes that long.

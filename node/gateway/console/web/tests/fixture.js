@@ -61,7 +61,7 @@ class Cluster {
     const all = [...settings, ...(hasLogins ? this.#createAdministrator() : [])];
     // Another program may use one of the ports.
     for (let attempt = 0; attempt < 5; attempt += 1) {
-      this.basePort = 10_000 + 100 * randomInt(200);
+      this.basePort = 12_000 + 100 * randomInt(10);
       if (await this.#run(nodes, all)) return;
     }
     assert.fail(`the cluster did not start:\n${this.output}`);
