@@ -218,7 +218,7 @@ mod tests {
             let findings = banned(&source("node/broker/src/a.rs", &code));
             assert!(findings.iter().any(|f| f.line == 2), "{} is not found", rule.code);
             assert!(findings.iter().all(|f| f.line == 2), "{} in a comment", rule.code);
-            let test = banned(&source("node/broker/src/a_test.rs", &code));
+            let test = banned(&source("node/broker/src/a/tests.rs", &code));
             assert_eq!(test, [], "{} in a test", rule.code);
             for allowed in rule.allowed {
                 let path = format!("{allowed}/src/a.rs");

@@ -181,7 +181,7 @@ mod tests {
         let parse = |path: &str, text: &str| Source::parse(PathBuf::from(path), text);
         let sources = [
             parse("a/src/lib.rs", "pub use self::b::B;\n"),
-            parse("a/src/b/mod.rs", "pub(crate) use self::c::C;\nuse super::d::D;\n"),
+            parse("a/src/b.rs", "pub(crate) use self::c::C;\nuse super::d::D;\n"),
             parse("a/src/b/c.rs", "use super::B;\nuse crate::d::D;\n"),
             parse("a/src/d.rs", "use crate::B;\nuse crate::b::c::C;\n"),
         ];

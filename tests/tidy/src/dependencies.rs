@@ -1,417 +1,79 @@
-//! The allowed dependencies between crates. A dependency that is not in [`ALLOWED`] is a design
-//! error, even if it compiles.
+//! The allowed dependencies between crates: layers, and bans. Cargo refuses cycles.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::Finding;
 use crate::repository::TextFile;
 
-/// For each workspace crate, the workspace crates that it may depend on. Dev-dependencies count
-/// too, except those in [`FOR_TESTS`].
-pub const ALLOWED: &[(&str, &[&str])] = &[
-    ("kontiki-records", &[]),
-    ("kontiki-routing", &[]),
-    ("kontiki-proto", &[]),
-    ("kontiki-storage", &[]),
-    ("kontiki-storage-rocks", &["kontiki-storage"]),
-    ("kontiki-state-core", &["kontiki-storage"]),
-    ("kontiki-state-fixtures", &["kontiki-state-core", "kontiki-storage"]),
-    ("kontiki-catalog", &["kontiki-state-core", "kontiki-storage"]),
-    ("kontiki-group", &["kontiki-state-core", "kontiki-storage"]),
-    ("kontiki-partition", &["kontiki-state-core", "kontiki-storage"]),
-    ("kontiki-queue", &["kontiki-partition", "kontiki-state-core", "kontiki-storage"]),
+/// The workspace's crates without the prefix `kontiki-`, from the lowest layer to the highest. A
+/// crate may depend on its own layer and those below it, also in its tests.
+const LAYERS: &[&[&str]] = &[
+    &["checks", "filter", "formats", "proto", "records", "routing", "text"],
+    CLIENTS,
+    &["storage"],
+    &["raft", "state", "storage-rocks"],
+    &["shards"],
+    SERVICES,
+    &["broker"],
+    &["gateway"],
+    GATEWAYS,
+    &["simulation"],
+    &["recover", "server"],
+    &["bench", "kontiki"],
+    &["features", "it", "tidy"],
+];
+const CLIENTS: &[&str] = &["archive", "client", "cqrs"];
+const SERVICES: &[&str] = &[
+    "access",
+    "cluster",
+    "events",
+    "groups",
+    "log",
+    "queues",
+    "schemas",
+    "topics",
+    "tracking",
+    "transactions",
+];
+const GATEWAYS: &[&str] =
+    &["amqp", "console", "grpc", "kafka", "kurrent", "management", "registry", "sqs"];
+
+/// Crates, the lower crates that they may not depend on, and the reason.
+const BANNED: &[(&[&str], &[&str], &str)] = &[
     (
-        "kontiki-transaction",
-        &[
-            "kontiki-group",
-            "kontiki-partition",
-            "kontiki-queue",
-            "kontiki-state-core",
-            "kontiki-storage",
-        ],
+        &["state", "records", "filter", "formats", "routing"],
+        &["tokio", "rand", "tonic", "tracing", "futures-util", "proto", "raft"],
+        "it must be deterministic",
     ),
+    (&["raft"], &["state"], "commands are opaque to Raft"),
+    (GATEWAYS, SERVICES, "a gateway calls only the session"),
+    (GATEWAYS, &["shards", "raft"], "a gateway calls only the session"),
+    (GATEWAYS, CLIENTS, "a node is not a client"),
+    (SERVICES, CLIENTS, "a node is not a client"),
     (
-        "kontiki-state",
-        &[
-            "kontiki-catalog",
-            "kontiki-group",
-            "kontiki-partition",
-            "kontiki-queue",
-            "kontiki-state-core",
-            "kontiki-storage",
-            "kontiki-transaction",
-        ],
+        &["storage", "state", "raft", "shards", "broker", "gateway"],
+        CLIENTS,
+        "a node is not a client",
     ),
-    ("kontiki-checks", &[]),
-    ("kontiki-report", &["kontiki-checks"]),
-    ("kontiki-filter", &[]),
-    ("kontiki-formats", &[]),
-    ("kontiki-history", &[]),
-    ("kontiki-raft", &["kontiki-storage", "kontiki-proto"]),
-    (
-        "kontiki-shards",
-        &[
-            "kontiki-state",
-            "kontiki-filter",
-            "kontiki-proto",
-            "kontiki-raft",
-            "kontiki-records",
-            "kontiki-routing",
-            "kontiki-storage",
-        ],
-    ),
-    (
-        "kontiki-cluster",
-        &["kontiki-state", "kontiki-proto", "kontiki-raft", "kontiki-shards", "kontiki-storage"],
-    ),
-    ("kontiki-topics", &["kontiki-state", "kontiki-raft", "kontiki-shards", "kontiki-storage"]),
-    (
-        "kontiki-log",
-        &[
-            "kontiki-state",
-            "kontiki-filter",
-            "kontiki-proto",
-            "kontiki-raft",
-            "kontiki-records",
-            "kontiki-routing",
-            "kontiki-shards",
-            "kontiki-storage",
-            "kontiki-topics",
-        ],
-    ),
-    (
-        "kontiki-messages",
-        &["kontiki-records", "kontiki-shards", "kontiki-state", "kontiki-storage"],
-    ),
-    ("kontiki-consumers", &["kontiki-shards", "kontiki-state", "kontiki-storage"]),
-    (
-        "kontiki-queues",
-        &[
-            "kontiki-consumers",
-            "kontiki-state",
-            "kontiki-filter",
-            "kontiki-messages",
-            "kontiki-proto",
-            "kontiki-raft",
-            "kontiki-records",
-            "kontiki-routing",
-            "kontiki-shards",
-            "kontiki-storage",
-            "kontiki-topics",
-        ],
-    ),
-    ("kontiki-coordinator", &["kontiki-state", "kontiki-storage"]),
-    (
-        "kontiki-groups",
-        &[
-            "kontiki-access",
-            "kontiki-coordinator",
-            "kontiki-state",
-            "kontiki-log",
-            "kontiki-raft",
-            "kontiki-routing",
-            "kontiki-shards",
-            "kontiki-storage",
-        ],
-    ),
-    (
-        "kontiki-events",
-        &[
-            "kontiki-raft",
-            "kontiki-records",
-            "kontiki-shards",
-            "kontiki-state",
-            "kontiki-storage",
-            "kontiki-topics",
-        ],
-    ),
-    (
-        "kontiki-lookups",
-        &[
-            "kontiki-groups",
-            "kontiki-raft",
-            "kontiki-records",
-            "kontiki-shards",
-            "kontiki-state",
-            "kontiki-storage",
-        ],
-    ),
-    (
-        "kontiki-transactions",
-        &[
-            "kontiki-events",
-            "kontiki-groups",
-            "kontiki-log",
-            "kontiki-queues",
-            "kontiki-raft",
-            "kontiki-shards",
-            "kontiki-state",
-            "kontiki-storage",
-        ],
-    ),
-    (
-        "kontiki-feeds",
-        &[
-            "kontiki-access",
-            "kontiki-events",
-            "kontiki-log",
-            "kontiki-queues",
-            "kontiki-raft",
-            "kontiki-records",
-            "kontiki-shards",
-            "kontiki-state",
-            "kontiki-storage",
-            "kontiki-transactions",
-        ],
-    ),
-    ("kontiki-schemas", &["kontiki-formats", "kontiki-shards", "kontiki-state", "kontiki-storage"]),
-    (
-        "kontiki-tracking",
-        &[
-            "kontiki-events",
-            "kontiki-messages",
-            "kontiki-queues",
-            "kontiki-records",
-            "kontiki-shards",
-            "kontiki-state",
-            "kontiki-storage",
-        ],
-    ),
-    (
-        "kontiki-inspection",
-        &[
-            "kontiki-filter",
-            "kontiki-messages",
-            "kontiki-queues",
-            "kontiki-shards",
-            "kontiki-state",
-            "kontiki-storage",
-        ],
-    ),
-    ("kontiki-access", &["kontiki-routing", "kontiki-state", "kontiki-shards", "kontiki-text"]),
-    (
-        "kontiki-backup",
-        &["kontiki-state", "kontiki-proto", "kontiki-raft", "kontiki-shards", "kontiki-storage"],
-    ),
-    (
-        "kontiki-broker",
-        &[
-            "kontiki-access",
-            "kontiki-backup",
-            "kontiki-cluster",
-            "kontiki-events",
-            "kontiki-feeds",
-            "kontiki-groups",
-            "kontiki-inspection",
-            "kontiki-history",
-            "kontiki-log",
-            "kontiki-lookups",
-            "kontiki-proto",
-            "kontiki-queues",
-            "kontiki-raft",
-            "kontiki-records",
-            "kontiki-schemas",
-            "kontiki-shards",
-            "kontiki-state",
-            "kontiki-storage",
-            "kontiki-topics",
-            "kontiki-tracking",
-            "kontiki-transactions",
-        ],
-    ),
-    ("kontiki-gateway", &["kontiki-broker", "kontiki-text"]),
-    (
-        "kontiki-grpc",
-        &[
-            "kontiki-broker",
-            "kontiki-state",
-            "kontiki-gateway",
-            "kontiki-proto",
-            "kontiki-records",
-            "kontiki-storage",
-        ],
-    ),
-    ("kontiki-kafka", &["kontiki-broker", "kontiki-gateway", "kontiki-records", "kontiki-storage"]),
-    ("kontiki-sqs", &["kontiki-broker", "kontiki-gateway"]),
-    ("kontiki-amqp", &["kontiki-broker", "kontiki-gateway", "kontiki-records", "kontiki-storage"]),
-    (
-        "kontiki-management",
-        &["kontiki-amqp", "kontiki-broker", "kontiki-gateway", "kontiki-storage"],
-    ),
-    ("kontiki-kurrent", &["kontiki-broker", "kontiki-gateway", "kontiki-grpc", "kontiki-proto"]),
-    ("kontiki-registry", &["kontiki-broker", "kontiki-gateway", "kontiki-text"]),
-    ("kontiki-console", &["kontiki-broker", "kontiki-gateway"]),
-    ("kontiki-client", &["kontiki-proto", "kontiki-records"]),
-    ("kontiki-cqrs", &["kontiki-client"]),
-    ("kontiki-archive", &["kontiki-client", "kontiki-proto"]),
-    (
-        "kontiki-recover",
-        &[
-            "kontiki-archive",
-            "kontiki-cluster",
-            "kontiki-proto",
-            "kontiki-raft",
-            "kontiki-state",
-            "kontiki-storage",
-            "kontiki-storage-rocks",
-        ],
-    ),
-    ("kontiki-heap", &[]),
-    ("kontiki-text", &[]),
-    (
-        "kontiki-config",
-        &[
-            "kontiki-kurrent",
-            "kontiki-amqp",
-            "kontiki-broker",
-            "kontiki-console",
-            "kontiki-state",
-            "kontiki-gateway",
-            "kontiki-grpc",
-            "kontiki-kafka",
-            "kontiki-management",
-            "kontiki-raft",
-            "kontiki-sqs",
-            "kontiki-storage",
-            "kontiki-storage-rocks",
-            "kontiki-text",
-        ],
-    ),
-    (
-        "kontiki-server",
-        &[
-            "kontiki-kurrent",
-            "kontiki-amqp",
-            "kontiki-broker",
-            "kontiki-config",
-            "kontiki-console",
-            "kontiki-gateway",
-            "kontiki-grpc",
-            "kontiki-heap",
-            "kontiki-kafka",
-            "kontiki-management",
-            "kontiki-raft",
-            "kontiki-registry",
-            "kontiki-sqs",
-            "kontiki-state",
-            "kontiki-storage",
-            "kontiki-storage-rocks",
-            "kontiki-text",
-        ],
-    ),
-    (
-        "kontiki-bench",
-        &[
-            "kontiki-client",
-            "kontiki-cqrs",
-            "kontiki-gateway",
-            "kontiki-records",
-            "kontiki-server",
-            "kontiki-state",
-        ],
-    ),
-    (
-        "kontiki",
-        &[
-            "kontiki-archive",
-            "kontiki-bench",
-            "kontiki-broker",
-            "kontiki-client",
-            "kontiki-config",
-            "kontiki-gateway",
-            "kontiki-recover",
-            "kontiki-server",
-            "kontiki-sqs",
-            "kontiki-state",
-            "kontiki-text",
-        ],
-    ),
-    ("kontiki-events-workload", &["kontiki-checks", "kontiki-client", "kontiki-report"]),
-    (
-        "kontiki-kafka-workload",
-        &["kontiki-checks", "kontiki-client", "kontiki-records", "kontiki-report"],
-    ),
-    ("kontiki-schemas-workload", &["kontiki-checks", "kontiki-client", "kontiki-report"]),
-    // The simulation may use the node's crates, except the real server and RocksDB.
-    (
-        "kontiki-simulation",
-        &[
-            "kontiki-events-workload",
-            "kontiki-amqp",
-            "kontiki-broker",
-            "kontiki-checks",
-            "kontiki-client",
-            "kontiki-state",
-            "kontiki-gateway",
-            "kontiki-grpc",
-            "kontiki-kafka",
-            "kontiki-kafka-workload",
-            "kontiki-proto",
-            "kontiki-raft",
-            "kontiki-report",
-            "kontiki-schemas-workload",
-            "kontiki-storage",
-        ],
-    ),
-    ("kontiki-runner", &["kontiki-checks", "kontiki-report", "kontiki-simulation"]),
-    (
-        "kontiki-features",
-        &[
-            "kontiki",
-            "kontiki-broker",
-            "kontiki-raft",
-            "kontiki-runner",
-            "kontiki-state",
-            "kontiki-storage",
-        ],
-    ),
-    (
-        "kontiki-it",
-        &["kontiki", "kontiki-client", "kontiki-proto", "kontiki-records", "kontiki-state"],
-    ),
-    ("kontiki-tidy", &["kontiki-proto"]),
 ];
 
-/// Additional workspace crates that a crate may use as dev-dependencies.
-pub const FOR_TESTS: &[(&str, &[&str])] = &[
-    ("kontiki-state-core", &["kontiki-state-fixtures"]),
-    ("kontiki-catalog", &["kontiki-state-fixtures"]),
-    ("kontiki-queue", &["kontiki-state-fixtures"]),
-    ("kontiki-state", &["kontiki-state-fixtures"]),
-    ("kontiki-kafka", &["kontiki-state"]),
-    ("kontiki-sqs", &["kontiki-state"]),
-    ("kontiki-it", &["kontiki-cqrs", "kontiki-storage", "kontiki-storage-rocks"]),
-];
-
-/// Third-party crates, each with the only workspace crates that may depend on it.
-pub const EXCLUSIVE: &[(&str, &[&str])] = &[
-    ("rocksdb", &["kontiki-storage-rocks"]),
-    ("librocksdb-sys", &["kontiki-storage-rocks"]),
-    ("openraft", &["kontiki-raft"]),
-    ("turmoil", &["kontiki-simulation"]),
+/// Crates, each with the only workspace crates that may depend on it.
+const EXCLUSIVE: &[(&str, &[&str])] = &[
+    ("storage-rocks", &["server", "recover", "it"]),
+    // It replaces the process's clock, and enables the deliberate bugs.
+    ("simulation", &["features"]),
+    ("checks", &["simulation"]),
+    ("rocksdb", &["storage-rocks"]),
+    ("librocksdb-sys", &["storage-rocks"]),
+    ("openraft", &["raft"]),
+    ("turmoil", &["simulation"]),
     // The benchmarks and the simulation use it as a client.
-    ("kafka-protocol", &["kontiki-kafka", "kontiki-bench", "kontiki-kafka-workload"]),
-    ("object_store", &["kontiki-archive"]),
+    ("kafka-protocol", &["kafka", "bench", "simulation"]),
+    ("object_store", &["archive"]),
     // The server exports traces with it.
-    ("reqwest", &["kontiki-archive", "kontiki-server"]),
-    ("lapin", &["kontiki-bench"]),
-    ("async-nats", &["kontiki-bench"]),
-];
-
-/// Dependencies that deterministic crates may not have, even in tests, because they provide clocks,
-/// sockets or random numbers.
-pub const BANNED: &[(&str, &[&str])] = &[
-    ("kontiki-state-core", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
-    ("kontiki-catalog", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
-    ("kontiki-group", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
-    ("kontiki-partition", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
-    ("kontiki-queue", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
-    ("kontiki-transaction", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
-    ("kontiki-state", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
-    ("kontiki-records", &["tokio", "rand", "tonic"]),
-    ("kontiki-filter", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
-    ("kontiki-formats", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
-    ("kontiki-routing", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
+    ("reqwest", &["archive", "server"]),
+    ("lapin", &["bench"]),
+    ("async-nats", &["bench"]),
 ];
 
 /// Finds forbidden dependencies in the workspace's manifests.
@@ -440,48 +102,45 @@ fn check(manifest: &TextFile, name: &str, table: &toml::Table, findings: &mut Ve
     let mut add_finding = |dependency: &str, message: String| {
         findings.push(Finding::new(&manifest.path, line_of(&manifest.text, dependency), message));
     };
-    let Some(allowed) = entry(ALLOWED, name) else {
-        add_finding("name", format!("{name} is not listed: add its dependencies to tests/tidy"));
+    let Some(layer) = layer_of(short(name)) else {
+        add_finding("name", format!("{name} is not listed: add it to a layer in tests/tidy"));
         return;
     };
-    let for_tests = entry(FOR_TESTS, name).unwrap_or_default();
-    for (dependency, is_test) in declared_dependencies(table) {
-        let is_workspace_crate = dependency == "kontiki" || dependency.starts_with("kontiki-");
-        let is_allowed = allowed.contains(&dependency.as_str())
-            || is_test && for_tests.contains(&dependency.as_str());
-        if is_workspace_crate && !is_allowed {
-            add_finding(&dependency, format!("{name} may not depend on {dependency}"));
+    for dependency in declared_dependencies(table) {
+        let mut refuse = |reason: &str| {
+            add_finding(&dependency, format!("{name} may not depend on {dependency}: {reason}"));
+        };
+        let (user, used) = (short(name), short(&dependency));
+        if dependency.starts_with("kontiki") && layer_of(used) > Some(layer) {
+            refuse("it is in a higher layer");
         }
-        if let Some(owners) = entry(EXCLUSIVE, &dependency)
-            && !owners.contains(&name)
-        {
-            let owners = owners.join(" and ");
-            add_finding(&dependency, format!("only {owners} may depend on {dependency}"));
+        for (exclusive, owners) in EXCLUSIVE {
+            if *exclusive == used && !owners.contains(&user) {
+                refuse(&format!("it is reserved for {}", owners.join(", ")));
+            }
         }
-        if entry(BANNED, name).unwrap_or_default().contains(&dependency.as_str()) {
-            add_finding(
-                &dependency,
-                format!("{name} must be deterministic: it may not depend on {dependency}"),
-            );
+        for (users, banned, reason) in BANNED {
+            if users.contains(&user) && banned.contains(&used) {
+                refuse(reason);
+            }
         }
     }
 }
 
-fn entry<'a>(table: &[(&str, &'a [&'a str])], name: &str) -> Option<&'a [&'a str]> {
-    table.iter().find(|(key, _)| *key == name).map(|(_, value)| *value)
+fn short(name: &str) -> &str {
+    name.strip_prefix("kontiki-").unwrap_or(name)
 }
 
-/// Returns the dependencies of a package, each with whether it is only a dev-dependency.
-fn declared_dependencies(table: &toml::Table) -> BTreeMap<String, bool> {
-    let mut found = BTreeMap::new();
+fn layer_of(name: &str) -> Option<usize> {
+    LAYERS.iter().position(|layer| layer.contains(&name))
+}
+
+fn declared_dependencies(table: &toml::Table) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
     let mut collect = |table: &toml::Table| {
-        for (section, is_test) in
-            [("dev-dependencies", true), ("dependencies", false), ("build-dependencies", false)]
-        {
+        for section in ["dev-dependencies", "dependencies", "build-dependencies"] {
             let entries = table.get(section).and_then(|s| s.as_table());
-            for key in entries.into_iter().flat_map(toml::Table::keys) {
-                found.insert(key.clone(), is_test);
-            }
+            found.extend(entries.into_iter().flat_map(toml::Table::keys).cloned());
         }
     };
     collect(table);
@@ -501,32 +160,6 @@ fn line_of(text: &str, dependency: &str) -> usize {
     position.map_or(1, |index| index + 1)
 }
 
-/// Finds crates in [`ALLOWED`] that do not exist, or whose allowed dependencies could form a cycle.
-#[must_use]
-pub fn stale_entries(manifests: &[&TextFile]) -> Vec<String> {
-    let names: BTreeSet<String> = manifests
-        .iter()
-        .filter_map(|manifest| manifest.text.parse::<toml::Table>().ok())
-        .filter_map(|table| Some(table.get("package")?.get("name")?.as_str()?.to_owned()))
-        .collect();
-    let mut stale: Vec<String> = ALLOWED
-        .iter()
-        .filter(|(name, _)| !names.contains(*name))
-        .map(|(name, _)| format!("{name} has no Cargo.toml"))
-        .collect();
-    for (name, _) in ALLOWED {
-        if reaches(name, name, ALLOWED.len()) {
-            stale.push(format!("{name} is part of an allowed dependency cycle"));
-        }
-    }
-    stale
-}
-
-fn reaches(from: &str, target: &str, steps: usize) -> bool {
-    let next = entry(ALLOWED, from).unwrap_or_default();
-    steps > 0 && next.iter().any(|name| *name == target || reaches(name, target, steps - 1))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -539,13 +172,13 @@ mod tests {
 
     #[test]
     fn forbidden_dependencies_are_reported_with_their_line() {
-        let text = "[package]\nname = \"kontiki-state\"\n[dependencies]\nkontiki-raft.workspace \
+        let text = "[package]\nname = \"kontiki-state\"\n[dependencies]\nkontiki-log.workspace \
                     = true\nkontiki-storage.workspace = true\n[dev-dependencies]\ntokio = \"1\"\n";
         assert_eq!(
             findings(text),
             [
-                "x/Cargo.toml:4: kontiki-state may not depend on kontiki-raft",
-                "x/Cargo.toml:7: kontiki-state must be deterministic: it may not depend on tokio",
+                "x/Cargo.toml:4: kontiki-state may not depend on kontiki-log: it is in a higher layer",
+                "x/Cargo.toml:7: kontiki-state may not depend on tokio: it must be deterministic",
             ]
         );
     }
@@ -556,7 +189,8 @@ mod tests {
                     rocksdb = \"1\"\n";
         assert_eq!(
             findings(text),
-            ["x/Cargo.toml:4: only kontiki-storage-rocks may depend on rocksdb"]
+            ["x/Cargo.toml:4: kontiki-raft may not depend on rocksdb: it is reserved for \
+              storage-rocks"]
         );
         assert_eq!(findings("[package]\nname = \"kontiki-new\"\n").len(), 1);
         assert_eq!(findings("[workspace]\n"), [""; 0]);

@@ -58,7 +58,6 @@ impl Source {
         let mut module = parts[src + 1..].to_vec();
         let file = module.pop()?;
         match file.strip_suffix(".rs")? {
-            "mod" => {}
             "lib" | "main" if module.is_empty() => {}
             stem => module.push(stem.to_owned()),
         }
@@ -79,11 +78,11 @@ impl Source {
 }
 
 /// Returns whether a file contains only tests: it is under `tests` or `benches`, or is named
-/// `tests.rs`, `*_test.rs` or `*_tests.rs`.
+/// `tests.rs`.
 fn is_test_file(path: &Path) -> bool {
     let in_tests = path.iter().any(|part| part == "tests" || part == "benches");
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-    in_tests || stem == "tests" || stem.ends_with("_test") || stem.ends_with("_tests")
+    in_tests || stem == "tests"
 }
 
 /// Marks the item after each `#[cfg(test)]` as test code, up to its closing brace or semicolon.

@@ -24,6 +24,7 @@ fn modules_have_a_header_and_a_specific_name() {
     let repository = Repository::read();
     report(style::missing_headers(&repository.sources));
     report(style::generic_names(&repository.sources));
+    report(style::other_layouts(&repository.sources));
 }
 
 #[test]
@@ -66,7 +67,6 @@ fn crates_have_only_allowed_dependencies() {
     let repository = Repository::read();
     let manifests: Vec<_> = repository.named("Cargo.toml").collect();
     report(dependencies::violations(&manifests));
-    assert_eq!(dependencies::stale_entries(&manifests), Vec::<String>::new());
 }
 
 #[test]
