@@ -8,164 +8,153 @@ use kontiki_broker::access::{
 use kontiki_proto::v1;
 use kontiki_proto::v1::access_server::Access;
 use kontiki_state::catalog::access::ROLES;
-use tonic::{Request, Response, Status};
 
 use super::Service;
-use super::deadline::Deadline;
+use super::call::calls;
 
-type RpcResult<T> = Result<Response<T>, Status>;
-
-impl Service {
-    /// Awaits a catalog change until the deadline, and converts its error to a gRPC status.
-    async fn await_change<T>(
-        &self,
-        (deadline, call): (Deadline, &'static str),
-        change: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Status> {
-        deadline.within(call, change).await.map_err(|error| self.status(error))
+calls! {
+    impl Access {
+        timed self::who_am_i(WhoAmIRequest) -> WhoAmIResponse;
+        timed self::create_user(CreateUserRequest) -> CreateUserResponse;
+        timed self::alter_user(AlterUserRequest) -> AlterUserResponse;
+        timed self::alter_user_limits(AlterUserLimitsRequest) -> AlterUserLimitsResponse;
+        timed self::delete_user(DeleteUserRequest) -> DeleteUserResponse;
+        timed self::list_users(ListUsersRequest) -> ListUsersResponse;
+        timed self::create_access_key(CreateAccessKeyRequest) -> CreateAccessKeyResponse;
+        timed self::delete_access_key(DeleteAccessKeyRequest) -> DeleteAccessKeyResponse;
+        timed self::create_role(CreateRoleRequest) -> CreateRoleResponse;
+        timed self::delete_role(DeleteRoleRequest) -> DeleteRoleResponse;
+        timed self::list_roles(ListRolesRequest) -> ListRolesResponse;
+        timed self::add_rule(AddRuleRequest) -> AddRuleResponse;
+        timed self::delete_rule(DeleteRuleRequest) -> DeleteRuleResponse;
+        timed self::list_rules(ListRulesRequest) -> ListRulesResponse;
     }
 }
 
-#[tonic::async_trait]
-impl Access for Service {
-    async fn who_am_i(&self, _: Request<v1::WhoAmIRequest>) -> RpcResult<v1::WhoAmIResponse> {
-        self.session.who_am_i().map_err(|error| self.status(error))?;
-        let client = self.session.client();
-        let (name, roles) = (client.principal().name().to_owned(), client.roles().to_vec());
-        Ok(Response::new(v1::WhoAmIResponse { name, roles }))
-    }
+async fn who_am_i(service: &Service, _: v1::WhoAmIRequest) -> Result<v1::WhoAmIResponse, Error> {
+    service.session.who_am_i()?;
+    let client = service.session.client();
+    let (name, roles) = (client.principal().name().to_owned(), client.roles().to_vec());
+    Ok(v1::WhoAmIResponse { name, roles })
+}
 
-    async fn create_user(
-        &self,
-        request: Request<v1::CreateUserRequest>,
-    ) -> RpcResult<v1::CreateUserResponse> {
-        let call = (Deadline::from_metadata(request.metadata()), "CreateUser");
-        let v1::CreateUserRequest { name, password, roles, quota } = request.into_inner();
-        let new = NewUser { name, password, roles, quota: quota.map(quota_from_wire) };
-        self.await_change(call, self.session.create_user(new)).await?;
-        Ok(Response::new(v1::CreateUserResponse {}))
-    }
+async fn create_user(
+    service: &Service,
+    request: v1::CreateUserRequest,
+) -> Result<v1::CreateUserResponse, Error> {
+    let v1::CreateUserRequest { name, password, roles, quota } = request;
+    let new = NewUser { name, password, roles, quota: quota.map(quota_from_wire) };
+    service.session.create_user(new).await?;
+    Ok(v1::CreateUserResponse {})
+}
 
-    async fn alter_user(
-        &self,
-        request: Request<v1::AlterUserRequest>,
-    ) -> RpcResult<v1::AlterUserResponse> {
-        let call = (Deadline::from_metadata(request.metadata()), "AlterUser");
-        let v1::AlterUserRequest { name, password, roles, disabled, quota } = request.into_inner();
-        let (roles, quota) = (roles.map(|roles| roles.names), quota.map(quota_from_wire));
-        let change = UserChange { name, password, roles, disabled, quota };
-        self.await_change(call, self.session.alter_user(change)).await?;
-        Ok(Response::new(v1::AlterUserResponse {}))
-    }
+async fn alter_user(
+    service: &Service,
+    request: v1::AlterUserRequest,
+) -> Result<v1::AlterUserResponse, Error> {
+    let v1::AlterUserRequest { name, password, roles, disabled, quota } = request;
+    let (roles, quota) = (roles.map(|roles| roles.names), quota.map(quota_from_wire));
+    let change = UserChange { name, password, roles, disabled, quota };
+    service.session.alter_user(change).await?;
+    Ok(v1::AlterUserResponse {})
+}
 
-    async fn alter_user_limits(
-        &self,
-        request: Request<v1::AlterUserLimitsRequest>,
-    ) -> RpcResult<v1::AlterUserLimitsResponse> {
-        let call = (Deadline::from_metadata(request.metadata()), "AlterUserLimits");
-        let v1::AlterUserLimitsRequest { name, connections, requests_per_s, bytes_per_s, .. } =
-            request.into_inner();
-        let change = QuotaChange { connections, requests_per_s, bytes_per_s };
-        self.await_change(call, self.session.alter_user_limits(name, change)).await?;
-        Ok(Response::new(v1::AlterUserLimitsResponse::default()))
-    }
+async fn alter_user_limits(
+    service: &Service,
+    request: v1::AlterUserLimitsRequest,
+) -> Result<v1::AlterUserLimitsResponse, Error> {
+    let v1::AlterUserLimitsRequest { name, connections, requests_per_s, bytes_per_s, .. } = request;
+    let change = QuotaChange { connections, requests_per_s, bytes_per_s };
+    service.session.alter_user_limits(name, change).await?;
+    Ok(v1::AlterUserLimitsResponse::default())
+}
 
-    async fn delete_user(
-        &self,
-        request: Request<v1::DeleteUserRequest>,
-    ) -> RpcResult<v1::DeleteUserResponse> {
-        let call = (Deadline::from_metadata(request.metadata()), "DeleteUser");
-        self.await_change(call, self.session.delete_user(request.into_inner().name)).await?;
-        Ok(Response::new(v1::DeleteUserResponse {}))
-    }
+async fn delete_user(
+    service: &Service,
+    request: v1::DeleteUserRequest,
+) -> Result<v1::DeleteUserResponse, Error> {
+    service.session.delete_user(request.name).await?;
+    Ok(v1::DeleteUserResponse {})
+}
 
-    async fn list_users(
-        &self,
-        request: Request<v1::ListUsersRequest>,
-    ) -> RpcResult<v1::ListUsersResponse> {
-        let v1::ListUsersRequest { after, limit } = request.into_inner();
-        let listed = self.session.list_users(&after, limit);
-        let (users, more) = listed.map_err(|error| self.status(error))?;
-        let users = users.iter().map(|user| user_to_wire(user)).collect();
-        Ok(Response::new(v1::ListUsersResponse { users, more }))
-    }
+async fn list_users(
+    service: &Service,
+    request: v1::ListUsersRequest,
+) -> Result<v1::ListUsersResponse, Error> {
+    let v1::ListUsersRequest { after, limit } = request;
+    let (users, more) = service.session.list_users(&after, limit)?;
+    let users = users.iter().map(|user| user_to_wire(user)).collect();
+    Ok(v1::ListUsersResponse { users, more })
+}
 
-    async fn create_access_key(
-        &self,
-        request: Request<v1::CreateAccessKeyRequest>,
-    ) -> RpcResult<v1::CreateAccessKeyResponse> {
-        let call = (Deadline::from_metadata(request.metadata()), "CreateAccessKey");
-        let created = self.session.create_access_key(request.into_inner().user);
-        let (id, secret) = self.await_change(call, created).await?;
-        Ok(Response::new(v1::CreateAccessKeyResponse { id, secret }))
-    }
+async fn create_access_key(
+    service: &Service,
+    request: v1::CreateAccessKeyRequest,
+) -> Result<v1::CreateAccessKeyResponse, Error> {
+    let (id, secret) = service.session.create_access_key(request.user).await?;
+    Ok(v1::CreateAccessKeyResponse { id, secret })
+}
 
-    async fn delete_access_key(
-        &self,
-        request: Request<v1::DeleteAccessKeyRequest>,
-    ) -> RpcResult<v1::DeleteAccessKeyResponse> {
-        let call = (Deadline::from_metadata(request.metadata()), "DeleteAccessKey");
-        let v1::DeleteAccessKeyRequest { user, id } = request.into_inner();
-        self.await_change(call, self.session.delete_access_key(user, id)).await?;
-        Ok(Response::new(v1::DeleteAccessKeyResponse {}))
-    }
+async fn delete_access_key(
+    service: &Service,
+    request: v1::DeleteAccessKeyRequest,
+) -> Result<v1::DeleteAccessKeyResponse, Error> {
+    let v1::DeleteAccessKeyRequest { user, id } = request;
+    service.session.delete_access_key(user, id).await?;
+    Ok(v1::DeleteAccessKeyResponse {})
+}
 
-    async fn create_role(
-        &self,
-        request: Request<v1::CreateRoleRequest>,
-    ) -> RpcResult<v1::CreateRoleResponse> {
-        let call = (Deadline::from_metadata(request.metadata()), "CreateRole");
-        self.await_change(call, self.session.create_role(request.into_inner().name)).await?;
-        Ok(Response::new(v1::CreateRoleResponse {}))
-    }
+async fn create_role(
+    service: &Service,
+    request: v1::CreateRoleRequest,
+) -> Result<v1::CreateRoleResponse, Error> {
+    service.session.create_role(request.name).await?;
+    Ok(v1::CreateRoleResponse {})
+}
 
-    async fn delete_role(
-        &self,
-        request: Request<v1::DeleteRoleRequest>,
-    ) -> RpcResult<v1::DeleteRoleResponse> {
-        let call = (Deadline::from_metadata(request.metadata()), "DeleteRole");
-        self.await_change(call, self.session.delete_role(request.into_inner().name)).await?;
-        Ok(Response::new(v1::DeleteRoleResponse {}))
-    }
+async fn delete_role(
+    service: &Service,
+    request: v1::DeleteRoleRequest,
+) -> Result<v1::DeleteRoleResponse, Error> {
+    service.session.delete_role(request.name).await?;
+    Ok(v1::DeleteRoleResponse {})
+}
 
-    async fn list_roles(
-        &self,
-        _: Request<v1::ListRolesRequest>,
-    ) -> RpcResult<v1::ListRolesResponse> {
-        let created = self.session.list_roles().map_err(|error| self.status(error))?;
-        let built_in = ROLES.map(str::to_owned).into_iter();
-        let names = built_in.chain(created.into_iter().map(|role| role.name)).collect();
-        Ok(Response::new(v1::ListRolesResponse { names }))
-    }
+async fn list_roles(
+    service: &Service,
+    _: v1::ListRolesRequest,
+) -> Result<v1::ListRolesResponse, Error> {
+    let created = service.session.list_roles()?;
+    let built_in = ROLES.map(str::to_owned).into_iter();
+    let names = built_in.chain(created.into_iter().map(|role| role.name)).collect();
+    Ok(v1::ListRolesResponse { names })
+}
 
-    async fn add_rule(
-        &self,
-        request: Request<v1::AddRuleRequest>,
-    ) -> RpcResult<v1::AddRuleResponse> {
-        let call = (Deadline::from_metadata(request.metadata()), "AddRule");
-        let rule = request.into_inner().rule.unwrap_or_default();
-        let rule = rule_from_wire(rule).map_err(|error| self.status(error))?;
-        let (rule_id, existed) = self.await_change(call, self.session.add_rule(rule)).await?;
-        Ok(Response::new(v1::AddRuleResponse { rule_id, existed }))
-    }
+async fn add_rule(
+    service: &Service,
+    request: v1::AddRuleRequest,
+) -> Result<v1::AddRuleResponse, Error> {
+    let rule = request.rule.unwrap_or_default();
+    let rule = rule_from_wire(rule)?;
+    let (rule_id, existed) = service.session.add_rule(rule).await?;
+    Ok(v1::AddRuleResponse { rule_id, existed })
+}
 
-    async fn delete_rule(
-        &self,
-        request: Request<v1::DeleteRuleRequest>,
-    ) -> RpcResult<v1::DeleteRuleResponse> {
-        let call = (Deadline::from_metadata(request.metadata()), "DeleteRule");
-        self.await_change(call, self.session.delete_rule(request.into_inner().rule_id)).await?;
-        Ok(Response::new(v1::DeleteRuleResponse {}))
-    }
+async fn delete_rule(
+    service: &Service,
+    request: v1::DeleteRuleRequest,
+) -> Result<v1::DeleteRuleResponse, Error> {
+    service.session.delete_rule(request.rule_id).await?;
+    Ok(v1::DeleteRuleResponse {})
+}
 
-    async fn list_rules(
-        &self,
-        _: Request<v1::ListRulesRequest>,
-    ) -> RpcResult<v1::ListRulesResponse> {
-        let rules = self.session.list_rules().map_err(|error| self.status(error))?;
-        let rules = rules.iter().map(|row| rule_to_wire(row)).collect();
-        Ok(Response::new(v1::ListRulesResponse { rules }))
-    }
+async fn list_rules(
+    service: &Service,
+    _: v1::ListRulesRequest,
+) -> Result<v1::ListRulesResponse, Error> {
+    let rules = service.session.list_rules()?;
+    let rules = rules.iter().map(|row| rule_to_wire(row)).collect();
+    Ok(v1::ListRulesResponse { rules })
 }
 
 fn quota_from_wire(quota: v1::Quota) -> Quota {

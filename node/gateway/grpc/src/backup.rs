@@ -12,139 +12,121 @@ use kontiki_proto::v1::backup_server::Backup;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
-use super::deadline::Deadline;
+use super::call::{Call, calls};
 use super::{Service, fields};
 
-type RpcResult<T> = Result<Response<T>, Status>;
 type PartStream = futures_util::stream::BoxStream<'static, Result<v1::BackupPart, Status>>;
 
-#[tonic::async_trait]
-impl Backup for Service {
-    async fn begin_backup(
-        &self,
-        request: Request<v1::BeginBackupRequest>,
-    ) -> RpcResult<v1::BeginBackupResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let begun = deadline.within("BeginBackup", self.session.begin_backup()).await;
-        Ok(Response::new(begin_response(begun.map_err(|error| self.status(error))?)))
+calls! {
+    impl Backup {
+        timed self::begin_backup(BeginBackupRequest) -> BeginBackupResponse;
+        timed self::keep_backup(KeepBackupRequest) -> KeepBackupResponse;
+        manual self::end_backup(EndBackupRequest) -> EndBackupResponse;
+        timed self::record_backup(RecordBackupRequest) -> RecordBackupResponse;
+        timed self::begin_restore(BeginRestoreRequest) -> BeginRestoreResponse;
+        timed self::restore_part(RestorePartRequest) -> RestorePartResponse;
+        timed self::finish_restore(FinishRestoreRequest) -> FinishRestoreResponse;
     }
-
-    async fn keep_backup(
-        &self,
-        request: Request<v1::KeepBackupRequest>,
-    ) -> RpcResult<v1::KeepBackupResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::KeepBackupRequest { backup_id, node_ids } = request.into_inner();
-        let kept = async {
-            let kept =
-                self.session.keep_backup(parse_backup_id(&backup_id)?, parse_node_ids(node_ids)?);
-            deadline.within("KeepBackup", kept).await
-        };
-        kept.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::KeepBackupResponse {}))
+    streams {
+        type ReadBackupStream = PartStream;
+        self::read_backup(v1::ReadBackupRequest);
     }
+}
 
-    type ReadBackupStream = PartStream;
+async fn begin_backup(
+    service: &Service,
+    _: v1::BeginBackupRequest,
+) -> Result<v1::BeginBackupResponse, Error> {
+    let begun = service.session.begin_backup().await?;
+    Ok(begin_response(begun))
+}
 
-    async fn read_backup(
-        &self,
-        request: Request<v1::ReadBackupRequest>,
-    ) -> RpcResult<Self::ReadBackupStream> {
-        let v1::ReadBackupRequest { backup_id, shard, node_id, after } = request.into_inner();
-        let parts = async {
-            let of = (ShardId(shard), fields::node_id("node_id", node_id)?);
-            self.session.read_backup(parse_backup_id(&backup_id)?, of, after).await
-        };
-        let parts = parts.await.map_err(|error| self.status(error))?;
-        let service = self.clone();
-        let parts = ReceiverStream::new(parts).map(move |part| match part {
-            Ok(_) if !service.session.client().is_current() => {
-                Err(service.status(Error::permissions_changed()))
-            }
-            Ok(part) => Ok(part_to_wire(part)),
-            Err(error) => Err(service.status(error)),
-        });
-        Ok(Response::new(Box::pin(parts)))
-    }
+async fn keep_backup(
+    service: &Service,
+    request: v1::KeepBackupRequest,
+) -> Result<v1::KeepBackupResponse, Error> {
+    let v1::KeepBackupRequest { backup_id, node_ids } = request;
+    service.session.keep_backup(parse_backup_id(&backup_id)?, parse_node_ids(node_ids)?).await?;
+    Ok(v1::KeepBackupResponse {})
+}
 
-    async fn end_backup(
-        &self,
-        request: Request<v1::EndBackupRequest>,
-    ) -> RpcResult<v1::EndBackupResponse> {
-        let v1::EndBackupRequest { backup_id, node_ids } = request.into_inner();
-        let parsed =
-            parse_backup_id(&backup_id).and_then(|backup| Ok((backup, parse_node_ids(node_ids)?)));
-        let (backup, nodes) = parsed.map_err(|error| self.status(error))?;
-        let ended = self.session.end_backup(backup, nodes).await;
-        ended.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::EndBackupResponse {}))
-    }
+async fn read_backup(
+    service: &Service,
+    request: v1::ReadBackupRequest,
+    _: Call,
+) -> Result<PartStream, Error> {
+    let v1::ReadBackupRequest { backup_id, shard, node_id, after } = request;
+    let of = (ShardId(shard), fields::node_id("node_id", node_id)?);
+    let parts = service.session.read_backup(parse_backup_id(&backup_id)?, of, after).await?;
+    let service = service.clone();
+    let parts = ReceiverStream::new(parts).map(move |part| match part {
+        Ok(_) if !service.session.client().is_current() => {
+            Err(service.status(Error::permissions_changed()))
+        }
+        Ok(part) => Ok(part_to_wire(part)),
+        Err(error) => Err(service.status(error)),
+    });
+    Ok(Box::pin(parts))
+}
 
-    async fn record_backup(
-        &self,
-        request: Request<v1::RecordBackupRequest>,
-    ) -> RpcResult<v1::RecordBackupResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let recorded = self.session.record_backup(request.into_inner().time_ms);
-        deadline.within("RecordBackup", recorded).await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::RecordBackupResponse::default()))
-    }
+async fn end_backup(
+    service: &Service,
+    request: v1::EndBackupRequest,
+    _: Call,
+) -> Result<v1::EndBackupResponse, Error> {
+    let v1::EndBackupRequest { backup_id, node_ids } = request;
+    let (backup, nodes) = (parse_backup_id(&backup_id)?, parse_node_ids(node_ids)?);
+    service.session.end_backup(backup, nodes).await?;
+    Ok(v1::EndBackupResponse {})
+}
 
-    async fn begin_restore(
-        &self,
-        request: Request<v1::BeginRestoreRequest>,
-    ) -> RpcResult<v1::BeginRestoreResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::BeginRestoreRequest { backup_id, shard_count, feature_level } =
-            request.into_inner();
-        let begun = async {
-            let backup = parse_backup_id(&backup_id)?;
-            let contents = BackupContents { backup, shard_count, feature_level };
-            deadline.within("BeginRestore", self.session.begin_restore(contents)).await
-        };
-        let begun = begun.await.map_err(|error| self.status(error))?;
-        let shard = |(shard, done): (ShardId, RestoreStatus)| v1::RestoredShard {
-            shard: shard.0,
-            parts: done.parts,
-            finished: done.finished,
-        };
-        let shards = begun.into_iter().map(shard).collect();
-        Ok(Response::new(v1::BeginRestoreResponse { shards }))
-    }
+async fn record_backup(
+    service: &Service,
+    request: v1::RecordBackupRequest,
+) -> Result<v1::RecordBackupResponse, Error> {
+    service.session.record_backup(request.time_ms).await?;
+    Ok(v1::RecordBackupResponse::default())
+}
 
-    async fn restore_part(
-        &self,
-        request: Request<v1::RestorePartRequest>,
-    ) -> RpcResult<v1::RestorePartResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::RestorePartRequest { backup_id, shard, part, rows, crc } = request.into_inner();
-        let restored = async {
-            let rows = rows.into_iter().map(row_from_wire).collect();
-            let of = (ShardId(shard), part);
-            let restored = self.session.restore_part(parse_backup_id(&backup_id)?, of, rows, crc);
-            deadline.within("RestorePart", restored).await
-        };
-        let done = restored.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::RestorePartResponse { parts: done.parts }))
-    }
+async fn begin_restore(
+    service: &Service,
+    request: v1::BeginRestoreRequest,
+) -> Result<v1::BeginRestoreResponse, Error> {
+    let v1::BeginRestoreRequest { backup_id, shard_count, feature_level } = request;
+    let backup = parse_backup_id(&backup_id)?;
+    let contents = BackupContents { backup, shard_count, feature_level };
+    let begun = service.session.begin_restore(contents).await?;
+    let shard = |(shard, done): (ShardId, RestoreStatus)| v1::RestoredShard {
+        shard: shard.0,
+        parts: done.parts,
+        finished: done.finished,
+    };
+    let shards = begun.into_iter().map(shard).collect();
+    Ok(v1::BeginRestoreResponse { shards })
+}
 
-    async fn finish_restore(
-        &self,
-        request: Request<v1::FinishRestoreRequest>,
-    ) -> RpcResult<v1::FinishRestoreResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::FinishRestoreRequest { backup_id, shards } = request.into_inner();
-        let finished = async {
-            let parts: BTreeMap<ShardId, u64> =
-                shards.into_iter().map(|one| (ShardId(one.shard), one.parts)).collect();
-            let finished = self.session.finish_restore(parse_backup_id(&backup_id)?, parts);
-            deadline.within("FinishRestore", finished).await
-        };
-        finished.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::FinishRestoreResponse {}))
-    }
+async fn restore_part(
+    service: &Service,
+    request: v1::RestorePartRequest,
+) -> Result<v1::RestorePartResponse, Error> {
+    let v1::RestorePartRequest { backup_id, shard, part, rows, crc } = request;
+    let rows = rows.into_iter().map(row_from_wire).collect();
+    let of = (ShardId(shard), part);
+    let done = service.session.restore_part(parse_backup_id(&backup_id)?, of, rows, crc).await?;
+    Ok(v1::RestorePartResponse { parts: done.parts })
+}
+
+async fn finish_restore(
+    service: &Service,
+    request: v1::FinishRestoreRequest,
+) -> Result<v1::FinishRestoreResponse, Error> {
+    let v1::FinishRestoreRequest { backup_id, shards } = request;
+    let parts: BTreeMap<ShardId, u64> =
+        shards.into_iter().map(|one| (ShardId(one.shard), one.parts)).collect();
+    service.session.finish_restore(parse_backup_id(&backup_id)?, parts).await?;
+    Ok(v1::FinishRestoreResponse {})
 }
 
 fn parse_backup_id(id: &Bytes) -> Result<BackupId, Error> {

@@ -10,139 +10,114 @@ use kontiki_proto::v1::cluster_server::Cluster;
 use kontiki_proto::v1::rebalance_response::{Move, Transfer};
 use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::{NodeId, ShardId};
-use tonic::{Request, Response, Status};
 
-use super::deadline::Deadline;
+use super::call::calls;
 use super::{Service, fields};
 
-type RpcResult<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl Cluster for Service {
-    async fn describe_cluster(
-        &self,
-        request: Request<v1::DescribeClusterRequest>,
-    ) -> RpcResult<v1::DescribeClusterResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let described = self.session.describe_cluster();
-        let described = deadline.within("DescribeCluster", described).await;
-        Ok(Response::new(description_to_wire(described.map_err(|error| self.status(error))?)))
+calls! {
+    impl Cluster {
+        timed self::describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
+        timed self::add_node(AddNodeRequest) -> AddNodeResponse;
+        timed self::remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
+        timed self::keep_node(KeepNodeRequest) -> KeepNodeResponse;
+        timed self::move_shard(MoveShardRequest) -> MoveShardResponse;
+        timed self::transfer_leadership(TransferLeadershipRequest) -> TransferLeadershipResponse;
+        timed self::add_shards(AddShardsRequest) -> AddShardsResponse;
+        timed self::rebalance(RebalanceRequest) -> RebalanceResponse;
+        timed self::raise_feature_level(RaiseFeatureLevelRequest) -> RaiseFeatureLevelResponse;
     }
+}
 
-    async fn add_node(
-        &self,
-        request: Request<v1::AddNodeRequest>,
-    ) -> RpcResult<v1::AddNodeResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let request = request.into_inner();
-        let added = async {
-            let node = fields::node_id("node_id", request.node_id)?;
-            fields::check_address("peer_address", &request.peer_address)?;
-            // The node reports its client address itself when it joins.
-            let added = self.session.add_node(node, &request.peer_address);
-            deadline.within("AddNode", added).await
-        };
-        added.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::AddNodeResponse {}))
-    }
+async fn describe_cluster(
+    service: &Service,
+    _: v1::DescribeClusterRequest,
+) -> Result<v1::DescribeClusterResponse, Error> {
+    let described = service.session.describe_cluster().await?;
+    Ok(description_to_wire(described))
+}
 
-    async fn remove_node(
-        &self,
-        request: Request<v1::RemoveNodeRequest>,
-    ) -> RpcResult<v1::RemoveNodeResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let removed = async {
-            let node = fields::node_id("node_id", request.into_inner().node_id)?;
-            deadline.within("RemoveNode", self.session.remove_node(node)).await
-        };
-        let shards = removed.await.map_err(|error| self.status(error))?;
-        let shards_to_move = u32::try_from(shards).unwrap_or(u32::MAX);
-        Ok(Response::new(v1::RemoveNodeResponse { shards_to_move }))
-    }
+async fn add_node(
+    service: &Service,
+    request: v1::AddNodeRequest,
+) -> Result<v1::AddNodeResponse, Error> {
+    let node = fields::node_id("node_id", request.node_id)?;
+    fields::check_address("peer_address", &request.peer_address)?;
+    // The node reports its client address itself when it joins.
+    service.session.add_node(node, &request.peer_address).await?;
+    Ok(v1::AddNodeResponse {})
+}
 
-    async fn keep_node(
-        &self,
-        request: Request<v1::KeepNodeRequest>,
-    ) -> RpcResult<v1::KeepNodeResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let kept = async {
-            let node = fields::node_id("node_id", request.into_inner().node_id)?;
-            deadline.within("KeepNode", self.session.keep_node(node)).await
-        };
-        kept.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::KeepNodeResponse {}))
-    }
+async fn remove_node(
+    service: &Service,
+    request: v1::RemoveNodeRequest,
+) -> Result<v1::RemoveNodeResponse, Error> {
+    let node = fields::node_id("node_id", request.node_id)?;
+    let shards = service.session.remove_node(node).await?;
+    let shards_to_move = u32::try_from(shards).unwrap_or(u32::MAX);
+    Ok(v1::RemoveNodeResponse { shards_to_move })
+}
 
-    async fn move_shard(
-        &self,
-        request: Request<v1::MoveShardRequest>,
-    ) -> RpcResult<v1::MoveShardResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::MoveShardRequest { shard, nodes } = request.into_inner();
-        let moved = async {
-            let nodes = parse_replicas(nodes)?;
-            let moved = self.session.move_shard(ShardId(shard), nodes);
-            deadline.within("MoveShard", moved).await
-        };
-        moved.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::MoveShardResponse {}))
-    }
+async fn keep_node(
+    service: &Service,
+    request: v1::KeepNodeRequest,
+) -> Result<v1::KeepNodeResponse, Error> {
+    let node = fields::node_id("node_id", request.node_id)?;
+    service.session.keep_node(node).await?;
+    Ok(v1::KeepNodeResponse {})
+}
 
-    async fn transfer_leadership(
-        &self,
-        request: Request<v1::TransferLeadershipRequest>,
-    ) -> RpcResult<v1::TransferLeadershipResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::TransferLeadershipRequest { shard, to_node } = request.into_inner();
-        let transferred = async {
-            let to = fields::node_id("to_node", to_node)?;
-            let transferred = self.session.transfer_leadership(ShardId(shard), to);
-            deadline.within("TransferLeadership", transferred).await
-        };
-        transferred.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::TransferLeadershipResponse {}))
-    }
+async fn move_shard(
+    service: &Service,
+    request: v1::MoveShardRequest,
+) -> Result<v1::MoveShardResponse, Error> {
+    let v1::MoveShardRequest { shard, nodes } = request;
+    let nodes = parse_replicas(nodes)?;
+    service.session.move_shard(ShardId(shard), nodes).await?;
+    Ok(v1::MoveShardResponse {})
+}
 
-    async fn add_shards(
-        &self,
-        request: Request<v1::AddShardsRequest>,
-    ) -> RpcResult<v1::AddShardsResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::AddShardsRequest { total, per_node, dry_run, .. } = request.into_inner();
-        let added = self.session.add_shards_with(AddShards { total, per_node, dry_run });
-        let added = deadline.within("AddShards", added).await;
-        let added = added.map_err(|error| self.status(error))?;
-        let mut response = v1::AddShardsResponse::default();
-        response.total = added.total;
-        for planned in added.shards {
-            let mut wire = v1::AddedShard::default();
-            (wire.shard, wire.nodes) = (planned.shard.0, node_ids_to_wire(planned.nodes));
-            response.shards.push(wire);
-        }
-        Ok(Response::new(response))
-    }
+async fn transfer_leadership(
+    service: &Service,
+    request: v1::TransferLeadershipRequest,
+) -> Result<v1::TransferLeadershipResponse, Error> {
+    let v1::TransferLeadershipRequest { shard, to_node } = request;
+    let to = fields::node_id("to_node", to_node)?;
+    service.session.transfer_leadership(ShardId(shard), to).await?;
+    Ok(v1::TransferLeadershipResponse {})
+}
 
-    async fn rebalance(
-        &self,
-        request: Request<v1::RebalanceRequest>,
-    ) -> RpcResult<v1::RebalanceResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let dry_run = request.into_inner().dry_run;
-        let begun = deadline.within("Rebalance", self.session.rebalance(dry_run)).await;
-        Ok(Response::new(rebalance_to_wire(begun.map_err(|error| self.status(error))?)))
+async fn add_shards(
+    service: &Service,
+    request: v1::AddShardsRequest,
+) -> Result<v1::AddShardsResponse, Error> {
+    let v1::AddShardsRequest { total, per_node, dry_run, .. } = request;
+    let added = service.session.add_shards_with(AddShards { total, per_node, dry_run }).await?;
+    let mut response = v1::AddShardsResponse::default();
+    response.total = added.total;
+    for planned in added.shards {
+        let mut wire = v1::AddedShard::default();
+        (wire.shard, wire.nodes) = (planned.shard.0, node_ids_to_wire(planned.nodes));
+        response.shards.push(wire);
     }
+    Ok(response)
+}
 
-    async fn raise_feature_level(
-        &self,
-        request: Request<v1::RaiseFeatureLevelRequest>,
-    ) -> RpcResult<v1::RaiseFeatureLevelResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let level = request.into_inner().level;
-        let raised = self.session.raise_feature_level((level != 0).then_some(level));
-        let raised = deadline.within("RaiseFeatureLevel", raised).await;
-        let feature_level = raised.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::RaiseFeatureLevelResponse { feature_level }))
-    }
+async fn rebalance(
+    service: &Service,
+    request: v1::RebalanceRequest,
+) -> Result<v1::RebalanceResponse, Error> {
+    let dry_run = request.dry_run;
+    let begun = service.session.rebalance(dry_run).await?;
+    Ok(rebalance_to_wire(begun))
+}
+
+async fn raise_feature_level(
+    service: &Service,
+    request: v1::RaiseFeatureLevelRequest,
+) -> Result<v1::RaiseFeatureLevelResponse, Error> {
+    let level = request.level;
+    let feature_level = service.session.raise_feature_level((level != 0).then_some(level)).await?;
+    Ok(v1::RaiseFeatureLevelResponse { feature_level })
 }
 
 /// Validates the target nodes of a shard move: at least one, and no duplicates.

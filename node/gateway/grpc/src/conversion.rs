@@ -17,17 +17,15 @@ use kontiki_proto::conversion::{DECODE_JSON, DECODE_KEY, SUBJECT_KEY, VERSION_KE
 use percent_encoding::percent_decode;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use self::items::ItemConverter;
 use self::pages::Page;
 use crate::Service;
+use crate::call::Responses;
 
 /// Maximum length of the version that a reader names.
 const VERSION_BYTES_MAX: usize = 64;
-
-type Responses<P> = ReceiverStream<Result<P, Status>>;
 
 /// The conversion that one call asks for; usually none.
 pub(crate) struct Conversion(Option<Box<Active>>);
@@ -41,16 +39,14 @@ struct Active {
 
 impl Service {
     /// Returns the conversion that a call's metadata asks for.
-    pub(crate) async fn conversion(&self, metadata: &MetadataMap) -> Result<Conversion, Status> {
-        let (target, decodes_keys) = parse(metadata).map_err(|error| self.status(error))?;
+    pub(crate) async fn conversion(&self, metadata: &MetadataMap) -> Result<Conversion, Error> {
+        let (target, decodes_keys) = parse(metadata)?;
         if target.is_none() && !decodes_keys {
             return Ok(Conversion(None));
         }
         let bytes_max = self.options.answer_bytes_max;
         // Boxed, so that the futures of calls without a conversion stay small.
-        let reader: ValueReader = Box::pin(self.session.value_reader(target, bytes_max))
-            .await
-            .map_err(|error| self.status(error))?;
+        let reader: ValueReader = Box::pin(self.session.value_reader(target, bytes_max)).await?;
         let converter = ItemConverter::new(self.session.clone(), reader, decodes_keys, bytes_max);
         Ok(Conversion(Some(Box::new(Active { service: self.clone(), converter, failure: None }))))
     }
@@ -86,31 +82,28 @@ impl Conversion {
     }
 
     /// Converts a response, and returns the unconverted items that no longer fit into it.
-    pub(crate) async fn page<P: Page>(&mut self, page: &mut P) -> Result<Option<P>, Status> {
+    pub(crate) async fn page<P: Page>(&mut self, page: &mut P) -> Result<Option<P>, Error> {
         let Some(active) = &mut self.0 else { return Ok(None) };
         active.converter.start_response();
         let rest = Box::pin(page.convert(&mut active.converter)).await;
-        rest.map_err(|error| {
+        rest.inspect_err(|error| {
             if let Some(failure) = active.failure.take() {
                 // Ignore a send error: the source may have ended.
                 let _ = failure.send(error.clone());
             }
-            active.service.status(error)
         })
     }
 
     /// Converts a response whose cursor lets the client read the remaining items again.
-    pub(crate) async fn truncated<P: Page>(mut self, mut page: P) -> Result<P, Status> {
+    pub(crate) async fn truncated<P: Page>(mut self, mut page: P) -> Result<P, Error> {
         self.page(&mut page).await?;
         Ok(page)
     }
 
     /// Converts the responses of a stream.
     pub(crate) fn stream<P: Page>(mut self, responses: Responses<P>) -> Responses<P> {
-        if !self.is_active() {
-            return responses;
-        }
-        let notifies_source = self.0.as_ref().is_some_and(|active| active.failure.is_some());
+        let Some(active) = &self.0 else { return responses };
+        let (service, notifies_source) = (active.service.clone(), active.failure.is_some());
         let mut source = responses.into_inner();
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
@@ -132,10 +125,10 @@ impl Conversion {
                 };
                 match self.page(&mut page).await {
                     Ok(more) => rest = more,
-                    Err(status) => {
+                    Err(error) => {
                         // Wait for the source's error, so that it sees no disconnection first.
                         while notifies_source && matches!(source.recv().await, Some(Ok(_))) {}
-                        return permit.send(Err(status));
+                        return permit.send(Err(service.status(error)));
                     }
                 }
                 permit.send(Ok(page));

@@ -46,9 +46,15 @@ impl Deadline {
         outcome: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         let Some(deadline) = self.0 else { return outcome.await };
-        let timed_out = |_| Error::outcome_unknown(method);
-        tokio::time::timeout_at(deadline, outcome).await.map_err(timed_out)?
+        tokio::time::timeout_at(deadline, outcome).await.map_err(|_| timed_out(method))?
     }
+}
+
+/// Returns the error for a missed deadline. It spells `method` as the `.proto` files do.
+fn timed_out(method: &str) -> Error {
+    let words = method.split('_').filter_map(|word| word.split_at_checked(1));
+    let name: String = words.map(|(first, rest)| first.to_ascii_uppercase() + rest).collect();
+    Error::outcome_unknown(&name)
 }
 
 /// Parses a `TimeoutValue TimeoutUnit` of gRPC over HTTP/2: one to eight digits, followed by one of

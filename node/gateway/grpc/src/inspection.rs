@@ -5,67 +5,65 @@ use kontiki_broker::inspection::{MessageGroup, QueueScan, ScanPage};
 use kontiki_broker::queues::PeekPage;
 use kontiki_proto::v1;
 use kontiki_proto::v1::inspection_server::Inspection;
-use tonic::{Request, Response, Status};
 
-use crate::deadline::Deadline;
+use crate::call::{Call, calls};
 use crate::queue::{parse_filter_kind, parse_peek_count, peeked_to_wire};
 use crate::{Service, fields};
 
-#[tonic::async_trait]
-impl Inspection for Service {
-    async fn scan_queue(
-        &self,
-        request: Request<v1::ScanQueueRequest>,
-    ) -> Result<Response<v1::ScanQueueResponse>, Status> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let conversion = self.conversion(request.metadata()).await?;
-        let scan = parse_scan(request.into_inner()).map_err(|error| self.status(error))?;
-        let page = deadline.within("ScanQueue", self.session.scan_queue(scan)).await;
-        let ScanPage { messages, scanned, filter_errors, next } =
-            page.map_err(|error| self.status(error))?;
-        let page = peeked_to_wire(PeekPage { messages, next }, self.session.clock_skew_ms());
-        let page = conversion.truncated(page).await?;
-        let mut response = v1::ScanQueueResponse::default();
-        response.page = Some(page);
-        response.scanned = scanned;
-        response.filter_errors = filter_errors;
-        Ok(Response::new(response))
+calls! {
+    impl Inspection {
+        manual self::scan_queue(ScanQueueRequest) -> ScanQueueResponse;
+        timed self::summarize_queue(SummarizeQueueRequest) -> SummarizeQueueResponse;
+        timed self::delete_messages(DeleteMessagesRequest) -> DeleteMessagesResponse;
     }
+}
 
-    async fn summarize_queue(
-        &self,
-        request: Request<v1::SummarizeQueueRequest>,
-    ) -> Result<Response<v1::SummarizeQueueResponse>, Status> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::SummarizeQueueRequest { queue, start, filter, .. } = request.into_inner();
-        fields::non_empty("queue", &queue).map_err(|error| self.status(error))?;
-        let scan = QueueScan { queue, from: start, filter, ..QueueScan::default() };
-        let page = deadline.within("SummarizeQueue", self.session.summarize_queue(scan)).await;
-        let page = page.map_err(|error| self.status(error))?;
-        let mut response = v1::SummarizeQueueResponse::default();
-        response.groups = page.groups.into_iter().map(group_to_wire).collect();
-        response.scanned = page.scanned;
-        response.filter_errors = page.filter_errors;
-        response.next = page.next.unwrap_or(0);
-        response.more = page.next.is_some();
-        Ok(Response::new(response))
-    }
+async fn scan_queue(
+    service: &Service,
+    request: v1::ScanQueueRequest,
+    call: Call,
+) -> Result<v1::ScanQueueResponse, Error> {
+    let conversion = service.conversion(&call.metadata).await?;
+    let scan = parse_scan(request)?;
+    let ScanPage { messages, scanned, filter_errors, next } =
+        call.deadline.within("ScanQueue", service.session.scan_queue(scan)).await?;
+    let page = peeked_to_wire(PeekPage { messages, next }, service.session.clock_skew_ms());
+    let page = conversion.truncated(page).await?;
+    let mut response = v1::ScanQueueResponse::default();
+    response.page = Some(page);
+    response.scanned = scanned;
+    response.filter_errors = filter_errors;
+    Ok(response)
+}
 
-    async fn delete_messages(
-        &self,
-        request: Request<v1::DeleteMessagesRequest>,
-    ) -> Result<Response<v1::DeleteMessagesResponse>, Status> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::DeleteMessagesRequest { queue, message_ids, .. } = request.into_inner();
-        fields::non_empty("queue", &queue).map_err(|error| self.status(error))?;
-        let deletion = self.session.delete_messages(&queue, message_ids);
-        let outcome = deadline.within("DeleteMessages", deletion).await;
-        let outcome = outcome.map_err(|error| self.status(error))?;
-        let mut response = v1::DeleteMessagesResponse::default();
-        response.deleted = outcome.deleted;
-        response.skipped = outcome.skipped;
-        Ok(Response::new(response))
-    }
+async fn summarize_queue(
+    service: &Service,
+    request: v1::SummarizeQueueRequest,
+) -> Result<v1::SummarizeQueueResponse, Error> {
+    let v1::SummarizeQueueRequest { queue, start, filter, .. } = request;
+    fields::non_empty("queue", &queue)?;
+    let scan = QueueScan { queue, from: start, filter, ..QueueScan::default() };
+    let page = service.session.summarize_queue(scan).await?;
+    let mut response = v1::SummarizeQueueResponse::default();
+    response.groups = page.groups.into_iter().map(group_to_wire).collect();
+    response.scanned = page.scanned;
+    response.filter_errors = page.filter_errors;
+    response.next = page.next.unwrap_or(0);
+    response.more = page.next.is_some();
+    Ok(response)
+}
+
+async fn delete_messages(
+    service: &Service,
+    request: v1::DeleteMessagesRequest,
+) -> Result<v1::DeleteMessagesResponse, Error> {
+    let v1::DeleteMessagesRequest { queue, message_ids, .. } = request;
+    fields::non_empty("queue", &queue)?;
+    let outcome = service.session.delete_messages(&queue, message_ids).await?;
+    let mut response = v1::DeleteMessagesResponse::default();
+    response.deleted = outcome.deleted;
+    response.skipped = outcome.skipped;
+    Ok(response)
 }
 
 fn parse_scan(request: v1::ScanQueueRequest) -> Result<QueueScan, Error> {

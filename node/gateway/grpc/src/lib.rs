@@ -16,6 +16,7 @@
 //! | `schemas`, `conversion` | the schema registry, and converted values for readers |
 //! | `topics`, `cluster`, `access`, `backup` | administration |
 //! | `authentication` | credentials and sessions |
+//! | `call` | the wrapper around the handlers of all methods |
 //! | `fields`, `deadline` | field validation and call deadlines |
 //! | `size` | response size limits |
 //! | `metering` | memory accounting of calls against the node's budget |
@@ -33,6 +34,7 @@
 mod access;
 mod authentication;
 mod backup;
+mod call;
 mod cluster;
 mod conversion;
 mod deadline;

@@ -5,42 +5,44 @@ use kontiki_broker::lookups::{After, Get, KeyedRecord, List, Record};
 use kontiki_proto::v1;
 use kontiki_proto::v1::lookups_server::Lookups;
 use kontiki_records::Header;
-use tonic::{Request, Response, Status};
 
-use crate::deadline::Deadline;
+use crate::call::{Call, calls};
 use crate::{Service, fields};
 
 /// Bytes reserved in a response for the page token.
 const TOKEN_BYTES: usize = 2 << 10;
 
-#[tonic::async_trait]
-impl Lookups for Service {
-    async fn get(
-        &self,
-        request: Request<v1::GetRecordsRequest>,
-    ) -> Result<Response<v1::GetRecordsResponse>, Status> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let conversion = self.conversion(request.metadata()).await?;
-        let found = deadline.within("Get", self.handle_get(request.into_inner())).await;
-        conversion.truncated(found.map_err(|error| self.status(error))?).await.map(Response::new)
+calls! {
+    impl Lookups {
+        manual self::get(GetRecordsRequest) -> GetRecordsResponse;
+        manual self::list(ListRecordsRequest) -> ListRecordsResponse;
     }
+}
 
-    async fn list(
-        &self,
-        request: Request<v1::ListRecordsRequest>,
-    ) -> Result<Response<v1::ListRecordsResponse>, Status> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let mut conversion = self.conversion(request.metadata()).await?;
-        let mut request = request.into_inner();
-        loop {
-            let page = deadline.within("List", self.handle_list_records(request.clone())).await;
-            let mut page = page.map_err(|error| self.status(error))?;
-            if conversion.page(&mut page).await?.is_none() {
-                return Ok(Response::new(page));
-            }
-            // The converted records exceed the size limit. Each attempt lists fewer, down to one.
-            request.limit = u32::try_from(page.records.len()).unwrap_or(1);
+async fn get(
+    service: &Service,
+    request: v1::GetRecordsRequest,
+    call: Call,
+) -> Result<v1::GetRecordsResponse, Error> {
+    let conversion = service.conversion(&call.metadata).await?;
+    let found = call.deadline.within("Get", service.handle_get(request)).await?;
+    conversion.truncated(found).await
+}
+
+async fn list(
+    service: &Service,
+    mut request: v1::ListRecordsRequest,
+    call: Call,
+) -> Result<v1::ListRecordsResponse, Error> {
+    let mut conversion = service.conversion(&call.metadata).await?;
+    loop {
+        let mut page =
+            call.deadline.within("List", service.handle_list_records(request.clone())).await?;
+        if conversion.page(&mut page).await?.is_none() {
+            return Ok(page);
         }
+        // The converted records exceed the size limit. Each attempt lists fewer, down to one.
+        request.limit = u32::try_from(page.records.len()).unwrap_or(1);
     }
 }
 
@@ -111,6 +113,7 @@ mod tests {
     use kontiki_broker::testing::{self, Disk, TestNode};
     use kontiki_records::Compression;
     use prost::Message as _;
+    use tonic::Request;
     use v1::topics_server::Topics;
 
     use super::*;

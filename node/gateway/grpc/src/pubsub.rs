@@ -10,58 +10,41 @@ mod convert;
 mod feeds;
 mod stream;
 
+use kontiki_broker::Error;
 use kontiki_proto::v1;
 use kontiki_proto::v1::pub_sub_server::PubSub;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::Streaming;
 
 use super::Service;
-use super::deadline::Deadline;
+use super::call::{Call, Responses, calls};
 
-type RpcResult<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl PubSub for Service {
-    type SubscribeStream = ReceiverStream<Result<v1::SubscribeResponse, Status>>;
-
-    async fn subscribe(
-        &self,
-        request: Request<Streaming<v1::SubscribeRequest>>,
-    ) -> RpcResult<Self::SubscribeStream> {
-        let conversion = self.conversion(request.metadata()).await?;
-        Ok(Response::new(conversion.stream(stream::serve(self.clone(), request.into_inner()))))
+calls! {
+    impl PubSub {
+        timed admin::create_subscription(CreateSubscriptionRequest) -> CreateSubscriptionResponse;
+        timed self::delete_subscription(DeleteSubscriptionRequest) -> DeleteSubscriptionResponse;
+        timed admin::list_subscriptions(ListSubscriptionsRequest) -> ListSubscriptionsResponse;
     }
-
-    async fn create_subscription(
-        &self,
-        request: Request<v1::CreateSubscriptionRequest>,
-    ) -> RpcResult<v1::CreateSubscriptionResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let created = self.handle_create_subscription(request.into_inner(), deadline).await;
-        created.map(Response::new).map_err(|error| self.status(error))
+    streams {
+        type SubscribeStream = Responses<v1::SubscribeResponse>;
+        self::subscribe(Streaming<v1::SubscribeRequest>);
     }
+}
 
-    async fn delete_subscription(
-        &self,
-        request: Request<v1::DeleteSubscriptionRequest>,
-    ) -> RpcResult<v1::DeleteSubscriptionResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let name = request.into_inner().subscription;
-        let deleted = async {
-            super::fields::non_empty("subscription", &name)?;
-            let deleted = self.session.delete_subscription(&name);
-            deadline.within("DeleteSubscription", deleted).await
-        };
-        deleted.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::DeleteSubscriptionResponse {}))
-    }
+async fn subscribe(
+    service: &Service,
+    requests: Streaming<v1::SubscribeRequest>,
+    call: Call,
+) -> Result<Responses<v1::SubscribeResponse>, Error> {
+    let conversion = service.conversion(&call.metadata).await?;
+    Ok(conversion.stream(stream::serve(service.clone(), requests)))
+}
 
-    async fn list_subscriptions(
-        &self,
-        request: Request<v1::ListSubscriptionsRequest>,
-    ) -> RpcResult<v1::ListSubscriptionsResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let listed = self.handle_list_subscriptions(request.into_inner(), deadline).await;
-        listed.map(Response::new).map_err(|error| self.status(error))
-    }
+async fn delete_subscription(
+    service: &Service,
+    request: v1::DeleteSubscriptionRequest,
+) -> Result<v1::DeleteSubscriptionResponse, Error> {
+    let name = request.subscription;
+    super::fields::non_empty("subscription", &name)?;
+    service.session.delete_subscription(&name).await?;
+    Ok(v1::DeleteSubscriptionResponse {})
 }

@@ -14,11 +14,11 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+use kontiki_broker::Error;
 use kontiki_broker::queues::{Action, Settle};
 use kontiki_proto::v1;
 use kontiki_proto::v1::queue_server::Queue;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::Streaming;
 
 pub(super) use self::messages::{
     headers_from_wire, headers_to_wire, message_from_wire, messages_from_wire, parse_peek_count,
@@ -27,219 +27,157 @@ pub(super) use self::messages::{
 pub(super) use self::redrive::parse_filter_kind;
 pub(super) use self::stream::settlement_from_wire;
 use super::Service;
+use super::call::{Call, Responses, calls};
 use super::conversion::Conversion;
 use super::deadline::Deadline;
 use super::metering::Reservations;
 
-type RpcResult<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl Queue for Service {
-    async fn create_queue(
-        &self,
-        request: Request<v1::CreateQueueRequest>,
-    ) -> RpcResult<v1::CreateQueueResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let created = self.handle_create_queue(request.into_inner(), deadline).await;
-        created.map(Response::new).map_err(|error| self.status(error))
+calls! {
+    impl Queue {
+        timed admin::create_queue(CreateQueueRequest) -> CreateQueueResponse;
+        timed admin::alter_queue(AlterQueueRequest) -> AlterQueueResponse;
+        timed admin::describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
+        timed admin::list_queues(ListQueuesRequest) -> ListQueuesResponse;
+        timed self::delete_queue(DeleteQueueRequest) -> DeleteQueueResponse;
+        timed self::purge_queue(PurgeQueueRequest) -> PurgeQueueResponse;
+        timed redrive::start_redrive(RedriveRequest) -> StartRedriveResponse;
+        timed redrive::list_redrives(ListRedrivesRequest) -> ListRedrivesResponse;
+        timed redrive::describe_redrive(DescribeRedriveRequest) -> DescribeRedriveResponse;
+        timed redrive::cancel_redrive(CancelRedriveRequest) -> CancelRedriveResponse;
+        manual self::send(SendRequest) -> SendResponse;
+        manual self::receive(ReceiveRequest) -> ReceiveResponse;
+        manual self::receive_attempt(ReceiveAttemptRequest) -> ReceiveResponse;
+        timed self::acknowledge(AcknowledgeRequest) -> SettleResponse;
+        timed self::release(ReleaseRequest) -> SettleResponse;
+        timed self::reject(RejectRequest) -> SettleResponse;
+        timed self::extend(ExtendRequest) -> SettleResponse;
+        manual self::peek(PeekRequest) -> PeekResponse;
     }
-
-    async fn alter_queue(
-        &self,
-        request: Request<v1::AlterQueueRequest>,
-    ) -> RpcResult<v1::AlterQueueResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let altered = self.handle_alter_queue(request.into_inner(), deadline).await;
-        altered.map(Response::new).map_err(|error| self.status(error))
+    streams {
+        type RedriveStream = Responses<v1::RedriveProgress>;
+        redrive::redrive(v1::RedriveRequest);
+        type SendStreamStream = Responses<v1::SendStreamResponse>;
+        self::send_stream(Streaming<v1::SendRequest>);
+        type StreamingReceiveStream = Responses<v1::StreamingReceiveResponse>;
+        self::streaming_receive(Streaming<v1::StreamingReceiveRequest>);
     }
+}
 
-    async fn describe_queue(
-        &self,
-        request: Request<v1::DescribeQueueRequest>,
-    ) -> RpcResult<v1::DescribeQueueResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let described = self.handle_describe_queue(request.into_inner(), deadline).await;
-        described.map(Response::new).map_err(|error| self.status(error))
-    }
+async fn delete_queue(
+    service: &Service,
+    request: v1::DeleteQueueRequest,
+) -> Result<v1::DeleteQueueResponse, Error> {
+    let queue = request.queue;
+    super::fields::non_empty("queue", &queue)?;
+    service.session.delete_queue(&queue).await?;
+    Ok(v1::DeleteQueueResponse {})
+}
 
-    async fn list_queues(
-        &self,
-        request: Request<v1::ListQueuesRequest>,
-    ) -> RpcResult<v1::ListQueuesResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let listed = self.handle_list_queues(request.into_inner(), deadline).await;
-        listed.map(Response::new).map_err(|error| self.status(error))
-    }
+async fn purge_queue(
+    service: &Service,
+    request: v1::PurgeQueueRequest,
+) -> Result<v1::PurgeQueueResponse, Error> {
+    let queue = request.queue;
+    super::fields::non_empty("queue", &queue)?;
+    let removed = service.session.purge_queue(&queue).await?;
+    Ok(v1::PurgeQueueResponse { removed })
+}
 
-    async fn delete_queue(
-        &self,
-        request: Request<v1::DeleteQueueRequest>,
-    ) -> RpcResult<v1::DeleteQueueResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let queue = request.into_inner().queue;
-        let deleted = async {
-            super::fields::non_empty("queue", &queue)?;
-            deadline.within("DeleteQueue", self.session.delete_queue(&queue)).await
-        };
-        deleted.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::DeleteQueueResponse {}))
-    }
+async fn send(
+    service: &Service,
+    request: v1::SendRequest,
+    call: Call,
+) -> Result<v1::SendResponse, Error> {
+    let results = service.send_messages(request, call.deadline)?.await?;
+    Ok(v1::SendResponse { results })
+}
 
-    async fn purge_queue(
-        &self,
-        request: Request<v1::PurgeQueueRequest>,
-    ) -> RpcResult<v1::PurgeQueueResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let queue = request.into_inner().queue;
-        let purged = async {
-            super::fields::non_empty("queue", &queue)?;
-            deadline.within("PurgeQueue", self.session.purge_queue(&queue)).await
-        };
-        let removed = purged.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::PurgeQueueResponse { removed }))
-    }
+async fn send_stream(
+    service: &Service,
+    requests: Streaming<v1::SendRequest>,
+    call: Call,
+) -> Result<Responses<v1::SendStreamResponse>, Error> {
+    let reservations = Reservations::from_extensions(&call.extensions);
+    Ok(send_stream::serve(service.clone(), requests, call.deadline, reservations))
+}
 
-    type RedriveStream = ReceiverStream<Result<v1::RedriveProgress, Status>>;
+async fn receive(
+    service: &Service,
+    request: v1::ReceiveRequest,
+    call: Call,
+) -> Result<v1::ReceiveResponse, Error> {
+    let conversion = service.conversion(&call.metadata).await?;
+    service.receive_converted(request, String::new(), call.deadline, conversion).await
+}
 
-    async fn redrive(
-        &self,
-        request: Request<v1::RedriveRequest>,
-    ) -> RpcResult<Self::RedriveStream> {
-        let started = self.handle_redrive(request.into_inner()).await;
-        started.map(Response::new).map_err(|error| self.status(error))
-    }
+async fn receive_attempt(
+    service: &Service,
+    request: v1::ReceiveAttemptRequest,
+    call: Call,
+) -> Result<v1::ReceiveResponse, Error> {
+    let conversion = service.conversion(&call.metadata).await?;
+    let v1::ReceiveAttemptRequest { receive, attempt_id } = request;
+    service
+        .receive_converted(receive.unwrap_or_default(), attempt_id, call.deadline, conversion)
+        .await
+}
 
-    async fn start_redrive(
-        &self,
-        request: Request<v1::RedriveRequest>,
-    ) -> RpcResult<v1::StartRedriveResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let started = self.handle_start_redrive(request.into_inner(), deadline).await;
-        started.map(Response::new).map_err(|error| self.status(error))
-    }
+async fn streaming_receive(
+    service: &Service,
+    requests: Streaming<v1::StreamingReceiveRequest>,
+    call: Call,
+) -> Result<Responses<v1::StreamingReceiveResponse>, Error> {
+    let mut conversion = service.conversion(&call.metadata).await?;
+    let responses = stream::serve(service.clone(), requests, conversion.failure());
+    Ok(conversion.stream(responses))
+}
 
-    async fn list_redrives(
-        &self,
-        request: Request<v1::ListRedrivesRequest>,
-    ) -> RpcResult<v1::ListRedrivesResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let listed = self.handle_list_redrives(request.into_inner(), deadline).await;
-        listed.map(Response::new).map_err(|error| self.status(error))
-    }
+async fn acknowledge(
+    service: &Service,
+    request: v1::AcknowledgeRequest,
+) -> Result<v1::SettleResponse, Error> {
+    let v1::AcknowledgeRequest { queue, receipts, even_if_ended } = request;
+    let action = messages::acknowledge_action(even_if_ended);
+    service.settle_all(queue, receipts, Ok(action), None).await
+}
 
-    async fn describe_redrive(
-        &self,
-        request: Request<v1::DescribeRedriveRequest>,
-    ) -> RpcResult<v1::DescribeRedriveResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let described = self.handle_describe_redrive(request.into_inner(), deadline).await;
-        described.map(Response::new).map_err(|error| self.status(error))
-    }
+async fn release(
+    service: &Service,
+    request: v1::ReleaseRequest,
+) -> Result<v1::SettleResponse, Error> {
+    let v1::ReleaseRequest { queue, receipts, delay_ms, failed, unattempted, .. } = request;
+    let failure = messages::failure_details(request.error_class, request.error);
+    let action = messages::release_action(delay_ms, failed, unattempted);
+    service.settle_all(queue, receipts, action, failure).await
+}
 
-    async fn cancel_redrive(
-        &self,
-        request: Request<v1::CancelRedriveRequest>,
-    ) -> RpcResult<v1::CancelRedriveResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let cancelled = self.handle_cancel_redrive(request.into_inner(), deadline).await;
-        cancelled.map(Response::new).map_err(|error| self.status(error))
-    }
+async fn reject(
+    service: &Service,
+    request: v1::RejectRequest,
+) -> Result<v1::SettleResponse, Error> {
+    let v1::RejectRequest { queue, receipts, error, error_class } = request;
+    let failure = messages::failure_details(error_class, error);
+    let action = Action::Reject;
+    service.settle_all(queue, receipts, Ok(action), failure).await
+}
 
-    async fn send(&self, request: Request<v1::SendRequest>) -> RpcResult<v1::SendResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let sent = async { self.send_messages(request.into_inner(), deadline)?.await };
-        let results = sent.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::SendResponse { results }))
-    }
+async fn extend(
+    service: &Service,
+    request: v1::ExtendRequest,
+) -> Result<v1::SettleResponse, Error> {
+    let v1::ExtendRequest { queue, receipts, lease_ms } = request;
+    let action = messages::extend_action(lease_ms);
+    service.settle_all(queue, receipts, action, None).await
+}
 
-    type SendStreamStream = ReceiverStream<Result<v1::SendStreamResponse, Status>>;
-
-    async fn send_stream(
-        &self,
-        request: Request<Streaming<v1::SendRequest>>,
-    ) -> RpcResult<Self::SendStreamStream> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let reservations = Reservations::from_extensions(request.extensions());
-        let requests = request.into_inner();
-        Ok(Response::new(send_stream::serve(self.clone(), requests, deadline, reservations)))
-    }
-
-    async fn receive(
-        &self,
-        request: Request<v1::ReceiveRequest>,
-    ) -> RpcResult<v1::ReceiveResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let conversion = self.conversion(request.metadata()).await?;
-        self.receive_converted(request.into_inner(), String::new(), deadline, conversion).await
-    }
-
-    async fn receive_attempt(
-        &self,
-        request: Request<v1::ReceiveAttemptRequest>,
-    ) -> RpcResult<v1::ReceiveResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let conversion = self.conversion(request.metadata()).await?;
-        let v1::ReceiveAttemptRequest { receive, attempt_id } = request.into_inner();
-        self.receive_converted(receive.unwrap_or_default(), attempt_id, deadline, conversion).await
-    }
-
-    type StreamingReceiveStream = ReceiverStream<Result<v1::StreamingReceiveResponse, Status>>;
-
-    async fn streaming_receive(
-        &self,
-        request: Request<Streaming<v1::StreamingReceiveRequest>>,
-    ) -> RpcResult<Self::StreamingReceiveStream> {
-        let mut conversion = self.conversion(request.metadata()).await?;
-        let responses = stream::serve(self.clone(), request.into_inner(), conversion.failure());
-        Ok(Response::new(conversion.stream(responses)))
-    }
-
-    async fn acknowledge(
-        &self,
-        request: Request<v1::AcknowledgeRequest>,
-    ) -> RpcResult<v1::SettleResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::AcknowledgeRequest { queue, receipts, even_if_ended } = request.into_inner();
-        let action = messages::acknowledge_action(even_if_ended);
-        let settled =
-            self.settle_all("Acknowledge", queue, receipts, Ok(action), None, deadline).await;
-        settled.map(Response::new).map_err(|error| self.status(error))
-    }
-
-    async fn release(&self, request: Request<v1::ReleaseRequest>) -> RpcResult<v1::SettleResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let request = request.into_inner();
-        let v1::ReleaseRequest { queue, receipts, delay_ms, failed, unattempted, .. } = request;
-        let failure = messages::failure_details(request.error_class, request.error);
-        let action = messages::release_action(delay_ms, failed, unattempted);
-        let settled = self.settle_all("Release", queue, receipts, action, failure, deadline).await;
-        settled.map(Response::new).map_err(|error| self.status(error))
-    }
-
-    async fn reject(&self, request: Request<v1::RejectRequest>) -> RpcResult<v1::SettleResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::RejectRequest { queue, receipts, error, error_class } = request.into_inner();
-        let failure = messages::failure_details(error_class, error);
-        let action = Action::Reject;
-        let settled =
-            self.settle_all("Reject", queue, receipts, Ok(action), failure, deadline).await;
-        settled.map(Response::new).map_err(|error| self.status(error))
-    }
-
-    async fn extend(&self, request: Request<v1::ExtendRequest>) -> RpcResult<v1::SettleResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::ExtendRequest { queue, receipts, lease_ms } = request.into_inner();
-        let action = messages::extend_action(lease_ms);
-        let settled = self.settle_all("Extend", queue, receipts, action, None, deadline).await;
-        settled.map(Response::new).map_err(|error| self.status(error))
-    }
-
-    async fn peek(&self, request: Request<v1::PeekRequest>) -> RpcResult<v1::PeekResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let conversion = self.conversion(request.metadata()).await?;
-        let peeked = self.peek_messages(request.into_inner(), deadline).await;
-        conversion.truncated(peeked.map_err(|error| self.status(error))?).await.map(Response::new)
-    }
+async fn peek(
+    service: &Service,
+    request: v1::PeekRequest,
+    call: Call,
+) -> Result<v1::PeekResponse, Error> {
+    let conversion = service.conversion(&call.metadata).await?;
+    let peeked = service.peek_messages(request, call.deadline).await?;
+    conversion.truncated(peeked).await
 }
 
 impl Service {
@@ -251,14 +189,13 @@ impl Service {
         attempt_id: String,
         deadline: Deadline,
         mut conversion: Conversion,
-    ) -> RpcResult<v1::ReceiveResponse> {
+    ) -> Result<v1::ReceiveResponse, Error> {
         let queue = conversion.is_active().then(|| request.queue.clone());
-        let received = self.receive_messages(request, attempt_id, deadline).await;
-        let mut received = received.map_err(|error| self.status(error))?;
-        let Some(queue) = queue else { return Ok(Response::new(received)) };
+        let mut received = self.receive_messages(request, attempt_id, deadline).await?;
+        let Some(queue) = queue else { return Ok(received) };
         let (undelivered, result) = match conversion.page(&mut received).await {
-            Ok(rest) => (rest, Ok(Response::new(received))),
-            Err(status) => (Some(received), Err(status)),
+            Ok(rest) => (rest, Ok(received)),
+            Err(error) => (Some(received), Err(error)),
         };
         if let Some(v1::ReceiveResponse { messages }) = undelivered {
             let returned = |message: v1::IncomingMessage| Settle {

@@ -9,52 +9,46 @@ use kontiki_broker::queues::NewMessage;
 use kontiki_broker::requests::{Reply, Request};
 use kontiki_proto::v1;
 use kontiki_proto::v1::requests_server::Requests;
-use tonic::{Response, Status};
 
+use super::call::{Call, calls};
 use super::deadline::Deadline;
 use super::metering::Reservations;
 use super::queue::{headers_from_wire, headers_to_wire};
 use super::{Service, fields};
 
-#[tonic::async_trait]
-impl Requests for Service {
-    async fn request(
-        &self,
-        request: tonic::Request<v1::RequestRequest>,
-    ) -> Result<Response<v1::RequestResponse>, Status> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let reservation = Reservations::from_extensions(request.extensions()).next();
-        let replied = async {
-            let request = parse_request(request.into_inner(), deadline)?;
-            self.session
-                .request(Request { reservation: reservation.map(Arc::new), ..request })
-                .await
-        };
-        let reply = replied.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::RequestResponse {
-            body: reply.body,
-            headers: headers_to_wire(reply.headers),
-            error: reply.error,
-            correlation_id: reply.correlation_id,
-        }))
+calls! {
+    impl Requests {
+        manual self::request(RequestRequest) -> RequestResponse;
+        timed self::reply(ReplyRequest) -> ReplyResponse;
     }
+}
 
-    async fn reply(
-        &self,
-        request: tonic::Request<v1::ReplyRequest>,
-    ) -> Result<Response<v1::ReplyResponse>, Status> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::ReplyRequest { reply_to, body, headers, error, correlation_id } =
-            request.into_inner();
-        let replied = async {
-            fields::non_empty("reply_to", &reply_to)?;
-            let headers = headers_from_wire(headers);
-            let reply = Reply { reply_to, body, headers, error, correlation_id };
-            deadline.within("Reply", self.session.reply(reply)).await
-        };
-        replied.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::ReplyResponse {}))
-    }
+async fn request(
+    service: &Service,
+    request: v1::RequestRequest,
+    call: Call,
+) -> Result<v1::RequestResponse, Error> {
+    let reservation = Reservations::from_extensions(&call.extensions).next();
+    let request = parse_request(request, call.deadline)?;
+    let reply = service
+        .session
+        .request(Request { reservation: reservation.map(Arc::new), ..request })
+        .await?;
+    Ok(v1::RequestResponse {
+        body: reply.body,
+        headers: headers_to_wire(reply.headers),
+        error: reply.error,
+        correlation_id: reply.correlation_id,
+    })
+}
+
+async fn reply(service: &Service, request: v1::ReplyRequest) -> Result<v1::ReplyResponse, Error> {
+    let v1::ReplyRequest { reply_to, body, headers, error, correlation_id } = request;
+    fields::non_empty("reply_to", &reply_to)?;
+    let headers = headers_from_wire(headers);
+    let reply = Reply { reply_to, body, headers, error, correlation_id };
+    service.session.reply(reply).await?;
+    Ok(v1::ReplyResponse {})
 }
 
 fn parse_request(request: v1::RequestRequest, deadline: Deadline) -> Result<Request, Error> {

@@ -7,240 +7,193 @@ use kontiki_broker::schemas::{
 };
 use kontiki_proto::v1;
 use kontiki_proto::v1::schemas_server::Schemas;
-use tonic::{Request, Response, Status};
 
-use crate::deadline::Deadline;
+use crate::call::calls;
 use crate::{Service, fields};
 
 /// Maximum and default number of subjects in a page.
 const SUBJECTS_MAX: usize = 1_000;
 
-type RpcResult<T> = Result<Response<T>, Status>;
-
-impl Service {
-    /// Runs the handler of a call within its deadline.
-    async fn unary<R, T, F: Future<Output = Result<T, Error>>>(
-        &self,
-        name: &str,
-        request: Request<R>,
-        handle: impl FnOnce(R) -> F,
-    ) -> RpcResult<T> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let response = deadline.within(name, handle(request.into_inner())).await;
-        response.map(Response::new).map_err(|error| self.status(error))
+calls! {
+    impl Schemas {
+        timed self::register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse;
+        timed self::check_schema(CheckSchemaRequest) -> CheckSchemaResponse;
+        timed self::lookup_schema(LookupSchemaRequest) -> LookupSchemaResponse;
+        timed self::get_schema(GetSchemaRequest) -> GetSchemaResponse;
+        timed self::get_schema_version(GetSchemaVersionRequest) -> GetSchemaVersionResponse;
+        timed self::list_subjects(ListSubjectsRequest) -> ListSubjectsResponse;
+        timed self::describe_subject(DescribeSubjectRequest) -> DescribeSubjectResponse;
+        timed self::delete_schemas(DeleteSchemasRequest) -> DeleteSchemasResponse;
+        timed self::get_schema_config(GetSchemaConfigRequest) -> SchemaConfig;
+        timed self::alter_schema_config(AlterSchemaConfigRequest) -> SchemaConfig;
+        timed self::set_converter(SetConverterRequest) -> SetConverterResponse;
+        timed self::delete_converter(DeleteConverterRequest) -> DeleteConverterResponse;
     }
 }
 
-#[tonic::async_trait]
-impl Schemas for Service {
-    async fn register_schema(
-        &self,
-        request: Request<v1::RegisterSchemaRequest>,
-    ) -> RpcResult<v1::RegisterSchemaResponse> {
-        self.unary("RegisterSchema", request, |request| async move {
-            let registration = Registration {
-                subject: request.subject,
-                definition: definition_from_wire(request.schema)?,
-                label: request.label,
-                normalize: request.normalize,
-                id: Some(request.id).filter(|id| *id != 0),
-                version: Some(request.version).filter(|version| *version != 0),
-            };
-            let version = self.session.register_schema(registration).await?;
-            let mut response = v1::RegisterSchemaResponse::default();
-            response.version = Some(version_to_wire(&version));
-            Ok(response)
-        })
-        .await
-    }
+async fn register_schema(
+    service: &Service,
+    request: v1::RegisterSchemaRequest,
+) -> Result<v1::RegisterSchemaResponse, Error> {
+    let registration = Registration {
+        subject: request.subject,
+        definition: definition_from_wire(request.schema)?,
+        label: request.label,
+        normalize: request.normalize,
+        id: Some(request.id).filter(|id| *id != 0),
+        version: Some(request.version).filter(|version| *version != 0),
+    };
+    let version = service.session.register_schema(registration).await?;
+    let mut response = v1::RegisterSchemaResponse::default();
+    response.version = Some(version_to_wire(&version));
+    Ok(response)
+}
 
-    async fn check_schema(
-        &self,
-        request: Request<v1::CheckSchemaRequest>,
-    ) -> RpcResult<v1::CheckSchemaResponse> {
-        self.unary("CheckSchema", request, |request| async move {
-            let definition = definition_from_wire(request.schema)?;
-            let against = (request.version != 0).then_some(Selector::Number(request.version));
-            let mut response = v1::CheckSchemaResponse::default();
-            response.incompatibilities =
-                self.session.check_schema(&request.subject, definition, against, false).await?;
-            Ok(response)
-        })
-        .await
-    }
+async fn check_schema(
+    service: &Service,
+    request: v1::CheckSchemaRequest,
+) -> Result<v1::CheckSchemaResponse, Error> {
+    let definition = definition_from_wire(request.schema)?;
+    let against = (request.version != 0).then_some(Selector::Number(request.version));
+    let mut response = v1::CheckSchemaResponse::default();
+    response.incompatibilities =
+        service.session.check_schema(&request.subject, definition, against, false).await?;
+    Ok(response)
+}
 
-    async fn lookup_schema(
-        &self,
-        request: Request<v1::LookupSchemaRequest>,
-    ) -> RpcResult<v1::LookupSchemaResponse> {
-        self.unary("LookupSchema", request, |request| async move {
-            let v1::LookupSchemaRequest { subject, schema, normalize, deleted, .. } = request;
-            let definition = definition_from_wire(schema)?;
-            let found =
-                self.session.lookup_schema(&subject, definition, normalize, deleted).await?;
-            let mut response = v1::LookupSchemaResponse::default();
-            response.version = Some(version_to_wire(&found));
-            Ok(response)
-        })
-        .await
-    }
+async fn lookup_schema(
+    service: &Service,
+    request: v1::LookupSchemaRequest,
+) -> Result<v1::LookupSchemaResponse, Error> {
+    let v1::LookupSchemaRequest { subject, schema, normalize, deleted, .. } = request;
+    let definition = definition_from_wire(schema)?;
+    let found = service.session.lookup_schema(&subject, definition, normalize, deleted).await?;
+    let mut response = v1::LookupSchemaResponse::default();
+    response.version = Some(version_to_wire(&found));
+    Ok(response)
+}
 
-    async fn get_schema(
-        &self,
-        request: Request<v1::GetSchemaRequest>,
-    ) -> RpcResult<v1::GetSchemaResponse> {
-        self.unary("GetSchema", request, |request| async move {
-            let found = self.session.get_schema(SchemaKey::Id(request.id)).await?;
-            let mut response = v1::GetSchemaResponse::default();
-            response.schema = Some(definition_to_wire(&found.definition));
-            response.versions = found.versions.iter().map(version_to_wire).collect();
-            Ok(response)
-        })
-        .await
-    }
+async fn get_schema(
+    service: &Service,
+    request: v1::GetSchemaRequest,
+) -> Result<v1::GetSchemaResponse, Error> {
+    let found = service.session.get_schema(SchemaKey::Id(request.id)).await?;
+    let mut response = v1::GetSchemaResponse::default();
+    response.schema = Some(definition_to_wire(&found.definition));
+    response.versions = found.versions.iter().map(version_to_wire).collect();
+    Ok(response)
+}
 
-    async fn get_schema_version(
-        &self,
-        request: Request<v1::GetSchemaVersionRequest>,
-    ) -> RpcResult<v1::GetSchemaVersionResponse> {
-        self.unary("GetSchemaVersion", request, |request| async move {
-            let v1::GetSchemaVersionRequest { subject, version, deleted, .. } = request;
-            let found =
-                self.session.get_schema_version(&subject, selector(version), deleted).await?;
-            let mut response = v1::GetSchemaVersionResponse::default();
-            // A version that other schemas refer to cannot be deleted.
-            if !found.is_deleted {
-                let number = Selector::Number(found.version);
-                response.referenced_by =
-                    self.session.schema_referenced_by(&subject, number).await?;
-            }
-            response.schema = Some(definition_to_wire(&found.definition));
-            response.version = Some(version_to_wire(&found));
-            Ok(response)
-        })
-        .await
+async fn get_schema_version(
+    service: &Service,
+    request: v1::GetSchemaVersionRequest,
+) -> Result<v1::GetSchemaVersionResponse, Error> {
+    let v1::GetSchemaVersionRequest { subject, version, deleted, .. } = request;
+    let found = service.session.get_schema_version(&subject, selector(version), deleted).await?;
+    let mut response = v1::GetSchemaVersionResponse::default();
+    // A version that other schemas refer to cannot be deleted.
+    if !found.is_deleted {
+        let number = Selector::Number(found.version);
+        response.referenced_by = service.session.schema_referenced_by(&subject, number).await?;
     }
+    response.schema = Some(definition_to_wire(&found.definition));
+    response.version = Some(version_to_wire(&found));
+    Ok(response)
+}
 
-    async fn list_subjects(
-        &self,
-        request: Request<v1::ListSubjectsRequest>,
-    ) -> RpcResult<v1::ListSubjectsResponse> {
-        self.unary("ListSubjects", request, |request| async move {
-            let v1::ListSubjectsRequest { prefix, after, limit, deleted, .. } = request;
-            let limit = match fields::in_range("limit", limit, SUBJECTS_MAX)? {
-                0 => SUBJECTS_MAX,
-                limit => limit,
-            };
-            let query = Subjects { prefix, after, limit: limit + 1, with_deleted: deleted };
-            let mut response = v1::ListSubjectsResponse::default();
-            response.subjects = self.session.list_subjects(query).await?;
-            response.more = response.subjects.len() > limit;
-            response.subjects.truncate(limit);
-            Ok(response)
-        })
-        .await
-    }
+async fn list_subjects(
+    service: &Service,
+    request: v1::ListSubjectsRequest,
+) -> Result<v1::ListSubjectsResponse, Error> {
+    let v1::ListSubjectsRequest { prefix, after, limit, deleted, .. } = request;
+    let limit = match fields::in_range("limit", limit, SUBJECTS_MAX)? {
+        0 => SUBJECTS_MAX,
+        limit => limit,
+    };
+    let query = Subjects { prefix, after, limit: limit + 1, with_deleted: deleted };
+    let mut response = v1::ListSubjectsResponse::default();
+    response.subjects = service.session.list_subjects(query).await?;
+    response.more = response.subjects.len() > limit;
+    response.subjects.truncate(limit);
+    Ok(response)
+}
 
-    async fn describe_subject(
-        &self,
-        request: Request<v1::DescribeSubjectRequest>,
-    ) -> RpcResult<v1::DescribeSubjectResponse> {
-        self.unary("DescribeSubject", request, |request| async move {
-            let subject = &request.subject;
-            let versions = self.session.list_schema_versions(subject, request.deleted).await?;
-            let mut response = v1::DescribeSubjectResponse::default();
-            if versions.iter().any(|version| !version.is_deleted) {
-                let converters = self.session.list_converters(subject).await?;
-                response.converters = converters.into_iter().map(converter_to_wire).collect();
-            }
-            response.versions = versions.iter().map(version_to_wire).collect();
-            Ok(response)
-        })
-        .await
+async fn describe_subject(
+    service: &Service,
+    request: v1::DescribeSubjectRequest,
+) -> Result<v1::DescribeSubjectResponse, Error> {
+    let subject = &request.subject;
+    let versions = service.session.list_schema_versions(subject, request.deleted).await?;
+    let mut response = v1::DescribeSubjectResponse::default();
+    if versions.iter().any(|version| !version.is_deleted) {
+        let converters = service.session.list_converters(subject).await?;
+        response.converters = converters.into_iter().map(converter_to_wire).collect();
     }
+    response.versions = versions.iter().map(version_to_wire).collect();
+    Ok(response)
+}
 
-    async fn delete_schemas(
-        &self,
-        request: Request<v1::DeleteSchemasRequest>,
-    ) -> RpcResult<v1::DeleteSchemasResponse> {
-        self.unary("DeleteSchemas", request, |request| async move {
-            let v1::DeleteSchemasRequest { subject, version, permanent, .. } = request;
-            let mut response = v1::DeleteSchemasResponse::default();
-            response.versions =
-                self.session.delete_schemas(&subject, version.map(selector), permanent).await?;
-            Ok(response)
-        })
-        .await
-    }
+async fn delete_schemas(
+    service: &Service,
+    request: v1::DeleteSchemasRequest,
+) -> Result<v1::DeleteSchemasResponse, Error> {
+    let v1::DeleteSchemasRequest { subject, version, permanent, .. } = request;
+    let mut response = v1::DeleteSchemasResponse::default();
+    response.versions =
+        service.session.delete_schemas(&subject, version.map(selector), permanent).await?;
+    Ok(response)
+}
 
-    async fn get_schema_config(
-        &self,
-        request: Request<v1::GetSchemaConfigRequest>,
-    ) -> RpcResult<v1::SchemaConfig> {
-        self.unary("GetSchemaConfig", request, |request| async move {
-            Ok(config_to_wire(&self.session.schema_config(&request.subject).await?))
-        })
-        .await
-    }
+async fn get_schema_config(
+    service: &Service,
+    request: v1::GetSchemaConfigRequest,
+) -> Result<v1::SchemaConfig, Error> {
+    Ok(config_to_wire(&service.session.schema_config(&request.subject).await?))
+}
 
-    async fn alter_schema_config(
-        &self,
-        request: Request<v1::AlterSchemaConfigRequest>,
-    ) -> RpcResult<v1::SchemaConfig> {
-        self.unary("AlterSchemaConfig", request, |request| async move {
-            let v1::AlterSchemaConfigRequest {
-                subject,
-                compatibility,
-                mode,
-                force,
-                normalize,
-                last_id,
-                ..
-            } = request;
-            let levels = "NONE, BACKWARD, FORWARD or FULL, the last three also with _TRANSITIVE";
-            let compatibility =
-                parse_setting("compatibility", compatibility, Compatibility::from_name, levels)?;
-            let modes = "READWRITE, READONLY, READONLY_OVERRIDE or IMPORT";
-            let mode = parse_setting("mode", mode, Mode::from_name, modes)?;
-            let normalize = parse_setting(
-                "normalize",
-                normalize,
-                |text| text.parse::<bool>().ok(),
-                "true or false",
-            )?;
-            let change = ConfigChange { compatibility, normalize, mode, force, last_id };
-            Ok(config_to_wire(&self.session.alter_schema_config(&subject, change).await?))
-        })
-        .await
-    }
+async fn alter_schema_config(
+    service: &Service,
+    request: v1::AlterSchemaConfigRequest,
+) -> Result<v1::SchemaConfig, Error> {
+    let v1::AlterSchemaConfigRequest {
+        subject,
+        compatibility,
+        mode,
+        force,
+        normalize,
+        last_id,
+        ..
+    } = request;
+    let levels = "NONE, BACKWARD, FORWARD or FULL, the last three also with _TRANSITIVE";
+    let compatibility =
+        parse_setting("compatibility", compatibility, Compatibility::from_name, levels)?;
+    let modes = "READWRITE, READONLY, READONLY_OVERRIDE or IMPORT";
+    let mode = parse_setting("mode", mode, Mode::from_name, modes)?;
+    let normalize =
+        parse_setting("normalize", normalize, |text| text.parse::<bool>().ok(), "true or false")?;
+    let change = ConfigChange { compatibility, normalize, mode, force, last_id };
+    Ok(config_to_wire(&service.session.alter_schema_config(&subject, change).await?))
+}
 
-    async fn set_converter(
-        &self,
-        request: Request<v1::SetConverterRequest>,
-    ) -> RpcResult<v1::SetConverterResponse> {
-        self.unary("SetConverter", request, |request| async move {
-            let Some(wire) = request.converter else {
-                return Err(Error::invalid("converter", "absent", "a converter"));
-            };
-            let converter =
-                Converter { from: wire.from_version, to: wire.to_version, patch: wire.patch };
-            self.session.set_converter(&request.subject, converter).await?;
-            Ok(v1::SetConverterResponse::default())
-        })
-        .await
-    }
+async fn set_converter(
+    service: &Service,
+    request: v1::SetConverterRequest,
+) -> Result<v1::SetConverterResponse, Error> {
+    let Some(wire) = request.converter else {
+        return Err(Error::invalid("converter", "absent", "a converter"));
+    };
+    let converter = Converter { from: wire.from_version, to: wire.to_version, patch: wire.patch };
+    service.session.set_converter(&request.subject, converter).await?;
+    Ok(v1::SetConverterResponse::default())
+}
 
-    async fn delete_converter(
-        &self,
-        request: Request<v1::DeleteConverterRequest>,
-    ) -> RpcResult<v1::DeleteConverterResponse> {
-        self.unary("DeleteConverter", request, |request| async move {
-            let v1::DeleteConverterRequest { subject, from_version, to_version, .. } = request;
-            self.session.delete_converter(&subject, &from_version, &to_version).await?;
-            Ok(v1::DeleteConverterResponse::default())
-        })
-        .await
-    }
+async fn delete_converter(
+    service: &Service,
+    request: v1::DeleteConverterRequest,
+) -> Result<v1::DeleteConverterResponse, Error> {
+    let v1::DeleteConverterRequest { subject, from_version, to_version, .. } = request;
+    service.session.delete_converter(&subject, &from_version, &to_version).await?;
+    Ok(v1::DeleteConverterResponse::default())
 }
 
 fn selector(version: u32) -> Selector {

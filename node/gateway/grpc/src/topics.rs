@@ -8,109 +8,91 @@ use kontiki_broker::topics::{NewTopic, PartitionDescription, TopicDescription};
 use kontiki_proto::v1;
 use kontiki_proto::v1::list_topics_response::Topic;
 use kontiki_proto::v1::topics_server::Topics;
-use tonic::{Request, Response, Status};
 
-use super::deadline::Deadline;
+use super::call::calls;
 use super::log::partition_info;
 use super::{Service, fields, size};
 
-type RpcResult<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl Topics for Service {
-    async fn create_topic(
-        &self,
-        request: Request<v1::CreateTopicRequest>,
-    ) -> RpcResult<v1::CreateTopicResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let created = async {
-            let create = parse_create(request.into_inner())?;
-            deadline.within("CreateTopic", self.session.create_topic(create)).await
-        };
-        let (topic_id, partitions) = created.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::CreateTopicResponse { topic_id, partitions }))
+calls! {
+    impl Topics {
+        timed self::create_topic(CreateTopicRequest) -> CreateTopicResponse;
+        timed self::alter_topic(AlterTopicRequest) -> AlterTopicResponse;
+        timed self::describe_topic(DescribeTopicRequest) -> DescribeTopicResponse;
+        timed self::list_topics(ListTopicsRequest) -> ListTopicsResponse;
+        timed self::delete_topic(DeleteTopicRequest) -> DeleteTopicResponse;
+        timed self::add_partitions(AddPartitionsRequest) -> AddPartitionsResponse;
     }
+}
 
-    async fn alter_topic(
-        &self,
-        request: Request<v1::AlterTopicRequest>,
-    ) -> RpcResult<v1::AlterTopicResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::AlterTopicRequest { topic, set, reset, validate_only } = request.into_inner();
-        let altered = async {
-            fields::non_empty("topic", &topic)?;
-            let set = parse_settings("set", set)?;
-            check_setting_count("reset", reset.len())?;
-            let altered = self.session.alter_topic(&topic, set, reset, validate_only);
-            deadline.within("AlterTopic", altered).await
-        };
-        let settings = altered.await.map_err(|error| self.status(error))?;
-        let settings = settings.into_iter().collect();
-        Ok(Response::new(v1::AlterTopicResponse { settings }))
-    }
+async fn create_topic(
+    service: &Service,
+    request: v1::CreateTopicRequest,
+) -> Result<v1::CreateTopicResponse, Error> {
+    let create = parse_create(request)?;
+    let (topic_id, partitions) = service.session.create_topic(create).await?;
+    Ok(v1::CreateTopicResponse { topic_id, partitions })
+}
 
-    async fn describe_topic(
-        &self,
-        request: Request<v1::DescribeTopicRequest>,
-    ) -> RpcResult<v1::DescribeTopicResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let topic = request.into_inner().topic;
-        let described = async {
-            fields::non_empty("topic", &topic)?;
-            deadline.within("DescribeTopic", self.session.describe_topic(&topic)).await
-        };
-        let description = described.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(self::description_to_wire(topic, description)))
-    }
+async fn alter_topic(
+    service: &Service,
+    request: v1::AlterTopicRequest,
+) -> Result<v1::AlterTopicResponse, Error> {
+    let v1::AlterTopicRequest { topic, set, reset, validate_only } = request;
+    fields::non_empty("topic", &topic)?;
+    let set = parse_settings("set", set)?;
+    check_setting_count("reset", reset.len())?;
+    let settings = service.session.alter_topic(&topic, set, reset, validate_only).await?;
+    let settings = settings.into_iter().collect();
+    Ok(v1::AlterTopicResponse { settings })
+}
 
-    async fn list_topics(
-        &self,
-        request: Request<v1::ListTopicsRequest>,
-    ) -> RpcResult<v1::ListTopicsResponse> {
-        let v1::ListTopicsRequest { prefix, after, limit } = request.into_inner();
-        let listed = self.session.list_topics(&prefix, &after, limit);
-        let (topics, more) = listed.map_err(|error| self.status(error))?;
-        let topics = topics
-            .into_iter()
-            .map(|listed| Topic {
-                topic: listed.topic,
-                topic_id: listed.topic_id,
-                partitions: listed.partitions,
-                is_queue: listed.is_queue,
-            })
-            .collect();
-        let (topics, truncated) = size::page(topics, self.options.answer_bytes_max);
-        Ok(Response::new(v1::ListTopicsResponse { topics, more: more || truncated }))
-    }
+async fn describe_topic(
+    service: &Service,
+    request: v1::DescribeTopicRequest,
+) -> Result<v1::DescribeTopicResponse, Error> {
+    let topic = request.topic;
+    fields::non_empty("topic", &topic)?;
+    let description = service.session.describe_topic(&topic).await?;
+    Ok(self::description_to_wire(topic, description))
+}
 
-    async fn delete_topic(
-        &self,
-        request: Request<v1::DeleteTopicRequest>,
-    ) -> RpcResult<v1::DeleteTopicResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let topic = request.into_inner().topic;
-        let deleted = async {
-            fields::non_empty("topic", &topic)?;
-            deadline.within("DeleteTopic", self.session.delete_topic(&topic)).await
-        };
-        deleted.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::DeleteTopicResponse {}))
-    }
+async fn list_topics(
+    service: &Service,
+    request: v1::ListTopicsRequest,
+) -> Result<v1::ListTopicsResponse, Error> {
+    let v1::ListTopicsRequest { prefix, after, limit } = request;
+    let (topics, more) = service.session.list_topics(&prefix, &after, limit)?;
+    let topics = topics
+        .into_iter()
+        .map(|listed| Topic {
+            topic: listed.topic,
+            topic_id: listed.topic_id,
+            partitions: listed.partitions,
+            is_queue: listed.is_queue,
+        })
+        .collect();
+    let (topics, truncated) = size::page(topics, service.options.answer_bytes_max);
+    Ok(v1::ListTopicsResponse { topics, more: more || truncated })
+}
 
-    async fn add_partitions(
-        &self,
-        request: Request<v1::AddPartitionsRequest>,
-    ) -> RpcResult<v1::AddPartitionsResponse> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::AddPartitionsRequest { topic, partitions } = request.into_inner();
-        let added = async {
-            fields::non_empty("topic", &topic)?;
-            let added = self.session.add_partitions(&topic, partitions, false);
-            deadline.within("AddPartitions", added).await
-        };
-        let partitions = added.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::AddPartitionsResponse { partitions }))
-    }
+async fn delete_topic(
+    service: &Service,
+    request: v1::DeleteTopicRequest,
+) -> Result<v1::DeleteTopicResponse, Error> {
+    let topic = request.topic;
+    fields::non_empty("topic", &topic)?;
+    service.session.delete_topic(&topic).await?;
+    Ok(v1::DeleteTopicResponse {})
+}
+
+async fn add_partitions(
+    service: &Service,
+    request: v1::AddPartitionsRequest,
+) -> Result<v1::AddPartitionsResponse, Error> {
+    let v1::AddPartitionsRequest { topic, partitions } = request;
+    fields::non_empty("topic", &topic)?;
+    let partitions = service.session.add_partitions(&topic, partitions, false).await?;
+    Ok(v1::AddPartitionsResponse { partitions })
 }
 
 fn parse_create(request: v1::CreateTopicRequest) -> Result<NewTopic, Error> {

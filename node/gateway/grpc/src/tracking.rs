@@ -1,51 +1,49 @@
 //! `kontiki.v1.Tracking`.
 
+use kontiki_broker::Error;
 use kontiki_broker::tracking::{
     MessageState, Query, Reader, ReaderKind, Step, StepKind, TrackedMessage, TrackedRecord,
 };
 use kontiki_proto::v1;
 use kontiki_proto::v1::tracking_server::Tracking;
-use tonic::{Request, Response, Status};
 
-use crate::deadline::Deadline;
+use crate::call::calls;
 use crate::{Service, fields};
 
-#[tonic::async_trait]
-impl Tracking for Service {
-    async fn find_message(
-        &self,
-        request: Request<v1::FindMessageRequest>,
-    ) -> Result<Response<v1::FindMessageResponse>, Status> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let v1::FindMessageRequest { id, topic, stream, .. } = request.into_inner();
-        let found = self.session.find_message(Query { id, topic, stream });
-        let report =
-            deadline.within("FindMessage", found).await.map_err(|error| self.status(error))?;
-        let mut response = v1::FindMessageResponse::default();
-        response.messages = report.messages.into_iter().map(message_to_wire).collect();
-        response.records = report.records.into_iter().map(record_to_wire).collect();
-        response.warnings = report.warnings;
-        Ok(Response::new(response))
+calls! {
+    impl Tracking {
+        timed self::find_message(FindMessageRequest) -> FindMessageResponse;
+        timed self::describe_processing(DescribeProcessingRequest) -> DescribeProcessingResponse;
     }
+}
 
-    async fn describe_processing(
-        &self,
-        request: Request<v1::DescribeProcessingRequest>,
-    ) -> Result<Response<v1::DescribeProcessingResponse>, Status> {
-        let deadline = Deadline::from_metadata(request.metadata());
-        let queue = request.into_inner().queue;
-        fields::non_empty("queue", &queue).map_err(|error| self.status(error))?;
-        let described = Box::pin(self.session.describe_processing(&queue));
-        let figures = deadline.within("DescribeProcessing", described).await;
-        let figures = figures.map_err(|error| self.status(error))?;
-        let mut response = v1::DescribeProcessingResponse::default();
-        response.sent = figures.sent;
-        response.processed = figures.processed;
-        response.failed = figures.failed;
-        response.success_rate = figures.success_rate;
-        response.average_processing_ms = figures.average_processing_ms;
-        Ok(Response::new(response))
-    }
+async fn find_message(
+    service: &Service,
+    request: v1::FindMessageRequest,
+) -> Result<v1::FindMessageResponse, Error> {
+    let v1::FindMessageRequest { id, topic, stream, .. } = request;
+    let report = service.session.find_message(Query { id, topic, stream }).await?;
+    let mut response = v1::FindMessageResponse::default();
+    response.messages = report.messages.into_iter().map(message_to_wire).collect();
+    response.records = report.records.into_iter().map(record_to_wire).collect();
+    response.warnings = report.warnings;
+    Ok(response)
+}
+
+async fn describe_processing(
+    service: &Service,
+    request: v1::DescribeProcessingRequest,
+) -> Result<v1::DescribeProcessingResponse, Error> {
+    let queue = request.queue;
+    fields::non_empty("queue", &queue)?;
+    let figures = Box::pin(service.session.describe_processing(&queue)).await?;
+    let mut response = v1::DescribeProcessingResponse::default();
+    response.sent = figures.sent;
+    response.processed = figures.processed;
+    response.failed = figures.failed;
+    response.success_rate = figures.success_rate;
+    response.average_processing_ms = figures.average_processing_ms;
+    Ok(response)
 }
 
 fn message_to_wire(message: TrackedMessage) -> v1::TrackedMessage {
@@ -121,7 +119,7 @@ mod tests {
         Action, Create, FailureReason, NewMessage, Receive, Send, Settle,
     };
     use kontiki_broker::testing::{self, Disk, TestNode};
-    use tonic::Code;
+    use tonic::{Code, Request, Response};
 
     use super::*;
 

@@ -9,6 +9,7 @@ use kontiki_broker::{Code, Error, Kind};
 use kontiki_proto::v1;
 
 use super::wire::{append_from_wire, appended_to_wire, conflict_to_wire, without_conflict};
+use crate::call::Call;
 use crate::deadline::Deadline;
 use crate::{Service, size};
 
@@ -26,54 +27,55 @@ struct Group {
     appends: Vec<Append>,
 }
 
+pub(super) async fn append(
+    service: &Service,
+    request: v1::AppendRequest,
+) -> Result<v1::AppendResponse, Error> {
+    let (store, append) = append_from_wire(request)?;
+    let result = service.session.append_events(&store, vec![append]).await?.pop();
+    let outcome = result.ok_or_else(|| Error::internal("an append has no result"))??;
+    without_conflict(outcome).map(appended_to_wire)
+}
+
+/// Sends the appends of each store as one request. Stores do not wait for each other.
+pub(super) async fn append_batch(
+    service: &Service,
+    request: v1::AppendBatchRequest,
+    call: Call,
+) -> Result<v1::AppendBatchResponse, Error> {
+    let bytes_max = service.options.answer_bytes_max;
+    check_batch(&request.appends, bytes_max)?;
+    let mut response = v1::AppendBatchResponse::default();
+    response.results.resize_with(request.appends.len(), v1::AppendResult::default);
+    let mut groups: BTreeMap<String, Group> = BTreeMap::new();
+    for (index, wire) in request.appends.into_iter().enumerate() {
+        match append_from_wire(wire) {
+            Ok((store, append)) => {
+                // The default store has two names, and its appends must stay in order.
+                let store = if store == DEFAULT_STORE { String::new() } else { store };
+                let group = groups.entry(store).or_default();
+                group.indexes.push(index);
+                group.appends.push(append);
+            }
+            Err(error) => response.results[index] = service.append_result(Err(error)),
+        }
+    }
+    let calls =
+        groups.into_iter().map(|(store, it)| service.append_group(store, it, call.deadline));
+    for (indexes, outcomes) in join_all(calls).await {
+        for (index, outcome) in indexes.into_iter().zip(outcomes) {
+            response.results[index] = service.append_result(outcome);
+        }
+    }
+    // A client that cannot read the response would not learn which appends are stored.
+    let has_conflicts = response.results.iter().any(|result| result.conflicts.len() > 1);
+    if has_conflicts && size::with_envelope(&response) > bytes_max {
+        response.results.iter_mut().for_each(|result| result.conflicts.truncate(1));
+    }
+    Ok(response)
+}
+
 impl Service {
-    pub(super) async fn handle_append(
-        &self,
-        request: v1::AppendRequest,
-    ) -> Result<v1::AppendResponse, Error> {
-        let (store, append) = append_from_wire(request)?;
-        let result = self.session.append_events(&store, vec![append]).await?.pop();
-        let outcome = result.ok_or_else(|| Error::internal("an append has no result"))??;
-        without_conflict(outcome).map(appended_to_wire)
-    }
-
-    /// Sends the appends of each store as one request. Stores do not wait for each other.
-    pub(super) async fn handle_append_batch(
-        &self,
-        request: v1::AppendBatchRequest,
-        deadline: Deadline,
-    ) -> Result<v1::AppendBatchResponse, Error> {
-        let bytes_max = self.options.answer_bytes_max;
-        check_batch(&request.appends, bytes_max)?;
-        let mut response = v1::AppendBatchResponse::default();
-        response.results.resize_with(request.appends.len(), v1::AppendResult::default);
-        let mut groups: BTreeMap<String, Group> = BTreeMap::new();
-        for (index, wire) in request.appends.into_iter().enumerate() {
-            match append_from_wire(wire) {
-                Ok((store, append)) => {
-                    // The default store has two names, and its appends must stay in order.
-                    let store = if store == DEFAULT_STORE { String::new() } else { store };
-                    let group = groups.entry(store).or_default();
-                    group.indexes.push(index);
-                    group.appends.push(append);
-                }
-                Err(error) => response.results[index] = self.append_result(Err(error)),
-            }
-        }
-        let calls = groups.into_iter().map(|(store, it)| self.append_group(store, it, deadline));
-        for (indexes, outcomes) in join_all(calls).await {
-            for (index, outcome) in indexes.into_iter().zip(outcomes) {
-                response.results[index] = self.append_result(outcome);
-            }
-        }
-        // A client that cannot read the response would not learn which appends are stored.
-        let has_conflicts = response.results.iter().any(|result| result.conflicts.len() > 1);
-        if has_conflicts && size::with_envelope(&response) > bytes_max {
-            response.results.iter_mut().for_each(|result| result.conflicts.truncate(1));
-        }
-        Ok(response)
-    }
-
     /// Returns the group's indexes, and an outcome for each.
     async fn append_group(
         &self,

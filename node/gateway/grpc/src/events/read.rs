@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::wire::{description_to_wire, event_to_wire, selection_from_wire};
-use crate::conversion::Conversion;
+use crate::call::{Call, Responses};
 use crate::{Service, size};
 
 /// Maximum number of responses buffered for a subscriber.
@@ -27,6 +27,33 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const DESCRIPTION_BYTES: usize = 64;
 
 type SubscribeResult = Result<v1::SubscribeEventsResponse, Status>;
+
+pub(super) async fn subscribe(
+    service: &Service,
+    request: v1::SubscribeEventsRequest,
+    call: Call,
+) -> Result<Responses<v1::SubscribeEventsResponse>, Error> {
+    let conversion = service.conversion(&call.metadata).await?;
+    let (store, source, filter) = selection_from_wire(request.selection);
+    service.session.open_event_subscription(&store)?;
+    let conversion = conversion.of_stream(stream_of(&source).is_some());
+    let poll = Poll { source, filter, start: request.start, ..Poll::default() };
+    let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
+    let service = service.clone();
+    tokio::spawn(async move {
+        let result = tokio::select! {
+            biased;
+            () = responses.closed() => Ok(()),
+            error = service.session.ended() => Err(error),
+            result = service.send_events(&store, poll, &responses) => result,
+        };
+        if let Err(error) = result {
+            // The client may have disconnected.
+            let _ = responses.send(Err(service.status(error))).await;
+        }
+    });
+    Ok(conversion.stream(ReceiverStream::new(receiver)))
+}
 
 impl Service {
     pub(super) async fn handle_read_events(
@@ -54,32 +81,6 @@ impl Service {
         (response.events, response.next, response.head) = (events, rest.or(page.next), page.head);
         response.stream = page.stream.map(description_to_wire);
         Ok(response)
-    }
-
-    pub(super) fn handle_subscribe_events(
-        &self,
-        request: v1::SubscribeEventsRequest,
-        conversion: Conversion,
-    ) -> Result<ReceiverStream<SubscribeResult>, Error> {
-        let (store, source, filter) = selection_from_wire(request.selection);
-        self.session.open_event_subscription(&store)?;
-        let conversion = conversion.of_stream(stream_of(&source).is_some());
-        let poll = Poll { source, filter, start: request.start, ..Poll::default() };
-        let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
-        let service = self.clone();
-        tokio::spawn(async move {
-            let result = tokio::select! {
-                biased;
-                () = responses.closed() => Ok(()),
-                error = service.session.ended() => Err(error),
-                result = service.send_events(&store, poll, &responses) => result,
-            };
-            if let Err(error) = result {
-                // The client may have disconnected.
-                let _ = responses.send(Err(service.status(error))).await;
-            }
-        });
-        Ok(conversion.stream(ReceiverStream::new(receiver)))
     }
 
     /// Sends one response for each poll, until the client disconnects or a poll fails.

@@ -10,6 +10,7 @@ use kontiki_broker::{BrokerConfig, Code, Listener, Protocol, Session};
 use kontiki_proto::details;
 use prost::Message as _;
 use tokio::time::{sleep, timeout};
+use tonic::{Request, Response, Status};
 use v1::ErrorKind;
 use v1::event_selection::Source;
 use v1::stream_condition::Expected;
@@ -41,7 +42,7 @@ fn error_of(status: Status) -> v1::Error {
     details::error(&status).expect("the status has details")
 }
 
-fn outcome<T>(result: RpcResult<T>) -> Result<T, v1::Error> {
+fn outcome<T>(result: Result<Response<T>, Status>) -> Result<T, v1::Error> {
     result.map(Response::into_inner).map_err(error_of)
 }
 

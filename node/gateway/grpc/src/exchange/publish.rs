@@ -7,6 +7,7 @@ use kontiki_broker::exchanges::{Publication, Publish, PublishOutcome};
 use kontiki_broker::options::bounds;
 use kontiki_proto::v1;
 
+use crate::call::Call;
 use crate::deadline::Deadline;
 use crate::queue::message_from_wire;
 use crate::{Service, fields};
@@ -45,16 +46,16 @@ pub(crate) fn publications_from_wire(
     publications.collect()
 }
 
-impl Service {
-    pub(super) async fn publish_messages(
-        &self,
-        request: v1::PublishRequest,
-        deadline: Deadline,
-    ) -> Result<v1::PublishResponse, Error> {
-        let published = self.session.publish(parse_request(request, deadline)?).await?;
-        Ok(v1::PublishResponse { results: self.publish_results(published) })
-    }
+pub(super) async fn publish(
+    service: &Service,
+    request: v1::PublishRequest,
+    call: Call,
+) -> Result<v1::PublishResponse, Error> {
+    let published = service.session.publish(parse_request(request, call.deadline)?).await?;
+    Ok(v1::PublishResponse { results: service.publish_results(published) })
+}
 
+impl Service {
     /// Converts the outcomes of one request's messages to protobuf results.
     pub(crate) fn publish_results(
         &self,

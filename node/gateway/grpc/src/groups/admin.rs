@@ -10,76 +10,86 @@ use kontiki_proto::v1;
 use v1::join_group_response::Failure;
 
 use super::wire;
-use crate::deadline::Deadline;
 use crate::{Service, fields, size};
 
+pub(super) async fn reset_offsets(
+    service: &Service,
+    request: v1::ResetOffsetsRequest,
+) -> Result<v1::ResetOffsetsResponse, Error> {
+    let v1::ResetOffsetsRequest { group, offsets, forget } = request;
+    fields::non_empty("group", &group)?;
+    let set: Vec<(String, u32)> =
+        offsets.iter().map(|one| (one.topic.clone(), one.partition)).collect();
+    let to_delete: Vec<(String, u32)> = forget.into_iter().map(wire::partition_from_wire).collect();
+    let mut results = Vec::new();
+    if !set.is_empty() {
+        let offsets = offsets.into_iter().map(wire::offset_from_wire).collect();
+        let reset = service.session.reset_offsets(&group, offsets);
+        results.extend(set.into_iter().zip(reset.await?));
+    }
+    if !to_delete.is_empty() {
+        let partitions = to_delete.clone();
+        let forget = service.session.delete_offsets(&group, partitions, Routing::Forward);
+        results.extend(to_delete.into_iter().zip(forget.await?));
+    }
+    let failure = |((topic, partition), results): ((String, u32), Result<(), Error>)| {
+        let error = Some(service.wire_error(results.err()?));
+        Some(Failure { topic, partition, error })
+    };
+    Ok(v1::ResetOffsetsResponse { failures: results.into_iter().filter_map(failure).collect() })
+}
+
+pub(super) async fn describe_group(
+    service: &Service,
+    request: v1::DescribeGroupRequest,
+) -> Result<v1::DescribeGroupResponse, Error> {
+    let v1::DescribeGroupRequest { group, after } = request;
+    fields::non_empty("group", &group)?;
+    let is_first = after.is_none();
+    let described = service.session.describe_group(&group, Routing::Forward).await?;
+    let (lag, more) =
+        service.session.group_lag(&group, after.map(wire::partition_from_wire)).await?;
+    let GroupDescription { kind, state, epoch, protocol, members, .. } = described;
+    let bytes_max = service.options.answer_bytes_max;
+    let members: Vec<v1::GroupMember> = match is_first {
+        true => members.into_iter().map(|member| service.member_to_wire(member)).collect(),
+        false => Vec::new(),
+    };
+    let count = members.len();
+    let (members, _) = size::page(members, bytes_max / 2);
+    let left = bytes_max.saturating_sub(members.iter().map(size::of).sum());
+    let (offsets, truncated) = size::page(lag.into_iter().map(lag_to_wire).collect(), left);
+    Ok(v1::DescribeGroupResponse {
+        state: state_to_wire(state).into(),
+        kind: kind_to_wire(kind).into(),
+        epoch,
+        assignor: protocol,
+        members_left_out: u32::try_from(count - members.len()).unwrap_or(u32::MAX),
+        members,
+        offsets,
+        more: more || truncated,
+    })
+}
+
+pub(super) async fn list_groups(
+    service: &Service,
+    request: v1::ListGroupsRequest,
+) -> Result<v1::ListGroupsResponse, Error> {
+    let v1::ListGroupsRequest { after, limit } = request;
+    let GroupPage { groups, more, unavailable: silent } =
+        service.session.list_groups(&after, limit).await?;
+    let groups = groups.into_iter().map(|(group, head)| v1::ListedGroup {
+        group,
+        kind: kind_to_wire(head.kind).into(),
+        members: head.members,
+        epoch: head.epoch,
+        changed_ms: head.saved_ms,
+    });
+    let (groups, truncated) = size::page(groups.collect(), service.options.answer_bytes_max);
+    Ok(v1::ListGroupsResponse { groups, more: more || truncated, silent_shards: silent })
+}
+
 impl Service {
-    pub(super) async fn handle_reset_offsets(
-        &self,
-        request: v1::ResetOffsetsRequest,
-        deadline: Deadline,
-    ) -> Result<v1::ResetOffsetsResponse, Error> {
-        let v1::ResetOffsetsRequest { group, offsets, forget } = request;
-        fields::non_empty("group", &group)?;
-        let set: Vec<(String, u32)> =
-            offsets.iter().map(|one| (one.topic.clone(), one.partition)).collect();
-        let to_delete: Vec<(String, u32)> =
-            forget.into_iter().map(wire::partition_from_wire).collect();
-        let mut results = Vec::new();
-        if !set.is_empty() {
-            let offsets = offsets.into_iter().map(wire::offset_from_wire).collect();
-            let reset = self.session.reset_offsets(&group, offsets);
-            results.extend(set.into_iter().zip(deadline.within("ResetOffsets", reset).await?));
-        }
-        if !to_delete.is_empty() {
-            let partitions = to_delete.clone();
-            let forget = self.session.delete_offsets(&group, partitions, Routing::Forward);
-            results
-                .extend(to_delete.into_iter().zip(deadline.within("ResetOffsets", forget).await?));
-        }
-        let failure = |((topic, partition), results): ((String, u32), Result<(), Error>)| {
-            let error = Some(self.wire_error(results.err()?));
-            Some(Failure { topic, partition, error })
-        };
-        Ok(v1::ResetOffsetsResponse { failures: results.into_iter().filter_map(failure).collect() })
-    }
-
-    pub(super) async fn handle_describe_group(
-        &self,
-        request: v1::DescribeGroupRequest,
-        deadline: Deadline,
-    ) -> Result<v1::DescribeGroupResponse, Error> {
-        let v1::DescribeGroupRequest { group, after } = request;
-        fields::non_empty("group", &group)?;
-        let is_first = after.is_none();
-        let describe = async {
-            let described = self.session.describe_group(&group, Routing::Forward).await?;
-            let lag = self.session.group_lag(&group, after.map(wire::partition_from_wire)).await?;
-            Ok::<_, Error>((described, lag))
-        };
-        let (described, (lag, more)) = deadline.within("DescribeGroup", describe).await?;
-        let GroupDescription { kind, state, epoch, protocol, members, .. } = described;
-        let bytes_max = self.options.answer_bytes_max;
-        let members: Vec<v1::GroupMember> = match is_first {
-            true => members.into_iter().map(|member| self.member_to_wire(member)).collect(),
-            false => Vec::new(),
-        };
-        let count = members.len();
-        let (members, _) = size::page(members, bytes_max / 2);
-        let left = bytes_max.saturating_sub(members.iter().map(size::of).sum());
-        let (offsets, truncated) = size::page(lag.into_iter().map(lag_to_wire).collect(), left);
-        Ok(v1::DescribeGroupResponse {
-            state: state_to_wire(state).into(),
-            kind: kind_to_wire(kind).into(),
-            epoch,
-            assignor: protocol,
-            members_left_out: u32::try_from(count - members.len()).unwrap_or(u32::MAX),
-            members,
-            offsets,
-            more: more || truncated,
-        })
-    }
-
     fn member_to_wire(&self, member: MemberDescription) -> v1::GroupMember {
         let at = |(topic, partition)| v1::TopicPartition { topic, partition };
         let partitions = self.session.partitions_of(&member).into_iter().map(at).collect();
@@ -90,26 +100,6 @@ impl Service {
             host: member.info.host,
             partitions,
         }
-    }
-
-    pub(super) async fn handle_list_groups(
-        &self,
-        request: v1::ListGroupsRequest,
-        deadline: Deadline,
-    ) -> Result<v1::ListGroupsResponse, Error> {
-        let v1::ListGroupsRequest { after, limit } = request;
-        let listed = self.session.list_groups(&after, limit);
-        let GroupPage { groups, more, unavailable: silent } =
-            deadline.within("ListGroups", listed).await?;
-        let groups = groups.into_iter().map(|(group, head)| v1::ListedGroup {
-            group,
-            kind: kind_to_wire(head.kind).into(),
-            members: head.members,
-            epoch: head.epoch,
-            changed_ms: head.saved_ms,
-        });
-        let (groups, truncated) = size::page(groups.collect(), self.options.answer_bytes_max);
-        Ok(v1::ListGroupsResponse { groups, more: more || truncated, silent_shards: silent })
     }
 }
 

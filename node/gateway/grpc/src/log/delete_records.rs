@@ -4,29 +4,20 @@ use kontiki_broker::Error;
 use kontiki_broker::records::DeleteTarget;
 use kontiki_proto::v1;
 use kontiki_proto::v1::{delete_records_request, delete_records_response};
-use tonic::Status;
 
-use crate::deadline::Deadline;
 use crate::{Service, fields};
 
-impl Service {
-    pub(super) async fn handle_delete_records(
-        &self,
-        request: v1::DeleteRecordsRequest,
-        deadline: Deadline,
-    ) -> Result<v1::DeleteRecordsResponse, Status> {
-        let deleted = async {
-            let targets = parse_targets(request.targets)?;
-            let names: Vec<_> = targets.iter().map(|t| (t.topic.clone(), t.partition)).collect();
-            let deleted = self.session.delete_records(targets);
-            let deleted = deadline.within("DeleteRecords", deleted).await?;
-            let results = names.into_iter().zip(deleted).map(|((topic, partition), start)| {
-                result_to_wire(topic, partition, start.map_err(|error| self.wire_error(error)))
-            });
-            Ok(v1::DeleteRecordsResponse { results: results.collect() })
-        };
-        deleted.await.map_err(|error: Error| self.status(error))
-    }
+pub(super) async fn delete_records(
+    service: &Service,
+    request: v1::DeleteRecordsRequest,
+) -> Result<v1::DeleteRecordsResponse, Error> {
+    let targets = parse_targets(request.targets)?;
+    let names: Vec<_> = targets.iter().map(|t| (t.topic.clone(), t.partition)).collect();
+    let deleted = service.session.delete_records(targets).await?;
+    let results = names.into_iter().zip(deleted).map(|((topic, partition), start)| {
+        result_to_wire(topic, partition, start.map_err(|error| service.wire_error(error)))
+    });
+    Ok(v1::DeleteRecordsResponse { results: results.collect() })
 }
 
 fn parse_targets(targets: Vec<delete_records_request::Target>) -> Result<Vec<DeleteTarget>, Error> {

@@ -8,43 +8,37 @@ use kontiki_broker::fetch::{
 };
 use kontiki_broker::options::bounds;
 use kontiki_proto::v1;
-use tonic::Status;
 
 use super::decode::{DecodedRecords, Decoder};
+use crate::call::Call;
 use crate::deadline::Deadline;
 use crate::{Service, fields, size};
 
 /// Bytes reserved in a response for `next_offset`, which is filled in after the size is computed.
 const NEXT_OFFSET_BYTES: usize = 11;
 
-impl Service {
-    pub(super) async fn handle_fetch(
-        &self,
-        request: v1::FetchRequest,
-        deadline: Deadline,
-        isolation: Isolation,
-    ) -> Result<v1::FetchResponse, Status> {
-        let read = async {
-            let format = parse_format(request.format)?;
-            let response_bytes_max =
-                u32::try_from(self.options.answer_bytes_max).unwrap_or(u32::MAX);
-            let request = self::parse_request(request, deadline, response_bytes_max)?;
-            let from: Vec<u64> =
-                request.partitions.iter().map(|requested| requested.offset).collect();
-            // This call needs no timeout, because the request's `max_wait` already ends by the
-            // client's deadline.
-            let fetched = self.session.fetch(Request { isolation, ..request }).await?;
-            let limits = ResponseLimits {
-                response_bytes: self.options.answer_bytes_max,
-                decoded_bytes: self.options.decoded_bytes_max,
-                rotation: self.next_rotation(),
-            };
-            let partitions =
-                partition_results(fetched, &from, format, limits, |error| self.wire_error(error));
-            Ok(v1::FetchResponse { partitions })
-        };
-        read.await.map_err(|error: Error| self.status(error))
-    }
+pub(super) async fn fetch(
+    service: &Service,
+    request: v1::FetchRequest,
+    call: Call,
+) -> Result<v1::FetchResponse, Error> {
+    let isolation = super::isolation::parse(&call.metadata)?;
+    let conversion = service.conversion(&call.metadata).await?;
+    let format = parse_format(request.format)?;
+    let response_bytes_max = u32::try_from(service.options.answer_bytes_max).unwrap_or(u32::MAX);
+    let request = self::parse_request(request, call.deadline, response_bytes_max)?;
+    let from: Vec<u64> = request.partitions.iter().map(|requested| requested.offset).collect();
+    // This call needs no timeout, because the request's `max_wait` already ends by the
+    // client's deadline.
+    let fetched = service.session.fetch(Request { isolation, ..request }).await?;
+    let limits = ResponseLimits {
+        response_bytes: service.options.answer_bytes_max,
+        decoded_bytes: service.options.decoded_bytes_max,
+        rotation: service.next_rotation(),
+    };
+    let partitions =
+        partition_results(fetched, &from, format, limits, |error| service.wire_error(error));
+    conversion.truncated(v1::FetchResponse { partitions }).await
 }
 
 /// Parses the `format` field: decoded records or raw batches.

@@ -9,9 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use futures_util::{Stream, StreamExt};
 use kontiki_broker::Error;
-use kontiki_broker::fetch::{
-    FetchPartition, FetchedPartition, Isolation, ReaderControl, ReaderOutput,
-};
+use kontiki_broker::fetch::{FetchPartition, FetchedPartition, ReaderControl, ReaderOutput};
 use kontiki_proto::v1;
 use kontiki_proto::v1::fetch_stream_request::Request;
 use tokio::sync::mpsc;
@@ -21,6 +19,7 @@ use tonic::{Status, Streaming};
 use super::fetch;
 use super::split::split_partition;
 use crate::Service;
+use crate::call::{Call, Responses};
 
 /// Capacity of the response channel: one slot for fetched records, and one for the rejection of an
 /// `open` request.
@@ -62,33 +61,33 @@ impl Output for ReaderOutput {
     }
 }
 
-impl Service {
-    /// Reads until the client half-closes the stream, its permissions change, or the node stops.
-    pub(super) fn handle_fetch_stream(
-        &self,
-        requests: Streaming<v1::FetchStreamRequest>,
-        isolation: Isolation,
-    ) -> ReceiverStream<Result<v1::FetchStreamResponse, Status>> {
-        let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
-        let (control, output) = self.session.reader(isolation);
-        let service = self.clone();
-        tokio::spawn(async move {
-            let wire = |error| service.wire_error(error);
-            let stopped = service.session.stopped();
-            let bytes_max = service.options.answer_bytes_max;
-            let error_sender = responses.clone();
-            let sink = (responses, bytes_max, service.options.decoded_bytes_max);
-            tokio::select! {
-                biased;
-                error = service.session.permissions_changed() => {
-                    // The client may have disconnected.
-                    let _ = error_sender.send(Err(service.status(error))).await;
-                }
-                () = serve(requests, (control, output), stopped, wire, sink) => {}
+/// Reads until the client half-closes the stream, its permissions change, or the node stops.
+pub(super) async fn fetch_stream(
+    service: &Service,
+    requests: Streaming<v1::FetchStreamRequest>,
+    call: Call,
+) -> Result<Responses<v1::FetchStreamResponse>, Error> {
+    let isolation = super::isolation::parse(&call.metadata)?;
+    let conversion = service.conversion(&call.metadata).await?;
+    let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
+    let (control, output) = service.session.reader(isolation);
+    let service = service.clone();
+    tokio::spawn(async move {
+        let wire = |error| service.wire_error(error);
+        let stopped = service.session.stopped();
+        let bytes_max = service.options.answer_bytes_max;
+        let error_sender = responses.clone();
+        let sink = (responses, bytes_max, service.options.decoded_bytes_max);
+        tokio::select! {
+            biased;
+            error = service.session.permissions_changed() => {
+                // The client may have disconnected.
+                let _ = error_sender.send(Err(service.status(error))).await;
             }
-        });
-        ReceiverStream::new(receiver)
-    }
+            () = serve(requests, (control, output), stopped, wire, sink) => {}
+        }
+    });
+    Ok(conversion.stream(ReceiverStream::new(receiver)))
 }
 
 /// The offset at which the client opened each partition. Records before it are removed from fetched

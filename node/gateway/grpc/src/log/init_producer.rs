@@ -2,25 +2,16 @@
 
 use kontiki_broker::Error;
 use kontiki_proto::v1;
-use tonic::Status;
 
-use crate::deadline::Deadline;
 use crate::{Service, fields};
 
-impl Service {
-    pub(super) async fn handle_init_producer(
-        &self,
-        request: v1::InitProducerRequest,
-        deadline: Deadline,
-    ) -> Result<v1::InitProducerResponse, Status> {
-        let initialized = async {
-            let current = request.current.map(|current| parse_producer(&current)).transpose()?;
-            deadline.within("InitProducer", self.session.init_producer(current)).await
-        };
-        let (producer_id, producer_epoch) =
-            initialized.await.map_err(|error| self.status(error))?;
-        Ok(v1::InitProducerResponse { producer_id, producer_epoch })
-    }
+pub(super) async fn init_producer(
+    service: &Service,
+    request: v1::InitProducerRequest,
+) -> Result<v1::InitProducerResponse, Error> {
+    let current = request.current.map(|current| parse_producer(&current)).transpose()?;
+    let (producer_id, producer_epoch) = service.session.init_producer(current).await?;
+    Ok(v1::InitProducerResponse { producer_id, producer_epoch })
 }
 
 /// Parses a producer's ID and epoch. The sequence number is ignored.

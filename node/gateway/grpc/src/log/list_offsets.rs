@@ -6,36 +6,28 @@ use kontiki_broker::offsets::{FoundOffset, OffsetSpec, Query};
 use kontiki_proto::v1;
 use kontiki_proto::v1::list_offsets_request::{self, query};
 use kontiki_proto::v1::list_offsets_response;
-use tonic::Status;
 
-use crate::deadline::Deadline;
+use crate::call::Call;
 use crate::{Service, fields};
 
-impl Service {
-    pub(super) async fn handle_list_offsets(
-        &self,
-        request: v1::ListOffsetsRequest,
-        deadline: Deadline,
-        isolation: Isolation,
-    ) -> Result<v1::ListOffsetsResponse, Status> {
-        let found = async {
-            let routing = fields::routing(request.routing)?;
-            let queries = parse_queries(request.queries)?;
-            let names: Vec<_> =
-                queries.iter().map(|q| (q.topic.clone(), q.partition, q.at)).collect();
-            let found = self.session.list_offsets(queries, routing);
-            let found = deadline.within("ListOffsets", found).await?;
-            let results =
-                names.into_iter().zip(found).map(|((topic, partition, at), mut found)| {
-                    if isolation != Isolation::Uncommitted {
-                        found = found.map(|found| found.read_committed(at));
-                    }
-                    result_to_wire(topic, partition, found.map_err(|error| self.wire_error(error)))
-                });
-            Ok(v1::ListOffsetsResponse { results: results.collect() })
-        };
-        found.await.map_err(|error: Error| self.status(error))
-    }
+pub(super) async fn list_offsets(
+    service: &Service,
+    request: v1::ListOffsetsRequest,
+    call: Call,
+) -> Result<v1::ListOffsetsResponse, Error> {
+    let isolation = super::isolation::parse(&call.metadata)?;
+    let routing = fields::routing(request.routing)?;
+    let queries = parse_queries(request.queries)?;
+    let names: Vec<_> = queries.iter().map(|q| (q.topic.clone(), q.partition, q.at)).collect();
+    let found = service.session.list_offsets(queries, routing);
+    let found = call.deadline.within("ListOffsets", found).await?;
+    let results = names.into_iter().zip(found).map(|((topic, partition, at), mut found)| {
+        if isolation != Isolation::Uncommitted {
+            found = found.map(|found| found.read_committed(at));
+        }
+        result_to_wire(topic, partition, found.map_err(|error| service.wire_error(error)))
+    });
+    Ok(v1::ListOffsetsResponse { results: results.collect() })
 }
 
 fn parse_queries(queries: Vec<list_offsets_request::Query>) -> Result<Vec<Query>, Error> {

@@ -3,7 +3,6 @@
 use kontiki_broker::Error;
 use kontiki_broker::metadata::{Metadata, PartitionInfo, TopicInfo, TopicSelector};
 use kontiki_proto::v1;
-use tonic::Status;
 
 use crate::{Service, size};
 
@@ -11,17 +10,15 @@ use crate::{Service, size};
 /// page size.
 const PARTITION_BYTES: usize = 16;
 
-impl Service {
-    pub(super) fn handle_metadata(
-        &self,
-        request: v1::MetadataRequest,
-    ) -> Result<v1::MetadataResponse, Status> {
-        let (pages, bytes_max) = (request.pages, self.options.answer_bytes_max);
-        let selection = select_topics(request, bytes_max / PARTITION_BYTES);
-        let found = self.session.metadata(selection).map_err(|error| self.status(error))?;
-        let full = response(found, |error| self.wire_error(error));
-        Ok(if pages { page(full, bytes_max) } else { full })
-    }
+pub(super) async fn metadata(
+    service: &Service,
+    request: v1::MetadataRequest,
+) -> Result<v1::MetadataResponse, Error> {
+    let (pages, bytes_max) = (request.pages, service.options.answer_bytes_max);
+    let selection = select_topics(request, bytes_max / PARTITION_BYTES);
+    let found = service.session.metadata(selection)?;
+    let full = response(found, |error| service.wire_error(error));
+    Ok(if pages { page(full, bytes_max) } else { full })
 }
 
 fn select_topics(request: v1::MetadataRequest, partitions_max: usize) -> TopicSelector {

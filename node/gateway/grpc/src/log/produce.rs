@@ -12,27 +12,25 @@ use kontiki_broker::produce::{
 use kontiki_proto::v1;
 use kontiki_proto::v1::partition_records::Data as WireData;
 use kontiki_records::{Compression, Header, Producer};
-use tonic::Status;
 
+use crate::call::Call;
 use crate::deadline::Deadline;
 use crate::{Service, fields};
 
 /// The topic and partition of each entry in a request, used to label the results.
 pub(super) type PartitionKeys = Vec<(String, u32)>;
 
-impl Service {
-    pub(super) async fn handle_produce(
-        &self,
-        request: v1::ProduceRequest,
-        deadline: Deadline,
-    ) -> Result<v1::ProduceResponse, Status> {
-        let correlation_id = request.correlation_id;
-        let keys = partition_keys(&request);
-        let started =
-            self::parse_request(request, deadline).and_then(|it| self.session.produce(it));
-        let outcomes = started.map_err(|error| self.status(error))?.await;
-        Ok(response(correlation_id, keys, outcomes, |error| self.wire_error(error)))
-    }
+pub(super) async fn produce(
+    service: &Service,
+    request: v1::ProduceRequest,
+    call: Call,
+) -> Result<v1::ProduceResponse, Error> {
+    let correlation_id = request.correlation_id;
+    let keys = partition_keys(&request);
+    let started =
+        self::parse_request(request, call.deadline).and_then(|it| service.session.produce(it));
+    let outcomes = started?.await;
+    Ok(response(correlation_id, keys, outcomes, |error| service.wire_error(error)))
 }
 
 /// Returns the topic and partition of each entry in a request, up to the maximum number allowed.

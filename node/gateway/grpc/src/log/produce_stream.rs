@@ -2,41 +2,41 @@
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use kontiki_broker::Error;
 use kontiki_broker::memory::Share;
 use kontiki_proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 use super::produce::{parse_request, partition_keys, rejection_response, response};
+use crate::call::{Call, Responses};
 use crate::deadline::Deadline;
 use crate::metering::Reservations;
 use crate::{Service, error};
 use kontiki_gateway::pipeline::{self, PipelineHandler, PipelineLimits, ResponseOrder};
 
-impl Service {
-    /// Serves produce requests until the client half-closes the stream or the node stops.
-    pub(super) fn handle_produce_stream(
-        &self,
-        requests: Streaming<v1::ProduceRequest>,
-        deadline: Deadline,
-        reservations: Reservations,
-    ) -> ReceiverStream<Result<v1::ProduceResponse, Status>> {
-        let (sender, receiver) = mpsc::channel(pipeline::RESPONSES_MAX);
-        let bounds = PipelineLimits {
-            requests: self.options.stream_unanswered_max,
-            parts: self.options.stream_unanswered_partitions_max,
-            bytes: usize::MAX,
-        };
-        let handler = ProduceHandler { service: self.clone(), deadline, reservations };
-        let session = self.session.clone();
-        tokio::spawn(async move {
-            let order = ResponseOrder::Completion;
-            pipeline::serve(requests, handler, error::stopped(&session), bounds, order, sender)
-                .await;
-        });
-        ReceiverStream::new(receiver)
-    }
+/// Serves produce requests until the client half-closes the stream or the node stops.
+pub(super) async fn produce_stream(
+    service: &Service,
+    requests: Streaming<v1::ProduceRequest>,
+    call: Call,
+) -> Result<Responses<v1::ProduceResponse>, Error> {
+    let (sender, receiver) = mpsc::channel(pipeline::RESPONSES_MAX);
+    let bounds = PipelineLimits {
+        requests: service.options.stream_unanswered_max,
+        parts: service.options.stream_unanswered_partitions_max,
+        bytes: usize::MAX,
+    };
+    let reservations = Reservations::from_extensions(&call.extensions);
+    let handler =
+        ProduceHandler { service: service.clone(), deadline: call.deadline, reservations };
+    let session = service.session.clone();
+    tokio::spawn(async move {
+        let order = ResponseOrder::Completion;
+        pipeline::serve(requests, handler, error::stopped(&session), bounds, order, sender).await;
+    });
+    Ok(ReceiverStream::new(receiver))
 }
 
 /// The request handler of one produce stream.

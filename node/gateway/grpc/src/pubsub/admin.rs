@@ -8,44 +8,40 @@ use kontiki_proto::v1;
 use kontiki_proto::v1::list_subscriptions_response as wire;
 
 use super::convert;
-use crate::deadline::Deadline;
 use crate::{Service, fields, filters, size};
 
+pub(super) async fn create_subscription(
+    service: &Service,
+    request: v1::CreateSubscriptionRequest,
+) -> Result<v1::CreateSubscriptionResponse, Error> {
+    let create = subscription_from_wire(request)?;
+    service.session.create_subscription(create).await?;
+    Ok(v1::CreateSubscriptionResponse {})
+}
+
+pub(super) async fn list_subscriptions(
+    service: &Service,
+    request: v1::ListSubscriptionsRequest,
+) -> Result<v1::ListSubscriptionsResponse, Error> {
+    let v1::ListSubscriptionsRequest { prefix, after, limit, lag } = request;
+    let SubscriptionPage { durable, more, ephemeral, unavailable: silent } =
+        service.session.list_subscriptions(&prefix, &after, limit, lag).await?;
+    let bytes_max = service.options.answer_bytes_max;
+    let durable = durable.into_iter().map(|one| service.durable_to_wire(one)).collect();
+    let (durable, truncated) = size::page(durable, bytes_max / 2);
+    let left = bytes_max.saturating_sub(durable.iter().map(size::of).sum());
+    let count = ephemeral.len();
+    let (ephemeral, _) = size::page(ephemeral.into_iter().map(open_to_wire).collect(), left);
+    Ok(v1::ListSubscriptionsResponse {
+        durable,
+        more: more || truncated,
+        ephemeral_left_out: u32::try_from(count - ephemeral.len()).unwrap_or(u32::MAX),
+        ephemeral,
+        silent_nodes: silent,
+    })
+}
+
 impl Service {
-    pub(super) async fn handle_create_subscription(
-        &self,
-        request: v1::CreateSubscriptionRequest,
-        deadline: Deadline,
-    ) -> Result<v1::CreateSubscriptionResponse, Error> {
-        let create = subscription_from_wire(request)?;
-        deadline.within("CreateSubscription", self.session.create_subscription(create)).await?;
-        Ok(v1::CreateSubscriptionResponse {})
-    }
-
-    pub(super) async fn handle_list_subscriptions(
-        &self,
-        request: v1::ListSubscriptionsRequest,
-        deadline: Deadline,
-    ) -> Result<v1::ListSubscriptionsResponse, Error> {
-        let v1::ListSubscriptionsRequest { prefix, after, limit, lag } = request;
-        let listed = self.session.list_subscriptions(&prefix, &after, limit, lag);
-        let listed = deadline.within("ListSubscriptions", listed).await?;
-        let SubscriptionPage { durable, more, ephemeral, unavailable: silent } = listed;
-        let bytes_max = self.options.answer_bytes_max;
-        let durable = durable.into_iter().map(|one| self.durable_to_wire(one)).collect();
-        let (durable, truncated) = size::page(durable, bytes_max / 2);
-        let left = bytes_max.saturating_sub(durable.iter().map(size::of).sum());
-        let count = ephemeral.len();
-        let (ephemeral, _) = size::page(ephemeral.into_iter().map(open_to_wire).collect(), left);
-        Ok(v1::ListSubscriptionsResponse {
-            durable,
-            more: more || truncated,
-            ephemeral_left_out: u32::try_from(count - ephemeral.len()).unwrap_or(u32::MAX),
-            ephemeral,
-            silent_nodes: silent,
-        })
-    }
-
     fn durable_to_wire(&self, one: SubscriptionDescription) -> wire::Durable {
         let partitions: Vec<wire::Lag> =
             one.lag.into_iter().map(|lag| self.lag_to_wire(lag)).collect();

@@ -6,110 +6,99 @@ use kontiki_broker::queues::{BreakerState, Counts, Create, Description, List, Qu
 use kontiki_proto::v1;
 use kontiki_proto::v1::list_queues_response as wire;
 
-use crate::deadline::Deadline;
 use crate::{Service, fields, size};
 
-impl Service {
-    pub(super) async fn handle_create_queue(
-        &self,
-        request: v1::CreateQueueRequest,
-        deadline: Deadline,
-    ) -> Result<v1::CreateQueueResponse, Error> {
-        let v1::CreateQueueRequest { queue, settings, validate_only, if_not_exists } = request;
-        let settings = settings.into_iter().collect();
-        let create = Create { queue, settings, validate_only, if_not_exists };
-        let created = self.session.create_queue(create);
-        let (queue_id, queue) = deadline.within("CreateQueue", created).await?;
-        Ok(v1::CreateQueueResponse { queue_id, queue })
-    }
+pub(super) async fn create_queue(
+    service: &Service,
+    request: v1::CreateQueueRequest,
+) -> Result<v1::CreateQueueResponse, Error> {
+    let v1::CreateQueueRequest { queue, settings, validate_only, if_not_exists } = request;
+    let settings = settings.into_iter().collect();
+    let create = Create { queue, settings, validate_only, if_not_exists };
+    let (queue_id, queue) = service.session.create_queue(create).await?;
+    Ok(v1::CreateQueueResponse { queue_id, queue })
+}
 
-    pub(super) async fn handle_alter_queue(
-        &self,
-        request: v1::AlterQueueRequest,
-        deadline: Deadline,
-    ) -> Result<v1::AlterQueueResponse, Error> {
-        let v1::AlterQueueRequest { queue, set, reset, validate_only } = request;
-        fields::non_empty("queue", &queue)?;
-        let set = set.into_iter().collect();
-        let altered = self.session.alter_queue(&queue, set, reset, validate_only);
-        let settings = deadline.within("AlterQueue", altered).await?;
-        Ok(v1::AlterQueueResponse { settings: settings.into_iter().collect() })
-    }
+pub(super) async fn alter_queue(
+    service: &Service,
+    request: v1::AlterQueueRequest,
+) -> Result<v1::AlterQueueResponse, Error> {
+    let v1::AlterQueueRequest { queue, set, reset, validate_only } = request;
+    fields::non_empty("queue", &queue)?;
+    let set = set.into_iter().collect();
+    let settings = service.session.alter_queue(&queue, set, reset, validate_only).await?;
+    Ok(v1::AlterQueueResponse { settings: settings.into_iter().collect() })
+}
 
-    pub(super) async fn handle_list_queues(
-        &self,
-        request: v1::ListQueuesRequest,
-        deadline: Deadline,
-    ) -> Result<v1::ListQueuesResponse, Error> {
-        let v1::ListQueuesRequest { prefix, after, limit, counts } = request;
-        let listed = self.session.list_queues(List { prefix, after, limit, counts });
-        let (queues, more) = deadline.within("ListQueues", listed).await?;
-        let counts = |counts: Counts| {
-            let Counts { available, leased, scheduled, moving, consumers } = counts;
-            wire::Counts { available, leased, scheduled, moving, consumers }
-        };
-        let queues = queues.into_iter().map(|listed| {
-            let QueueListing { queue, queue_id, counts: known, trend: _ } = listed;
-            wire::Queue { queue, queue_id, counts: known.map(counts) }
-        });
-        let (queues, truncated) = size::page(queues.collect(), self.options.answer_bytes_max);
-        Ok(v1::ListQueuesResponse { queues, more: more || truncated })
-    }
+pub(super) async fn describe_queue(
+    service: &Service,
+    request: v1::DescribeQueueRequest,
+) -> Result<v1::DescribeQueueResponse, Error> {
+    let queue = request.queue;
+    fields::non_empty("queue", &queue)?;
+    let Description {
+        queue_id,
+        settings,
+        settings_version,
+        created_ms,
+        available,
+        leased,
+        scheduled,
+        moving,
+        bytes,
+        oldest_ms,
+        totals,
+        consumers,
+        active_consumer,
+        breaker,
+        trend: _,
+    } = service.session.describe_queue(&queue).await?;
+    Ok(v1::DescribeQueueResponse {
+        queue,
+        queue_id,
+        settings: settings.into_iter().collect(),
+        settings_version,
+        created_ms,
+        available,
+        leased,
+        scheduled,
+        moving,
+        bytes,
+        oldest_ms: oldest_ms.unwrap_or(0),
+        sent_total: totals.sent,
+        delivered_total: totals.delivered,
+        acknowledged_total: totals.acknowledged,
+        leases_ended_total: totals.leases_ended,
+        dropped_total: totals.dropped,
+        moved_total: totals.moved,
+        purged_total: totals.purged,
+        duplicates_total: totals.duplicates,
+        consumers,
+        active_consumer: active_consumer.unwrap_or_default(),
+        breaker: match breaker {
+            BreakerState::Off => v1::BreakerState::Unspecified,
+            BreakerState::Closed => v1::BreakerState::Closed,
+            BreakerState::Open => v1::BreakerState::Open,
+            BreakerState::HalfOpen => v1::BreakerState::HalfOpen,
+        }
+        .into(),
+    })
+}
 
-    pub(super) async fn handle_describe_queue(
-        &self,
-        request: v1::DescribeQueueRequest,
-        deadline: Deadline,
-    ) -> Result<v1::DescribeQueueResponse, Error> {
-        let queue = request.queue;
-        fields::non_empty("queue", &queue)?;
-        let described = self.session.describe_queue(&queue);
-        let Description {
-            queue_id,
-            settings,
-            settings_version,
-            created_ms,
-            available,
-            leased,
-            scheduled,
-            moving,
-            bytes,
-            oldest_ms,
-            totals,
-            consumers,
-            active_consumer,
-            breaker,
-            trend: _,
-        } = deadline.within("DescribeQueue", described).await?;
-        Ok(v1::DescribeQueueResponse {
-            queue,
-            queue_id,
-            settings: settings.into_iter().collect(),
-            settings_version,
-            created_ms,
-            available,
-            leased,
-            scheduled,
-            moving,
-            bytes,
-            oldest_ms: oldest_ms.unwrap_or(0),
-            sent_total: totals.sent,
-            delivered_total: totals.delivered,
-            acknowledged_total: totals.acknowledged,
-            leases_ended_total: totals.leases_ended,
-            dropped_total: totals.dropped,
-            moved_total: totals.moved,
-            purged_total: totals.purged,
-            duplicates_total: totals.duplicates,
-            consumers,
-            active_consumer: active_consumer.unwrap_or_default(),
-            breaker: match breaker {
-                BreakerState::Off => v1::BreakerState::Unspecified,
-                BreakerState::Closed => v1::BreakerState::Closed,
-                BreakerState::Open => v1::BreakerState::Open,
-                BreakerState::HalfOpen => v1::BreakerState::HalfOpen,
-            }
-            .into(),
-        })
-    }
+pub(super) async fn list_queues(
+    service: &Service,
+    request: v1::ListQueuesRequest,
+) -> Result<v1::ListQueuesResponse, Error> {
+    let v1::ListQueuesRequest { prefix, after, limit, counts } = request;
+    let (queues, more) = service.session.list_queues(List { prefix, after, limit, counts }).await?;
+    let counts = |counts: Counts| {
+        let Counts { available, leased, scheduled, moving, consumers } = counts;
+        wire::Counts { available, leased, scheduled, moving, consumers }
+    };
+    let queues = queues.into_iter().map(|listed| {
+        let QueueListing { queue, queue_id, counts: known, trend: _ } = listed;
+        wire::Queue { queue, queue_id, counts: known.map(counts) }
+    });
+    let (queues, truncated) = size::page(queues.collect(), service.options.answer_bytes_max);
+    Ok(v1::ListQueuesResponse { queues, more: more || truncated })
 }

@@ -74,18 +74,16 @@ impl Service {
 
     pub(super) async fn settle_all(
         &self,
-        verb: &str,
         queue: String,
         receipts: Vec<String>,
         action: Result<Action, Error>,
         failure: Option<Arc<FailureReason>>,
-        deadline: Deadline,
     ) -> Result<v1::SettleResponse, Error> {
         fields::non_empty("queue", &queue)?;
         let action = action?;
         let settle = |receipt| Settle { receipt, action, cause: failure.clone() };
         let settlements = receipts.into_iter().map(settle).collect();
-        let results = deadline.within(verb, self.settle_each(&queue, settlements)).await?;
+        let results = self.settle_each(&queue, settlements).await?;
         Ok(v1::SettleResponse { results })
     }
 

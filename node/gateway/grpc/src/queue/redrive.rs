@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use crate::deadline::Deadline;
+use crate::call::{Call, Responses};
 use crate::{Service, fields};
 
 /// Maximum number of progress messages buffered for the client.
@@ -20,61 +20,53 @@ const PROGRESS_MAX: usize = 4;
 
 type ProgressSender = mpsc::Sender<Result<v1::RedriveProgress, Status>>;
 
-impl Service {
-    pub(super) async fn handle_start_redrive(
-        &self,
-        request: v1::RedriveRequest,
-        deadline: Deadline,
-    ) -> Result<v1::StartRedriveResponse, Error> {
-        let redrive = parse_request(request)?;
-        let started = self.session.start_redrive(redrive);
-        let redrive = deadline.within("StartRedrive", started).await?;
-        Ok(v1::StartRedriveResponse { redrive })
-    }
+pub(super) async fn redrive(
+    service: &Service,
+    request: v1::RedriveRequest,
+    _: Call,
+) -> Result<Responses<v1::RedriveProgress>, Error> {
+    let redriving = service.session.redrive(parse_request(request)?).await?;
+    let (responses, receiver) = mpsc::channel(PROGRESS_MAX);
+    tokio::spawn(stream_progress(service.clone(), redriving, responses));
+    Ok(ReceiverStream::new(receiver))
+}
 
-    pub(super) async fn handle_redrive(
-        &self,
-        request: v1::RedriveRequest,
-    ) -> Result<ReceiverStream<Result<v1::RedriveProgress, Status>>, Error> {
-        let redriving = self.session.redrive(parse_request(request)?).await?;
-        let (responses, receiver) = mpsc::channel(PROGRESS_MAX);
-        tokio::spawn(stream_progress(self.clone(), redriving, responses));
-        Ok(ReceiverStream::new(receiver))
-    }
+pub(super) async fn start_redrive(
+    service: &Service,
+    request: v1::RedriveRequest,
+) -> Result<v1::StartRedriveResponse, Error> {
+    let redrive = parse_request(request)?;
+    let redrive = service.session.start_redrive(redrive).await?;
+    Ok(v1::StartRedriveResponse { redrive })
+}
 
-    pub(super) async fn handle_list_redrives(
-        &self,
-        request: v1::ListRedrivesRequest,
-        deadline: Deadline,
-    ) -> Result<v1::ListRedrivesResponse, Error> {
-        fields::non_empty("queue", &request.queue)?;
-        let tasks = deadline.within("ListRedrives", self.session.redrives(&request.queue)).await?;
-        Ok(v1::ListRedrivesResponse { redrives: tasks.into_iter().map(task_to_wire).collect() })
-    }
+pub(super) async fn list_redrives(
+    service: &Service,
+    request: v1::ListRedrivesRequest,
+) -> Result<v1::ListRedrivesResponse, Error> {
+    fields::non_empty("queue", &request.queue)?;
+    let tasks = service.session.redrives(&request.queue).await?;
+    Ok(v1::ListRedrivesResponse { redrives: tasks.into_iter().map(task_to_wire).collect() })
+}
 
-    pub(super) async fn handle_describe_redrive(
-        &self,
-        request: v1::DescribeRedriveRequest,
-        deadline: Deadline,
-    ) -> Result<v1::DescribeRedriveResponse, Error> {
-        let v1::DescribeRedriveRequest { queue, redrive } = request;
-        fields::non_empty("queue", &queue)?;
-        let described = self.session.describe_redrive(&queue, redrive);
-        let task = deadline.within("DescribeRedrive", described).await?;
-        Ok(v1::DescribeRedriveResponse { redrive: Some(task_to_wire(task)) })
-    }
+pub(super) async fn describe_redrive(
+    service: &Service,
+    request: v1::DescribeRedriveRequest,
+) -> Result<v1::DescribeRedriveResponse, Error> {
+    let v1::DescribeRedriveRequest { queue, redrive } = request;
+    fields::non_empty("queue", &queue)?;
+    let task = service.session.describe_redrive(&queue, redrive).await?;
+    Ok(v1::DescribeRedriveResponse { redrive: Some(task_to_wire(task)) })
+}
 
-    pub(super) async fn handle_cancel_redrive(
-        &self,
-        request: v1::CancelRedriveRequest,
-        deadline: Deadline,
-    ) -> Result<v1::CancelRedriveResponse, Error> {
-        let v1::CancelRedriveRequest { queue, redrive } = request;
-        fields::non_empty("queue", &queue)?;
-        let cancelled = self.session.cancel_redrive(&queue, redrive);
-        let state = deadline.within("CancelRedrive", cancelled).await?;
-        Ok(v1::CancelRedriveResponse { status: status_to_wire(state).into() })
-    }
+pub(super) async fn cancel_redrive(
+    service: &Service,
+    request: v1::CancelRedriveRequest,
+) -> Result<v1::CancelRedriveResponse, Error> {
+    let v1::CancelRedriveRequest { queue, redrive } = request;
+    fields::non_empty("queue", &queue)?;
+    let state = service.session.cancel_redrive(&queue, redrive).await?;
+    Ok(v1::CancelRedriveResponse { status: status_to_wire(state).into() })
 }
 
 /// Streams the progress of a redrive (a move of messages between queues) to the client. Cancels the

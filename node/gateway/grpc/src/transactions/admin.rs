@@ -10,80 +10,78 @@ use v1::describe_transaction_request::Subject;
 use crate::groups::partition_from_wire;
 use crate::{Service, fields, size};
 
-impl Service {
-    pub(super) async fn handle_decide_transaction(
-        &self,
-        request: v1::DecideTransactionRequest,
-    ) -> Result<v1::DecideTransactionResponse, Error> {
-        let id = parse_id("transaction_id", &request.transaction_id)?;
-        let decision = match v1::TransactionDecision::try_from(request.decision) {
-            Ok(v1::TransactionDecision::Commit) => Decision::Commit,
-            Ok(v1::TransactionDecision::Abort) => Decision::Abort,
-            _ => {
-                let expected = "TRANSACTION_DECISION_COMMIT (1) or TRANSACTION_DECISION_ABORT (2)";
-                return Err(Error::invalid("decision", request.decision, expected));
-            }
-        };
-        let decided = self.session.decide_transaction(id, decision).await?;
-        let mut response = v1::DecideTransactionResponse::default();
-        response.transaction = Some(transaction_to_wire(decided));
-        Ok(response)
-    }
-
-    pub(super) async fn handle_describe_transaction(
-        &self,
-        request: v1::DescribeTransactionRequest,
-    ) -> Result<v1::DescribeTransactionResponse, Error> {
-        let mut response = v1::DescribeTransactionResponse::default();
-        match request.subject {
-            Some(Subject::TransactionId(id)) => {
-                let id = parse_id("transaction_id", &id)?;
-                let described = self.session.describe_transaction(id).await?;
-                response.transaction = Some(transaction_to_wire(described));
-            }
-            Some(Subject::Key(key)) => {
-                fields::non_empty("key", &key)?;
-                response.key = self.session.describe_key(&key).await?.map(key_to_wire);
-            }
-            _ => return Err(Error::invalid("subject", "absent", "transaction_id or key")),
+pub(super) async fn decide(
+    service: &Service,
+    request: v1::DecideTransactionRequest,
+) -> Result<v1::DecideTransactionResponse, Error> {
+    let id = parse_id("transaction_id", &request.transaction_id)?;
+    let decision = match v1::TransactionDecision::try_from(request.decision) {
+        Ok(v1::TransactionDecision::Commit) => Decision::Commit,
+        Ok(v1::TransactionDecision::Abort) => Decision::Abort,
+        _ => {
+            let expected = "TRANSACTION_DECISION_COMMIT (1) or TRANSACTION_DECISION_ABORT (2)";
+            return Err(Error::invalid("decision", request.decision, expected));
         }
-        Ok(response)
-    }
+    };
+    let decided = service.session.decide_transaction(id, decision).await?;
+    let mut response = v1::DecideTransactionResponse::default();
+    response.transaction = Some(transaction_to_wire(decided));
+    Ok(response)
+}
 
-    pub(super) async fn handle_list_transactions(
-        &self,
-        request: v1::ListTransactionsRequest,
-    ) -> Result<v1::ListTransactionsResponse, Error> {
-        let v1::ListTransactionsRequest { prefix, only_prepared, after, limit, .. } = request;
-        let after = (!after.is_empty()).then(|| parse_id("after", &after)).transpose()?;
-        let list = ListTransactions { prefix, only_prepared, after, limit };
-        let (listed, more) = self.session.list_transactions(list).await?;
-        let listed = listed.into_iter().map(transaction_to_wire).collect();
-        let (transactions, truncated) = size::page(listed, self.options.answer_bytes_max);
-        let mut response = v1::ListTransactionsResponse::default();
-        (response.transactions, response.more) = (transactions, more || truncated);
-        Ok(response)
+pub(super) async fn describe(
+    service: &Service,
+    request: v1::DescribeTransactionRequest,
+) -> Result<v1::DescribeTransactionResponse, Error> {
+    let mut response = v1::DescribeTransactionResponse::default();
+    match request.subject {
+        Some(Subject::TransactionId(id)) => {
+            let id = parse_id("transaction_id", &id)?;
+            let described = service.session.describe_transaction(id).await?;
+            response.transaction = Some(transaction_to_wire(described));
+        }
+        Some(Subject::Key(key)) => {
+            fields::non_empty("key", &key)?;
+            response.key = service.session.describe_key(&key).await?.map(key_to_wire);
+        }
+        _ => return Err(Error::invalid("subject", "absent", "transaction_id or key")),
     }
+    Ok(response)
+}
 
-    pub(super) async fn handle_fetch_stable_offsets(
-        &self,
-        request: v1::FetchStableOffsetsRequest,
-    ) -> Result<v1::FetchStableOffsetsResponse, Error> {
-        let v1::FetchStableOffsetsRequest { group, partitions, .. } = request;
-        fields::non_empty("group", &group)?;
-        fields::check_count("partitions", partitions.len())?;
-        let wanted = Some(partitions.into_iter().map(partition_from_wire).collect());
-        let found = self.session.fetch_stable_offsets(&group, wanted, Routing::Forward).await?;
-        let position = |(position, is_pending): (Position, bool)| {
-            let mut wire = v1::fetch_stable_offsets_response::Position::default();
-            wire.offset = position.committed.map(|committed| committed.offset);
-            wire.pending = is_pending;
-            wire
-        };
-        let mut response = v1::FetchStableOffsetsResponse::default();
-        response.positions = found.into_iter().map(position).collect();
-        Ok(response)
-    }
+pub(super) async fn list(
+    service: &Service,
+    request: v1::ListTransactionsRequest,
+) -> Result<v1::ListTransactionsResponse, Error> {
+    let v1::ListTransactionsRequest { prefix, only_prepared, after, limit, .. } = request;
+    let after = (!after.is_empty()).then(|| parse_id("after", &after)).transpose()?;
+    let list = ListTransactions { prefix, only_prepared, after, limit };
+    let (listed, more) = service.session.list_transactions(list).await?;
+    let listed = listed.into_iter().map(transaction_to_wire).collect();
+    let (transactions, truncated) = size::page(listed, service.options.answer_bytes_max);
+    let mut response = v1::ListTransactionsResponse::default();
+    (response.transactions, response.more) = (transactions, more || truncated);
+    Ok(response)
+}
+
+pub(super) async fn fetch_offsets(
+    service: &Service,
+    request: v1::FetchStableOffsetsRequest,
+) -> Result<v1::FetchStableOffsetsResponse, Error> {
+    let v1::FetchStableOffsetsRequest { group, partitions, .. } = request;
+    fields::non_empty("group", &group)?;
+    fields::check_count("partitions", partitions.len())?;
+    let wanted = Some(partitions.into_iter().map(partition_from_wire).collect());
+    let found = service.session.fetch_stable_offsets(&group, wanted, Routing::Forward).await?;
+    let position = |(position, is_pending): (Position, bool)| {
+        let mut wire = v1::fetch_stable_offsets_response::Position::default();
+        wire.offset = position.committed.map(|committed| committed.offset);
+        wire.pending = is_pending;
+        wire
+    };
+    let mut response = v1::FetchStableOffsetsResponse::default();
+    response.positions = found.into_iter().map(position).collect();
+    Ok(response)
 }
 
 fn parse_id(field: &str, text: &str) -> Result<TransactionId, Error> {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use kontiki_broker::Code;
 use kontiki_broker::testing::{self, Disk, TestNode};
-use kontiki_proto::details;
+use kontiki_proto::{details, v1};
+use tonic::{Request, Response, Status};
 use v1::describe_transaction_request::Subject;
 use v1::queue_server::Queue;
 use v1::topics_server::Topics;
@@ -14,7 +15,7 @@ use v1::unit_write_result::Result as WireResult;
 use v1::{ErrorKind, TransactionDecision, TransactionState};
 
 use super::*;
-use crate::Options;
+use crate::{Options, Service};
 
 /// Starts a node with the topic `t` and the queue `q`.
 async fn start(options: Options) -> Service {
@@ -86,7 +87,7 @@ fn unit(writes: Vec<Write>, key: Option<&str>) -> v1::Unit {
     unit
 }
 
-fn outcome<T>(result: RpcResult<T>) -> Result<T, v1::Error> {
+fn outcome<T>(result: Result<Response<T>, Status>) -> Result<T, v1::Error> {
     let detail = |status| details::error(&status).expect("the status has details");
     result.map(Response::into_inner).map_err(detail)
 }

@@ -22,34 +22,34 @@ use crate::log::records_from_wire;
 use crate::queue::{messages_from_wire, send_results, settlement_from_wire};
 use crate::{Service, fields, size};
 
+pub(super) async fn commit(
+    service: &Service,
+    request: v1::CommitUnitRequest,
+) -> Result<v1::CommitUnitResponse, Error> {
+    let unit = unit_from_wire(request.unit)?;
+    let UnitOutcome { id, duplicate, writes } = service.session.commit_unit(unit).await?;
+    let mut response = v1::CommitUnitResponse::default();
+    (response.transaction_id, response.duplicate) = (id.to_string(), duplicate);
+    response.results = writes.into_iter().map(|write| service.write_result(write)).collect();
+    // A client that cannot read the response would report a committed unit as failed.
+    if size::with_envelope(&response) > service.options.answer_bytes_max {
+        response.results = Vec::new();
+    }
+    Ok(response)
+}
+
+pub(super) async fn prepare(
+    service: &Service,
+    request: v1::PrepareUnitRequest,
+) -> Result<v1::PrepareUnitResponse, Error> {
+    let unit = unit_from_wire(request.unit)?;
+    let UnitOutcome { id, duplicate, .. } = service.session.prepare_unit(unit).await?;
+    let mut response = v1::PrepareUnitResponse::default();
+    (response.transaction_id, response.duplicate) = (id.to_string(), duplicate);
+    Ok(response)
+}
+
 impl Service {
-    pub(super) async fn handle_commit_unit(
-        &self,
-        request: v1::CommitUnitRequest,
-    ) -> Result<v1::CommitUnitResponse, Error> {
-        let unit = unit_from_wire(request.unit)?;
-        let UnitOutcome { id, duplicate, writes } = self.session.commit_unit(unit).await?;
-        let mut response = v1::CommitUnitResponse::default();
-        (response.transaction_id, response.duplicate) = (id.to_string(), duplicate);
-        response.results = writes.into_iter().map(|write| self.write_result(write)).collect();
-        // A client that cannot read the response would report a committed unit as failed.
-        if size::with_envelope(&response) > self.options.answer_bytes_max {
-            response.results = Vec::new();
-        }
-        Ok(response)
-    }
-
-    pub(super) async fn handle_prepare_unit(
-        &self,
-        request: v1::PrepareUnitRequest,
-    ) -> Result<v1::PrepareUnitResponse, Error> {
-        let unit = unit_from_wire(request.unit)?;
-        let UnitOutcome { id, duplicate, .. } = self.session.prepare_unit(unit).await?;
-        let mut response = v1::PrepareUnitResponse::default();
-        (response.transaction_id, response.duplicate) = (id.to_string(), duplicate);
-        Ok(response)
-    }
-
     fn write_result(&self, outcome: WriteOutcome) -> v1::UnitWriteResult {
         let mut wire = v1::UnitWriteResult::default();
         wire.result = match outcome {
