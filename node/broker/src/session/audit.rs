@@ -1,5 +1,4 @@
-//! Audit logging of session calls: which operations make changes, and how their entries are
-//! written.
+//! Audit logging of session calls. The table of [`Verb`]s declares which of them make changes.
 //!
 //! Every session method that checks a permission reports its result through a [`Call`]. A request
 //! that changes something is logged exactly once with its outcome, even if it is rejected or its
@@ -13,79 +12,6 @@ use kontiki_shards::{Error, Kind as ErrorKind};
 use super::Session;
 use super::caller::{Caller, ItemResults, first_failure};
 use crate::counters::Verb;
-
-impl Verb {
-    /// Returns the kind of object that the operation changes; `None` for reads and message traffic.
-    #[rustfmt::skip]
-    pub(crate) fn changed_kind(self) -> Option<&'static str> {
-        match self {
-            Self::CreateTopic | Self::AddPartitions | Self::AlterTopic | Self::DeleteTopic
-            | Self::DeleteRecords => Some("topic"),
-            Self::CreateSubscription | Self::DeleteSubscription => Some("subscription"),
-            Self::CreateFeed | Self::SetFeedLabel => Some("subscription"),
-            Self::RegisterSchema | Self::DeleteSchemas | Self::AlterSubjectConfig
-            | Self::SetConverter | Self::DeleteConverter => Some("subject"),
-            Self::ResetOffsets | Self::DeleteGroup => Some("group"),
-            Self::CreateQueue | Self::AlterQueue | Self::DeleteQueue | Self::PurgeQueue
-            | Self::DeleteMessages | Self::Redrive | Self::CancelRedrive => Some("queue"),
-            Self::CreateExchange
-            | Self::AlterExchange
-            | Self::DeleteExchange
-            | Self::Bind
-            | Self::Unbind => Some("exchange"),
-            Self::DecideTransaction => Some("transaction"),
-            Self::CreateEventStore | Self::AlterStream | Self::DeleteStream => Some("topic"),
-            Self::SetParameter | Self::ClearParameter => Some("parameter"),
-            // A backup changes nothing, but is audited like a change because it exposes all data.
-            Self::BeginBackup
-            | Self::RecordBackup
-            | Self::AlterRegistryConfig
-            | Self::AddNode
-            | Self::RemoveNode
-            | Self::KeepNode
-            | Self::MoveShard
-            | Self::TransferLeadership
-            | Self::AddShards
-            | Self::Rebalance
-            | Self::RaiseFeatureLevel
-            | Self::BeginRestore
-            | Self::RestorePart
-            | Self::FinishRestore => Some("cluster"),
-            Self::CreateUser
-            | Self::AlterUser
-            | Self::DeleteUser
-            | Self::CreateAccessKey
-            | Self::DeleteAccessKey => Some("user"),
-            Self::CreateRole | Self::DeleteRole => Some("role"),
-            Self::AddRule | Self::DeleteRule => Some("rule"),
-            Self::CloseConnection => Some("connection"),
-            Self::DescribeTopic | Self::ListTopics | Self::Metadata | Self::Produce
-            | Self::Fetch | Self::OpenReader | Self::ListOffsets | Self::InitProducer
-            | Self::GetRecords | Self::ListRecords | Self::FindMessage | Self::DescribeProcessing
-            | Self::DescribeProducers | Self::Subscribe | Self::ListSubscriptions
-            | Self::DescribeFeed | Self::ListFeeds
-            | Self::CheckSchema | Self::LookupSchema | Self::GetSchema | Self::GetSchemaVersion
-            | Self::ListSchemaVersions | Self::ListSchemaReferrers | Self::ListSubjects
-            | Self::ListSchemas | Self::GetSubjectConfig | Self::GetRegistryConfig
-            | Self::ListConverters
-            | Self::JoinGroup | Self::CommitOffsets | Self::FetchOffsets
-            | Self::DescribeGroup | Self::ListGroups | Self::DescribeQueue
-            | Self::ListQueues | Self::Send | Self::Receive | Self::Settle | Self::Peek
-            | Self::ScanQueue | Self::SummarizeQueue
-            | Self::ListRedrives | Self::DescribeExchange | Self::ListExchanges
-            | Self::ListBindings | Self::Publish | Self::Request | Self::Reply
-            | Self::PreviewRoute
-            | Self::CommitUnit | Self::PrepareUnit | Self::DescribeTransaction
-            | Self::ListTransactions | Self::InitTransactions | Self::AddToTransaction
-            | Self::CommitTransactionalOffsets | Self::EndTransaction
-            | Self::AppendEvents | Self::ReadEvents | Self::SubscribeEvents | Self::PollEvents
-            | Self::DescribeStream
-            | Self::DescribeCluster | Self::ListConnections | Self::KeepBackup | Self::ReadBackup
-            | Self::EndBackup | Self::WhoAmI | Self::ListUsers | Self::ListRoles
-            | Self::ListRules | Self::Overview | Self::Activity => None,
-        }
-    }
-}
 
 /// A request in progress. [`finish`](Self::finish) counts it in the metrics and writes its audit
 /// entries.
