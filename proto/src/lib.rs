@@ -17,6 +17,14 @@ pub mod v1 {
     include!("../generated/kontiki.v1.rs");
 }
 
+/// The values of an error's `code`, which `docs/errors.md` explains.
+///
+/// Names that start with `STATE_` are rejections by a shard's state machine. A node can detect some
+/// of the same conditions earlier, and then returns the code without that prefix.
+pub mod codes {
+    include!("../generated/codes.rs");
+}
+
 /// The internal API between nodes, `kontiki.node.v1`.
 pub mod node {
     include!("../generated/kontiki.node.v1.rs");

@@ -1,10 +1,10 @@
 //! Repeats requests while the store throttles, fails or drops connections. Every request of this
 //! crate is idempotent.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use kontiki_client::Backoff;
 use object_store::client::{HttpError, HttpErrorKind};
 use tokio::time::Instant;
 
@@ -14,8 +14,8 @@ use crate::error::{is_transient, reason, sources};
 const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
 /// The same for a store that was never reached, whose endpoint is probably wrong.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(25);
-const BACKOFF_MIN: Duration = Duration::from_millis(200);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+const BACKOFF_MS_MIN: u64 = 200;
+const BACKOFF_MS_MAX: u64 = 10_000;
 /// Number of failures of one request after which the user is told why the command is waiting.
 const FAILURES_BEFORE_WARNING: u32 = 5;
 
@@ -32,7 +32,7 @@ impl Retry {
         F: Future<Output = object_store::Result<T>>,
     {
         let mut first_failure = None;
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = Backoff::between(BACKOFF_MS_MIN, BACKOFF_MS_MAX);
         let mut failures = 0;
         loop {
             let result = request().await;
@@ -54,8 +54,7 @@ impl Retry {
                 let (error, seconds) = (reason(&error), timeout.as_secs());
                 tracing::warn!(%error, "request to the store failed; retrying for {seconds} s");
             }
-            tokio::time::sleep(with_jitter(backoff).min(timeout.saturating_sub(elapsed))).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
+            tokio::time::sleep(backoff.next(0).min(timeout.saturating_sub(elapsed))).await;
         }
     }
 }
@@ -66,12 +65,6 @@ fn is_unreachable(error: &object_store::Error) -> bool {
     let mut failures = sources(error).filter_map(|source| source.downcast_ref::<HttpError>());
     let kinds = [HttpErrorKind::Connect, HttpErrorKind::Timeout, HttpErrorKind::Unknown];
     failures.any(|it| kinds.contains(&it.kind()))
-}
-
-/// Returns 50 to 100% of `backoff`, so that concurrent requests do not retry together.
-fn with_jitter(backoff: Duration) -> Duration {
-    let [random, ..] = RandomState::new().hash_one(backoff).to_le_bytes();
-    backoff * (256 + u32::from(random)) / 512
 }
 
 #[cfg(test)]

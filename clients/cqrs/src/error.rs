@@ -1,14 +1,14 @@
 //! The error type of this crate.
 
-use kontiki_client::v1;
+use kontiki_client::{codes, v1};
 
-/// Error codes that this crate handles. `docs/errors.md` lists all codes.
-pub(crate) mod code {
-    /// The unit was aborted, or its offset was not the expected one.
-    pub(crate) const UNIT_DROPPED: [u32; 4] = [300, 301, 302, 305];
-    pub(crate) const APPEND_CONFLICT: u32 = 1130;
-    pub(crate) const STREAM_TOMBSTONED: u32 = 1132;
-}
+/// The codes of a unit that was aborted, or whose offset was not the expected one.
+pub(crate) const UNIT_DROPPED: [u32; 4] = [
+    codes::UNKNOWN_TRANSACTION,
+    codes::TRANSACTION_DECIDED,
+    codes::TRANSACTION_TIMED_OUT,
+    codes::OFFSET_CHANGED,
+];
 
 /// The error of a repository, projector, bus or saga.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -82,13 +82,13 @@ impl Error {
     #[must_use]
     pub fn is_conflict(&self) -> bool {
         matches!(self, Self::Conflict { .. })
-            || matches!(self, Self::Client(error) if error.code == code::APPEND_CONFLICT)
+            || matches!(self, Self::Client(error) if error.code == codes::APPEND_CONFLICT)
     }
 
     /// Whether the cluster has refused a call, and would refuse every repeat of it.
     pub(crate) fn is_refused(&self) -> bool {
         let Self::Client(error) = self else { return false };
         error.surely_not_done()
-            && (error.kind == v1::ErrorKind::Invalid || error.code == code::STREAM_TOMBSTONED)
+            && (error.kind == v1::ErrorKind::Invalid || error.code == codes::STREAM_TOMBSTONED)
     }
 }

@@ -19,7 +19,7 @@ use self::backlog::{Backlog, EVENTS_MAX};
 use self::batch::Batch;
 pub use self::batch::{Projection, View};
 use self::cache::Cache;
-use crate::error::code;
+use crate::error::UNIT_DROPPED;
 use crate::{Error, ReadModel};
 
 /// Delay before a projector resumes from its stored checkpoint. It lets another instance that has
@@ -241,5 +241,5 @@ impl Bisection {
 fn is_transient(error: &kontiki_client::Error) -> bool {
     error.is_retriable()
         || error.kind == v1::ErrorKind::Internal
-        || code::UNIT_DROPPED.contains(&error.code)
+        || UNIT_DROPPED.contains(&error.code)
 }

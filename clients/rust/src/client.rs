@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use kontiki_proto::v1;
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use v1::log_client::LogClient;
 
 use crate::availability::Availability;
-use crate::backoff::Backoff;
+use crate::backoff::Retries;
 use crate::conversion::Conversion;
 use crate::metadata::MetadataCache;
 use crate::pool::{Connect, Pool, Tcp};
@@ -351,9 +350,7 @@ impl Client {
         F: Fn(Channel, Request<Q>) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
-        let options = self.options();
-        let deadline = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
-        let mut backoff = Backoff::new(options);
+        let mut retries = Retries::new(self.options());
         // Set once any attempt has an unknown outcome. The call may then have succeeded, whatever
         // later attempts report.
         let mut unknown = false;
@@ -395,16 +392,14 @@ impl Client {
                 unknown |= !failure.surely_not_done();
                 tracing::debug!(%address, error = %failure, "request failed; retrying");
                 last = Some(failure);
-                if Instant::now() >= deadline {
+                if retries.is_expired() {
                     break;
                 }
             }
             let last = last.expect("there is at least one bootstrap address");
-            let delay = backoff.next(last.retry_after_ms);
-            if Instant::now() + delay >= deadline {
+            if !retries.wait(&last).await {
                 return Err(finish(unknown, last));
             }
-            tokio::time::sleep(delay).await;
         }
     }
 

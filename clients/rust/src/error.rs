@@ -1,33 +1,8 @@
 //! The client's error type, with the error kinds and codes of the gRPC API.
 
-use kontiki_proto::{details, v1};
+use kontiki_proto::{codes, details, v1};
 use tonic::{Code, Status};
 use v1::ErrorKind;
-
-/// Error codes that the client handles. `docs/errors.md` lists all codes.
-pub(crate) mod code {
-    pub(crate) const OUT_OF_ORDER_SEQUENCE: u32 = 106;
-    pub(crate) const UNKNOWN_PRODUCER: u32 = 107;
-    pub(crate) const STALE_LEADER_EPOCH: u32 = 108;
-    pub(crate) const UNKNOWN_TRANSACTION: u32 = 300;
-    pub(crate) const TRANSACTION_DECIDED: u32 = 301;
-    pub(crate) const TRANSACTION_TIMED_OUT: u32 = 302;
-    pub(crate) const TRANSACTION_LEASE_ENDED: u32 = 304;
-    pub(crate) const OFFSET_CHANGED: u32 = 305;
-    pub(crate) const INVALID_FIELD: u32 = 1000;
-    pub(crate) const OFFSET_OUT_OF_RANGE: u32 = 1012;
-    pub(crate) const SUBSCRIPTION_ATTACHED: u32 = 1026;
-    pub(crate) const UNSUPPORTED: u32 = 1004;
-    pub(crate) const NO_WAITING_CALLER: u32 = 1042;
-    pub(crate) const GROUP_UNKNOWN_MEMBER: u32 = 1100;
-    pub(crate) const GROUP_INSTANCE_FENCED: u32 = 1103;
-    pub(crate) const GROUP_INSTANCE_IN_USE: u32 = 1104;
-    pub(crate) const GROUP_EPOCH_FENCED: u32 = 1108;
-    pub(crate) const GROUP_EPOCH_STALE: u32 = 1109;
-    pub(crate) const GROUP_NOT_ASSIGNED: u32 = 1115;
-    pub(crate) const UNIT_TOO_LARGE: u32 = 1121;
-    pub(crate) const PROJECTOR_BEHIND: u32 = 1131;
-}
 
 /// An error returned by a node, or raised by the client itself.
 ///
@@ -82,7 +57,7 @@ impl Error {
             | ErrorKind::Throttled
             | ErrorKind::Unavailable
             | ErrorKind::Unknown => true,
-            ErrorKind::Conflict => self.code == code::STALE_LEADER_EPOCH,
+            ErrorKind::Conflict => self.code == codes::STATE_LEADER_EPOCH_CHANGED,
             ErrorKind::Unspecified
             | ErrorKind::Invalid
             | ErrorKind::NotFound

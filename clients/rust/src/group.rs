@@ -33,8 +33,7 @@ use self::member::Member;
 use self::partitions::{AssignedPartition, join_lookup};
 use self::shared::{CommitOffset, MemberAssignment, Shared};
 use crate::consumer::{PartitionKey, offsets};
-use crate::error::code;
-use crate::{Client, Consumer, ConsumerOptions, Error, Fetched, Position};
+use crate::{Client, Consumer, ConsumerOptions, Error, Fetched, Position, codes};
 
 /// An event returned by [`GroupConsumer::next_event`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -333,7 +332,7 @@ impl GroupConsumer {
         }
         let message = format!("{topic}/{partition} is not assigned to this member of the group");
         let error = Error::new(ErrorKind::Conflict, message);
-        Err(Error { code: code::GROUP_NOT_ASSIGNED, ..error })
+        Err(Error { code: codes::GROUP_NOT_ASSIGNED, ..error })
     }
 
     /// Stores and returns an error of the group's background task. `None` means that the task has

@@ -45,12 +45,15 @@ pub mod transactions;
 mod worker;
 
 pub use admin::{Admin, BackupParts};
+// Shared with `kontiki-archive`; not part of the supported API.
+#[doc(hidden)]
+pub use backoff::Backoff;
 pub use client::Client;
 pub use consumer::{Consumer, ConsumerOptions, Fetched, OutOfRange, Position};
 pub use error::Error;
 pub use group::{Begin, GroupConsumer, GroupEvent, GroupOptions};
 pub use isolation::Isolation;
-pub use kontiki_proto::v1;
+pub use kontiki_proto::{codes, v1};
 pub use kontiki_records::Compression;
 pub use lookups::Lookups;
 pub use options::Options;

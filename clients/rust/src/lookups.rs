@@ -8,9 +8,8 @@ use tonic::{Response, Status};
 use v1::lookups_client::LookupsClient;
 
 use crate::client::RetryPolicy::Always;
-use crate::error::code;
 use crate::security::Channel;
-use crate::{Client, Error};
+use crate::{Client, Error, codes};
 
 /// The API's limit on the number of keys in a request.
 const KEYS_MAX: usize = 1_000;
@@ -125,7 +124,7 @@ fn without_retry_if_behind<A>(
     result: Result<Response<A>, Status>,
 ) -> Result<Response<Result<A, Error>>, Status> {
     result.map(|response| response.map(Ok)).or_else(|status| {
-        let behind = details::error(&status).filter(|error| error.code == code::PROJECTOR_BEHIND);
+        let behind = details::error(&status).filter(|error| error.code == codes::PROJECTOR_BEHIND);
         behind.map(|error| Response::new(Err(error.into()))).ok_or(status)
     })
 }

@@ -12,13 +12,12 @@ use futures_util::future::BoxFuture;
 use kontiki_proto::v1;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 use v1::queue_client::QueueClient;
 use v1::send_response::Result as Sent;
 
-use crate::backoff::Backoff;
+use crate::backoff::Retries;
 use crate::client::RetryPolicy;
 use crate::options::in_range;
 use crate::request_stream::{self, RequestStream, StreamingCall};
@@ -300,9 +299,7 @@ pub(crate) async fn connect_any(
     client: &Client,
     queue: Option<&str>,
 ) -> Result<(Arc<str>, Channel), Error> {
-    let options = client.options();
-    let deadline = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
-    let mut backoff = Backoff::new(options);
+    let mut retries = Retries::new(client.options());
     loop {
         let mut last = None;
         for address in client.cache().candidates_near(queue) {
@@ -315,11 +312,9 @@ pub(crate) async fn connect_any(
             }
         }
         let last = last.expect("there is at least one bootstrap address");
-        let delay = backoff.next(last.retry_after_ms);
-        if Instant::now() + delay >= deadline {
+        if !retries.wait(&last).await {
             return Err(last);
         }
-        tokio::time::sleep(delay).await;
     }
 }
 

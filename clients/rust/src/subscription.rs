@@ -7,16 +7,14 @@ use std::time::Duration;
 
 use kontiki_proto::v1;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use v1::pub_sub_client::PubSubClient;
 use v1::{ErrorKind, content_filter::Filter, start_at::At};
 
-use crate::backoff::Backoff;
-use crate::error::code;
+use crate::backoff::Retries;
 use crate::options::in_range;
-use crate::{Client, ConsumedRecord, Error};
+use crate::{Client, ConsumedRecord, Error, codes};
 
 /// Capacity of the channel of outgoing stream requests.
 const REQUESTS_MAX: usize = 16;
@@ -317,9 +315,7 @@ impl Subscription {
 
     /// Opens the stream, trying the nodes in turn for up to `retry_timeout_ms`.
     async fn reopen(&mut self) -> Result<(), Error> {
-        let options = self.client.options();
-        let deadline = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
-        let mut backoff = Backoff::new(options);
+        let mut retries = Retries::new(self.client.options());
         loop {
             let mut last = None;
             for address in self.client.cache().candidates() {
@@ -332,7 +328,8 @@ impl Subscription {
                 };
                 // After a reconnect, "the subscription already has a consumer" may refer to this
                 // client's own broken stream, so retry.
-                let still_attached = self.was_opened && failure.code == code::SUBSCRIPTION_ATTACHED;
+                let still_attached =
+                    self.was_opened && failure.code == codes::SUBSCRIPTION_ATTACHED;
                 if !failure.is_retriable() && !still_attached {
                     return Err(failure);
                 }
@@ -344,11 +341,9 @@ impl Subscription {
                 last = Some(failure);
             }
             let last = last.expect("there is at least one bootstrap address");
-            let delay = backoff.next(last.retry_after_ms);
-            if Instant::now() + delay >= deadline {
+            if !retries.wait(&last).await {
                 return Err(last);
             }
-            tokio::time::sleep(delay).await;
         }
     }
 

@@ -24,9 +24,8 @@ use tokio::time::Instant;
 use self::leases::Leases;
 use self::scheduler::Scheduler;
 use self::settler::Settler;
-use crate::error::code;
 use crate::requests::ReplyAddress;
-use crate::{Client, Error, Response};
+use crate::{Client, Error, Response, codes};
 
 /// Options for [`Client::work`].
 #[derive(Debug, Clone)]
@@ -450,7 +449,7 @@ async fn send_reply(
         attempts += 1;
         match client.reply(reply_to.request(response.clone())).await {
             Ok(_) => return (SettleAction::Acknowledge, true),
-            Err(error) if error.code == code::NO_WAITING_CALLER => {
+            Err(error) if error.code == codes::REQUESTER_GONE => {
                 // The requester is no longer waiting. If this is a retry, assume that an earlier
                 // attempt reached it.
                 return (SettleAction::Acknowledge, attempts > 1);

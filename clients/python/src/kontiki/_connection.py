@@ -14,7 +14,7 @@ from typing import TypeVar
 import grpc
 from google.protobuf.message import Message
 
-from kontiki import _process
+from kontiki import _codes, _process
 from kontiki._status import from_status
 from kontiki.conversion import Metadata
 from kontiki.errors import (
@@ -34,8 +34,6 @@ R = TypeVar("R", bound=Message)
 logger = logging.getLogger("kontiki")
 
 _REQUEST_BYTES_MAX = 80 << 20
-# An unfinished transaction holds the resource, which is the same on every node.
-_HELD = 303
 _METADATA_SECONDS = 60.0
 _TOPICS_CACHED_MAX = 10_000
 
@@ -191,7 +189,9 @@ class Connection:
             closed = ClosedError("the client is closed")
             closed.outcome_unknown = error.outcome_unknown
             return closed
-        if error.is_retryable and not isinstance(error, ThrottledError) and error.code != _HELD:
+        # An unfinished transaction holds the resource, which is the same on every node.
+        is_held = error.code == _codes.TRANSACTION_CONTENDED
+        if error.is_retryable and not isinstance(error, ThrottledError) and not is_held:
             if error.code == 0:
                 node.responds = False
             with self._lock:

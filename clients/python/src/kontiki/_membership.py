@@ -4,6 +4,7 @@ import threading
 import time
 from collections.abc import Iterable, Mapping, Sequence
 
+from kontiki import _codes
 from kontiki._connection import Connection, backoff, logger
 from kontiki._stream import Stream
 from kontiki.errors import (
@@ -17,9 +18,11 @@ from kontiki.v1 import groups_pb2 as pb
 
 Partition = tuple[str, int]
 
-_REJOIN_CODES = (1100, 1103, 1108)
-_STALE_EPOCH = 1109
-_NOT_ASSIGNED = 1115
+_REJOIN_CODES = (
+    _codes.GROUP_UNKNOWN_MEMBER,
+    _codes.GROUP_INSTANCE_FENCED,
+    _codes.GROUP_EPOCH_FENCED,
+)
 _LEAVE_SECONDS = 5.0
 
 
@@ -96,7 +99,7 @@ class Membership:
         failures = 0
         while errors := self._try_commit(incarnation, commit, deadline):
             for error in errors:
-                is_transient = error.is_retryable or error.code == _STALE_EPOCH
+                is_transient = error.is_retryable or error.code == _codes.GROUP_EPOCH_STALE
                 if not is_transient or time.monotonic() >= deadline:
                     raise error
             time.sleep(backoff(failures, errors[0]))
@@ -120,7 +123,7 @@ class Membership:
                 self._raise_error()
                 if self._incarnation != incarnation:
                     message = "the member has lost its partitions: their records are read again"
-                    raise ConflictError(message, _NOT_ASSIGNED)
+                    raise ConflictError(message, _codes.GROUP_NOT_ASSIGNED)
                 if sent_on != self._calls:
                     sent_on = self._calls
                     self._stream.send(pb.JoinGroupRequest(commit=commit, commit_id=self._commit_id))
@@ -154,7 +157,7 @@ class Membership:
                 with self._changed:
                     if error.code in _REJOIN_CODES:
                         self._lose(str(error))
-                    elif error.code != _STALE_EPOCH:
+                    elif error.code != _codes.GROUP_EPOCH_STALE:
                         self._error = error
                         self._changed.notify_all()
                         if not error.is_retryable:

@@ -1,9 +1,8 @@
 """The exceptions of the client: one class for each error kind, and subclasses for some codes."""
 
+from kontiki import _codes
 from kontiki.conditions import Conflict, Expected, StreamInfo, TagCondition
 from kontiki.v1 import errors_pb2 as pb
-
-_STALE_LEADER_EPOCH = 108
 
 
 class KontikiError(Exception):
@@ -26,7 +25,7 @@ class KontikiError(Exception):
     @property
     def is_retryable(self) -> bool:
         """Whether the same request may succeed later. Check `outcome_unknown` before a retry."""
-        return self._retryable or self.code == _STALE_LEADER_EPOCH
+        return self._retryable or self.code == _codes.STATE_LEADER_EPOCH_CHANGED
 
 
 class InvalidError(KontikiError, ValueError):
@@ -155,18 +154,18 @@ _BY_KIND: dict[int, type[KontikiError]] = {
     pb.ERROR_KIND_INTERNAL: InternalError,
 }
 _BY_CODE: dict[int, type[KontikiError]] = {
-    110: OffsetOutOfRangeError,
-    304: LeaseEndedError,
-    305: OffsetChangedError,
-    1012: OffsetOutOfRangeError,
-    1019: LeaseEndedError,
-    1070: UnauthenticatedError,
-    1130: AppendConflictError,
-    1131: ProjectorBehindError,
-    1132: StreamTombstonedError,
-    1143: InvalidSchemaError,
-    1144: IncompatibleSchemaError,
-    1151: SchemaViolationError,
+    _codes.STATE_OFFSET_OUT_OF_RANGE: OffsetOutOfRangeError,
+    _codes.TRANSACTION_LEASE_ENDED: LeaseEndedError,
+    _codes.OFFSET_CHANGED: OffsetChangedError,
+    _codes.OFFSET_OUT_OF_RANGE: OffsetOutOfRangeError,
+    _codes.LEASE_ENDED: LeaseEndedError,
+    _codes.NOT_AUTHENTICATED: UnauthenticatedError,
+    _codes.APPEND_CONFLICT: AppendConflictError,
+    _codes.PROJECTOR_BEHIND: ProjectorBehindError,
+    _codes.STREAM_TOMBSTONED: StreamTombstonedError,
+    _codes.INVALID_SCHEMA: InvalidSchemaError,
+    _codes.INCOMPATIBLE_SCHEMA: IncompatibleSchemaError,
+    _codes.SCHEMA_VIOLATION: SchemaViolationError,
 }
 
 

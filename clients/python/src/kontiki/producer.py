@@ -13,7 +13,7 @@ from concurrent.futures import Future, wait
 from dataclasses import dataclass, field
 from typing import Literal
 
-from kontiki import _process
+from kontiki import _codes, _process
 from kontiki._connection import Connection, after_unknown, backoff, logger
 from kontiki._partitioner import partition_for_key
 from kontiki.errors import (
@@ -36,8 +36,8 @@ _PARTITIONS_PER_REQUEST = 1024
 _REQUEST_BYTES = 4 << 20
 # Counted for each record in addition to its size, so that empty records fill the buffer too.
 _RECORD_OVERHEAD = 128
-_SEQUENCE_GAP_CODES = (106, 107)
-_NODE_FAULT_CODES = range(1050, 1070)
+_SEQUENCE_GAP_CODES = (_codes.STATE_OUT_OF_ORDER_SEQUENCE, _codes.STATE_UNKNOWN_PRODUCER_ID)
+_NODE_FAULT_CODES = range(_codes.SHARD_FAILED, _codes.NOT_AUTHENTICATED)
 
 
 class _RecordFuture(Future[RecordPosition]):

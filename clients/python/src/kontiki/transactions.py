@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from kontiki import _codes
 from kontiki._connection import Connection
 from kontiki.errors import UnavailableError
 from kontiki.unit import Unit
@@ -89,7 +90,8 @@ class TransactionCalls:
         def check(response: pb.FetchStableOffsetsResponse) -> None:
             if any(position.pending for position in response.positions):
                 raise UnavailableError(
-                    f"an unfinished transaction holds an offset of {group!r}", 303
+                    f"an unfinished transaction holds an offset of {group!r}",
+                    _codes.TRANSACTION_CONTENDED,
                 )
 
         offsets: dict[int, int | None] = {}

@@ -15,8 +15,7 @@ use v1::ErrorKind;
 use super::reader::{READER_COMMANDS_MAX, Reader, ReaderCommand, ReaderEvent};
 use super::{ConsumerOptions, OutOfRange, PartitionKey, Position, PrefetchItem, offsets};
 use crate::backoff::Backoff;
-use crate::error::code;
-use crate::{Client, Error};
+use crate::{Client, Error, codes};
 
 /// Capacity of the command channel from the consumer to its background task.
 pub(crate) const COMMANDS_MAX: usize = 64;
@@ -229,7 +228,7 @@ impl Driver {
             OutOfRange::Earliest => Some(Position::Earliest),
             OutOfRange::Latest => Some(Position::Latest),
         };
-        let out_of_range = error.code == code::OFFSET_OUT_OF_RANGE;
+        let out_of_range = error.code == codes::OFFSET_OUT_OF_RANGE;
         let retryable = match error.kind {
             ErrorKind::NotFound if out_of_range => position.is_some(),
             ErrorKind::NotFound => part.not_found <= NOT_FOUND_MAX,

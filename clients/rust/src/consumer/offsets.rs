@@ -1,13 +1,10 @@
 //! Offset lookups: resolves a position (earliest, latest or a timestamp) to an offset.
 
-use std::time::Duration;
-
 use kontiki_proto::v1;
-use tokio::time::Instant;
 use v1::list_offsets_request::{Query, query::At};
 
 use super::{PartitionKey, Position};
-use crate::backoff::Backoff;
+use crate::backoff::Retries;
 use crate::{Client, Error};
 
 /// Resolves a start position (earliest, latest, a timestamp or an offset) to an offset, asking the
@@ -67,9 +64,7 @@ async fn query_offset(
     partition: u32,
     at: At,
 ) -> Result<Option<u64>, Error> {
-    let options = client.options();
-    let end = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
-    let mut backoff = Backoff::new(options);
+    let mut retries = Retries::new(client.options());
     loop {
         let query = Query { topic: topic.to_owned(), partition, at: Some(at) };
         let routing = v1::Routing::Forward.into();
@@ -83,10 +78,8 @@ async fn query_offset(
             return Ok(result.found.then_some(result.offset));
         };
         let error = Error::from(error);
-        let delay = backoff.next(error.retry_after_ms);
-        if !error.is_retriable() || Instant::now() + delay >= end {
+        if !error.is_retriable() || !retries.wait(&error).await {
             return Err(error);
         }
-        tokio::time::sleep(delay).await;
     }
 }

@@ -1,17 +1,15 @@
 //! The handle to an event store, with one method for each call.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use kontiki_proto::v1;
-use tokio::time::{Instant, sleep};
 
 use super::append::{Append, AppendError, Expected};
 use super::batcher::Batcher;
 use super::read::{Pages, Read, Selection};
 use super::service::{Service, store_name};
 use super::subscription::EventSubscription;
-use crate::backoff::Backoff;
+use crate::backoff::Retries;
 use crate::client::RetryPolicy::{Always, IfNoEffect};
 use crate::{Client, Error};
 
@@ -85,21 +83,17 @@ impl EventStore {
     pub async fn append(&self, append: Append) -> Result<v1::AppendResponse, AppendError> {
         let request = Arc::new(append.into_request(self.name()));
         let batcher = self.batcher.get_or_init(|| Batcher::spawn(self.service.clone()));
-        let options = self.client().options();
-        let deadline = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
-        let (mut backoff, mut is_unknown) = (Backoff::new(options), false);
+        let (mut retries, mut is_unknown) = (Retries::new(self.client().options()), false);
         loop {
             let mut failure = match batcher.append(Arc::clone(&request)).await {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
-            let delay = backoff.next(failure.error.retry_after_ms);
-            if !failure.error.is_retriable() || Instant::now() + delay >= deadline {
+            if !failure.error.is_retriable() || !retries.wait(&failure.error).await {
                 failure.error.earlier_unknown |= is_unknown;
                 return Err(failure);
             }
             is_unknown |= !failure.error.surely_not_done();
-            sleep(delay).await;
         }
     }
 

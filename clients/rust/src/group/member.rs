@@ -23,8 +23,7 @@ use super::commits::Committer;
 use super::shared::{MemberAssignment, Shared};
 use crate::backoff::Backoff;
 use crate::consumer::PartitionKey;
-use crate::error::code;
-use crate::{Client, Error};
+use crate::{Client, Error, codes};
 
 /// Capacity of the channel of outgoing stream requests.
 const REQUESTS_MAX: usize = 16;
@@ -147,12 +146,12 @@ impl Member {
         match failure.code {
             // A stream is fenced only by another stream with the same member id: an earlier one of
             // this client whose first request was delayed.
-            code::GROUP_UNKNOWN_MEMBER | code::GROUP_EPOCH_FENCED | code::GROUP_INSTANCE_FENCED => {
-                Recovery::Rejoin
-            }
+            codes::GROUP_UNKNOWN_MEMBER
+            | codes::GROUP_EPOCH_FENCED
+            | codes::GROUP_INSTANCE_FENCED => Recovery::Rejoin,
             // The coordinator may briefly still consider this member's previous session alive, so
             // retry.
-            code::GROUP_INSTANCE_IN_USE | code::GROUP_EPOCH_STALE => Recovery::Reconnect,
+            codes::GROUP_INSTANCE_IN_USE | codes::GROUP_EPOCH_STALE => Recovery::Reconnect,
             _ if failure.is_retriable() => Recovery::Reconnect,
             _ => Recovery::Stop,
         }
@@ -289,7 +288,7 @@ impl Member {
             self.options.busy_ms
         );
         let error = Error::new(ErrorKind::NotFound, message);
-        Error { code: code::GROUP_UNKNOWN_MEMBER, ..error }
+        Error { code: codes::GROUP_UNKNOWN_MEMBER, ..error }
     }
 
     /// Leaves the group, so that the partitions are reassigned immediately.

@@ -5,14 +5,13 @@ use v1::ErrorKind;
 
 use super::delivery::Delivered;
 use super::pipeline::AttemptResult;
-use crate::Error;
-use crate::error::code;
+use crate::{Error, codes};
 
 /// Maximum retries after NOT_FOUND. A node that has just started may not know the topic yet.
 const NOT_FOUND_MAX: u32 = 4;
 /// Error codes from this value on are faults of one node (its storage or replica), not of the
 /// batch.
-const NODE_FAULTS_FROM: u32 = 1_050;
+const NODE_FAULTS_FROM: u32 = codes::SHARD_FAILED;
 
 /// Converts the produce result for a batch into the outcome of its first record: where it was
 /// stored, or the error.
@@ -42,7 +41,7 @@ pub(crate) fn classify(
     idempotent: bool,
 ) -> AttemptResult {
     let Err(error) = outcome else { return AttemptResult::Stored };
-    if matches!(error.code, code::OUT_OF_ORDER_SEQUENCE | code::UNKNOWN_PRODUCER) {
+    if matches!(error.code, codes::STATE_OUT_OF_ORDER_SEQUENCE | codes::STATE_UNKNOWN_PRODUCER_ID) {
         return AttemptResult::Gap;
     }
     match error.kind {
@@ -51,7 +50,9 @@ pub(crate) fn classify(
         ErrorKind::NotLeader | ErrorKind::Throttled | ErrorKind::Unavailable => {
             AttemptResult::NotStored
         }
-        ErrorKind::Conflict if error.code == code::STALE_LEADER_EPOCH => AttemptResult::NotStored,
+        ErrorKind::Conflict if error.code == codes::STATE_LEADER_EPOCH_CHANGED => {
+            AttemptResult::NotStored
+        }
         ErrorKind::NotFound if not_found < NOT_FOUND_MAX => AttemptResult::NotStored,
         ErrorKind::Internal if idempotent && error.code >= NODE_FAULTS_FROM => {
             AttemptResult::Unknown

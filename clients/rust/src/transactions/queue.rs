@@ -13,9 +13,8 @@ use v1::settlement::{Acknowledged, Action};
 
 use super::Unit;
 use super::step::{self, Step, Summary};
-use crate::error::code;
 use crate::worker::{LAST_RECEIVE_TIMEOUT, stopped};
-use crate::{Client, Error, Failure, WorkerOptions};
+use crate::{Client, Error, Failure, WorkerOptions, codes};
 
 /// A lease is extended this often within its duration, so that it survives two failed extensions.
 const EXTENSIONS_PER_LEASE: u32 = 4;
@@ -54,7 +53,7 @@ enum Release {
 impl Release {
     /// Returns the reason for a unit that was dropped after a transient error.
     fn of_dropped(error: &Error) -> Self {
-        if error.code == code::TRANSACTION_TIMED_OUT { Self::TimedOut } else { Self::Unattempted }
+        if error.code == codes::TRANSACTION_TIMED_OUT { Self::TimedOut } else { Self::Unattempted }
     }
 }
 
@@ -277,7 +276,7 @@ impl QueueProcessor {
 fn refuses_every_unit(error: &Error) -> bool {
     // A node of an older release has no transaction service; its status has no error code.
     let is_old_node = error.kind == v1::ErrorKind::Invalid && error.code == 0;
-    error.kind == v1::ErrorKind::Denied || error.code == code::UNSUPPORTED || is_old_node
+    error.kind == v1::ErrorKind::Denied || error.code == codes::UNSUPPORTED || is_old_node
 }
 
 /// Whether the error of a step ends a run. A CONFLICT does not if it comes from a receive: another
@@ -296,7 +295,7 @@ mod tests {
         let full = Error::new(v1::ErrorKind::Throttled, "the queue is full");
         assert_eq!(Release::of_dropped(&full), Release::Unattempted);
         let conflict = Error::new(v1::ErrorKind::Conflict, "the unit timed out");
-        let timed_out = Error { code: code::TRANSACTION_TIMED_OUT, ..conflict };
+        let timed_out = Error { code: codes::TRANSACTION_TIMED_OUT, ..conflict };
         assert_eq!(Release::of_dropped(&timed_out), Release::TimedOut);
     }
 }

@@ -9,8 +9,7 @@ use kontiki_proto::{codec, v1};
 use v1::partition_records::Data;
 use v1::unit_write::{self, Write};
 
-use crate::error::code;
-use crate::{Error, Header, NewRecord};
+use crate::{Error, Header, NewRecord, codes};
 
 /// The API's limit on the size of a unit.
 const UNIT_BYTES_MAX: usize = 32 << 20;
@@ -130,7 +129,7 @@ impl RequestBuilder {
             let message = format!(
                 "the unit has about {bytes} bytes, and the limit is {UNIT_BYTES_MAX}: split it"
             );
-            return Err(Error { code: code::UNIT_TOO_LARGE, ..Error::invalid(message) });
+            return Err(Error { code: codes::UNIT_TOO_LARGE, ..Error::invalid(message) });
         }
         let mut unit = v1::Unit::default();
         unit.writes = self.writes.into_iter().map(|(target, items)| write(target, items)).collect();
@@ -209,7 +208,7 @@ fn header(Header { name, value }: Header) -> Result<v1::Header, Error> {
     let name = String::from_utf8(name.into()).map_err(|error| {
         let name = String::from_utf8_lossy(error.as_bytes());
         let message = format!("header name {name:?} is not valid UTF-8: rename the header");
-        Error { code: code::INVALID_FIELD, ..Error::invalid(message) }
+        Error { code: codes::INVALID_FIELD, ..Error::invalid(message) }
     })?;
     Ok(v1::Header { name, value })
 }

@@ -3,8 +3,7 @@
 use kontiki_proto::v1;
 
 use super::{Outcome, Unit};
-use crate::error::code;
-use crate::{Error, Failure};
+use crate::{Error, Failure, codes};
 
 /// The result of processing one message or one batch of records.
 #[derive(Debug, Clone, PartialEq)]
@@ -74,15 +73,15 @@ pub(super) async fn commit(unit: &Unit, input_only: &Unit) -> Result<Outcome, Er
 /// can succeed.
 pub(super) fn is_transient(error: &Error) -> bool {
     const CODES: [u32; 9] = [
-        code::UNKNOWN_TRANSACTION,
-        code::TRANSACTION_DECIDED,
-        code::TRANSACTION_TIMED_OUT,
-        code::TRANSACTION_LEASE_ENDED,
-        code::OFFSET_CHANGED,
-        code::GROUP_UNKNOWN_MEMBER,
-        code::GROUP_EPOCH_FENCED,
-        code::GROUP_EPOCH_STALE,
-        code::GROUP_NOT_ASSIGNED,
+        codes::UNKNOWN_TRANSACTION,
+        codes::TRANSACTION_DECIDED,
+        codes::TRANSACTION_TIMED_OUT,
+        codes::TRANSACTION_LEASE_ENDED,
+        codes::OFFSET_CHANGED,
+        codes::GROUP_UNKNOWN_MEMBER,
+        codes::GROUP_EPOCH_FENCED,
+        codes::GROUP_EPOCH_STALE,
+        codes::GROUP_NOT_ASSIGNED,
     ];
     // An internal error is local to one node.
     error.is_retriable() || error.kind == v1::ErrorKind::Internal || CODES.contains(&error.code)

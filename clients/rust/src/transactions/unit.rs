@@ -13,10 +13,9 @@ use v1::unit_write::offset::Expected as WireExpected;
 use super::outcome::{Outcome, Prepared};
 use super::request::{Item, RequestBuilder, Slot};
 use crate::client::RetryPolicy;
-use crate::error::code;
 use crate::events::{Append, store_name};
 use crate::producer::partitioner::{self, StickyPartitioner};
-use crate::{Client, Error, Failure, NewRecord};
+use crate::{Client, Error, Failure, NewRecord, codes};
 
 /// Extra time beyond a unit's timeout, so that the node can report the timeout itself.
 const TIMEOUT_GRACE: Duration = Duration::from_secs(2);
@@ -309,7 +308,7 @@ impl Unit {
             "the unit has {bytes} bytes, and the client's message_bytes_max is {bytes_max}: split \
              the unit or raise the limit"
         );
-        Err(Error { code: code::UNIT_TOO_LARGE, ..Error::invalid(message) })
+        Err(Error { code: codes::UNIT_TOO_LARGE, ..Error::invalid(message) })
     }
 
     /// Returns the store that the unit appends to.

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
-from kontiki import _callbacks
+from kontiki import _callbacks, _codes
 from kontiki._connection import logger
 from kontiki.conversion import Conversion
 from kontiki.cqrs import _wire
@@ -28,7 +28,12 @@ _UNIT_BYTES_MAX = 8 << 20
 # Lets the instance that has fenced this one continue with its cache.
 _RESUME_SECONDS = 0.5
 # The unit was aborted, or the checkpoint was not the expected one.
-_UNIT_DROPPED = (300, 301, 302, 305)
+_UNIT_DROPPED = (
+    _codes.UNKNOWN_TRANSACTION,
+    _codes.TRANSACTION_DECIDED,
+    _codes.TRANSACTION_TIMED_OUT,
+    _codes.OFFSET_CHANGED,
+)
 
 
 @dataclass
