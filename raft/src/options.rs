@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use documented::DocumentedFields;
 use kontiki_storage::id::ShardId;
 use serde::{Deserialize, Serialize};
 
 use crate::mutant::{self, Mutant};
 
 /// Raft settings of one node. Times are in milliseconds and sizes in bytes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// Maximum round-trip time between two nodes; set it on all nodes if it exceeds 100 ms.

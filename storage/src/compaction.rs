@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 use crate::accounting::{Accounting, Relocation, current_space};
@@ -27,7 +28,7 @@ const ROWS_PER_LOCK: usize = 256;
 const FORWARD: Order = Order::Forward;
 
 /// Threshold and rate limit for the compaction of payload segments.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// A full segment file is compacted when the fraction of its bytes that is still in use falls

@@ -3,6 +3,7 @@
 //! Limits that are part of the public API (such as the partitions in one request, or the longest
 //! wait) are in [`bounds`] and are not configurable. Limits that depend on the machine are here.
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 pub mod bounds;
@@ -19,7 +20,7 @@ pub use self::subscribe::SubscribeOptions;
 pub use self::transactions::TransactionOptions;
 
 /// Broker settings. Times are in milliseconds, sizes in bytes.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// Limits on writes.
@@ -49,7 +50,7 @@ pub struct Options {
 }
 
 /// Queue settings: batching, limits and metrics.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct QueueOptions {
     /// Maximum number of queues with their own series in `/metrics`. Each node chooses among the
@@ -87,7 +88,7 @@ impl Default for QueueOptions {
 }
 
 /// Limits on writes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct ProduceOptions {
     /// Maximum bytes of records that this node has accepted from clients and not yet acknowledged;
@@ -126,7 +127,7 @@ impl Default for ProduceOptions {
 }
 
 /// Limits on reads.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct FetchOptions {
     /// Maximum number of fetches waiting for records on the shards that this node leads; further
@@ -164,7 +165,7 @@ impl Default for FetchOptions {
 }
 
 /// Settings for leader discovery and request forwarding.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct RouteOptions {
     /// Maximum number of proposals (writes) waiting for a shard leader; further ones are throttled.
@@ -219,7 +220,7 @@ impl Default for RouteOptions {
 }
 
 /// Settings for the periodic maintenance on shard leaders.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct TimerOptions {
     /// Interval between retention checks. Each check handles some of the partitions, so that every
@@ -282,7 +283,7 @@ impl Default for TimerOptions {
 }
 
 /// Settings for applying topic changes to partitions and nodes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct TopicOptions {
     /// Number of partitions that one request, such as creating or deleting a topic, works on
@@ -307,7 +308,7 @@ impl Default for TopicOptions {
 }
 
 /// Settings for request/reply messaging.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct RequestOptions {
     /// Maximum number of requests waiting for a reply on this node; further ones are throttled.

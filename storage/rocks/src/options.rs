@@ -1,11 +1,12 @@
 //! Configuration of the RocksDB engine.
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 const MIB: usize = 1 << 20;
 
 /// Memory, file and background work limits of RocksDB. Sizes are in bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// Size of RocksDB's block cache, which also holds index and filter blocks.

@@ -1,9 +1,10 @@
 //! Configuration of the segment files.
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 /// Limits of the payload segment files. Sizes are in bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// Maximum size of a segment file before a new one is started. A larger payload gets its own

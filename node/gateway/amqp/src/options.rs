@@ -1,10 +1,11 @@
 //! Settings and limits of the AMQP listeners.
 
+use documented::DocumentedFields;
 use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
 /// Settings of the AMQP listeners. Times are in milliseconds, sizes in bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// Maximum channels per connection. 1 ..= 65,535; default 2,047.

@@ -1,10 +1,11 @@
 //! Settings of the web console.
 
+use documented::DocumentedFields;
 use kontiki_broker::activity::history::BYTES_MIN;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Settings of the web console.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// The console's features: "status" shows names, settings and statistics; "read" also shows the

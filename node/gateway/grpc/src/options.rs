@@ -1,10 +1,11 @@
 //! Limits and timeouts of the gRPC listener.
 
+use documented::DocumentedFields;
 use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
 /// Settings of the gRPC listener for clients. Times are in milliseconds, sizes in bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// Maximum size of a request that reads or writes records; a larger one fails with

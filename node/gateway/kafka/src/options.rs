@@ -1,10 +1,11 @@
 //! Settings and limits of the Kafka listeners.
 
+use documented::DocumentedFields;
 use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
 /// Settings of the Kafka listeners. Times are in milliseconds, sizes in bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// Maximum size of a produce request. As in Kafka, a larger request closes the connection. 1

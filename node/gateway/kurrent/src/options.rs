@@ -1,9 +1,10 @@
 //! Settings of the KurrentDB gateway.
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 /// Settings of the KurrentDB gateway. The limits in `[grpc]` apply to it too.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// The event store that KurrentDB clients use. Must be the same on all nodes. Default

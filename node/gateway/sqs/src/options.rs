@@ -1,10 +1,11 @@
 //! Settings of the SQS and SNS listeners.
 
+use documented::DocumentedFields;
 use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
 /// Settings of the SQS and SNS listeners. Times are in milliseconds, sizes in bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// Request authentication. `sigv4`: requests must be signed with a user's access key. `off`:

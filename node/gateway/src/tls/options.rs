@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 /// TLS settings. Without a certificate, all traffic is plain text. The files are in PEM format and
 /// are reloaded when they change.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct TlsOptions {
     /// This node's certificate, followed by any intermediate certificates. It is presented to

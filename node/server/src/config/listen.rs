@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use documented::DocumentedFields;
 use kontiki_gateway::tls::{ListenerKind, TlsOptions};
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +16,7 @@ const RESERVED_NAMES: [&str; 3] = ["client", "peer", "http"];
 
 /// An additional client listener, for example for clients outside a private network that reach the
 /// nodes under other host names. The limits in `[server.client]` apply to each listener separately.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct ListenOptions {
     /// Protocol of the listener: `grpc`, `kafka`, `sqs`, `amqp`, `management`, `kurrentdb` or

@@ -5,10 +5,11 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Identity and addresses of this node, and addresses of its peers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct NodeOptions {
     /// Node id, unique in the cluster, at least 1. 0 means not set; the server then fails to start.

@@ -40,18 +40,17 @@ pub fn to_toml(config: &Config) -> String {
 fn print_section(text: &mut String, section: &Section, name: &str, values: Option<&Value>) {
     let is_section =
         |name: &str| SECTIONS.iter().any(|other| other.name == format!("{}.{name}", section.name));
-    let settings = section.settings();
-    if settings.iter().all(|setting| is_section(setting.name)) {
+    if section.settings().all(|(key, _)| is_section(key)) {
         return;
     }
     write!(text, "\n[{name}]\n").expect("writing to a String cannot fail");
-    for setting in settings.iter().filter(|setting| !is_section(setting.name)) {
-        for line in &setting.description {
+    for (key, description) in section.settings().filter(|(key, _)| !is_section(key)) {
+        for line in description.lines() {
             writeln!(text, "# {line}").expect("writing to a String cannot fail");
         }
-        match values.and_then(|values| values.get(setting.name)) {
-            Some(value) => writeln!(text, "{} = {value}", setting.name),
-            None => writeln!(text, "# {} =", setting.name),
+        match values.and_then(|values| values.get(key)) {
+            Some(value) => writeln!(text, "{key} = {value}"),
+            None => writeln!(text, "# {key} ="),
         }
         .expect("writing to a String cannot fail");
     }

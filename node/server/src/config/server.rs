@@ -1,10 +1,11 @@
 //! `[server]`: worker threads, connection limits and the shutdown timeout.
 
+use documented::DocumentedFields;
 use kontiki_gateway::accept::AcceptOptions;
 use serde::{Deserialize, Serialize};
 
 /// Worker threads, connection limits and shutdown.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct ServerOptions {
     /// Number of worker threads that serve requests. 0 ..= 1,024; default 0, which starts one per
@@ -37,7 +38,7 @@ impl Default for ServerOptions {
 }
 
 /// Limits of each client listener. The limits per connection are in `[grpc]`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClientOptions {
     /// Maximum concurrent connections; additional ones are closed immediately. At least 1; default
@@ -58,7 +59,7 @@ impl Default for ClientOptions {
 }
 
 /// Limits of the peer listener, which serves other nodes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct PeerOptions {
     /// Maximum concurrent connections; additional ones are closed immediately. At least 1; default
@@ -105,7 +106,7 @@ impl Default for PeerOptions {
 }
 
 /// Limits of the HTTP port (console, metrics, health checks).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct PageOptions {
     /// Maximum concurrent connections; additional ones are closed immediately. At least 1; default
@@ -133,7 +134,7 @@ impl Default for PageOptions {
 }
 
 /// Settings of outgoing connections to other nodes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct DialOptions {
     /// Timeout of a connection attempt to one IP address, including handshakes but not the DNS

@@ -1,9 +1,10 @@
 //! `[telemetry]`: logging and tracing.
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 /// Logging and tracing settings.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct TelemetryOptions {
     /// Log format: `json` (one object per line), `pretty` (human-readable), or `auto` (pretty if

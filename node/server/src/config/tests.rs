@@ -231,11 +231,8 @@ fn the_printed_configuration_is_complete_documented_and_loadable() {
     each_setting("", &table, &mut |section, name| {
         let known = SECTIONS.iter().find(|known| known.name == section);
         let known = known.unwrap_or_else(|| panic!("[{section}] is not in SECTIONS"));
-        let settings = known.settings();
-        let setting = settings.iter().find(|setting| setting.name == name);
-        let setting =
-            setting.unwrap_or_else(|| panic!("{section}.{name} was not found in its source file"));
-        assert!(!setting.description.is_empty(), "{section}.{name} has no doc comment");
+        let is_described = known.settings().any(|(key, text)| key == name && !text.is_empty());
+        assert!(is_described, "{section}.{name} has no description");
         found += 1;
     });
     assert!(found > 80, "{found} settings");
@@ -248,9 +245,9 @@ fn the_printed_configuration_is_complete_documented_and_loadable() {
 fn each_setting(section: &str, table: &toml::Table, visit: &mut dyn FnMut(&str, &str)) {
     for (name, value) in table {
         let path = if section.is_empty() { name.clone() } else { format!("{section}.{name}") };
-        let inner = SECTIONS.iter().any(|known| known.name == path);
         match value.as_table() {
-            Some(table) if inner || section.is_empty() => each_setting(&path, table, visit),
+            // Only `[node]` has settings that are tables.
+            Some(table) if section != "node" => each_setting(&path, table, visit),
             Some(_) | None => visit(section, name),
         }
     }

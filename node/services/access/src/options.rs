@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
+use documented::DocumentedFields;
 use kontiki_shards::InvalidOption;
 use serde::{Deserialize, Serialize};
 
 /// Authentication, auditing and default quotas. Users, roles and rules are stored in the cluster;
 /// manage them with `kontiki user`, `kontiki role` and `kontiki rule`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// Whether clients must authenticate and are authorized by rules. Must be the same on every

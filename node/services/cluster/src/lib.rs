@@ -37,6 +37,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use documented::DocumentedFields;
 use kontiki_raft::{Dialer, RaftNode};
 use kontiki_state::catalog::{Catalog, Command, DiskId, FeatureLevel, NodeSpec, Reply};
 use kontiki_storage::Engine;
@@ -57,7 +58,7 @@ pub(crate) use self::member_state::MemberState;
 use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions};
 
 /// Cluster membership settings.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
     /// Number of data shards in a new cluster. After bootstrap it has no effect: use `kontiki

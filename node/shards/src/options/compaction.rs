@@ -1,10 +1,11 @@
 //! Settings for log compaction.
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 /// Settings for log compaction. A sweep is one compaction pass over a partition. A node runs at
 /// most two at a time: one of a small partition and one of a large partition.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct CompactionOptions {
     /// Interval between checks for partitions that are due for compaction. 10 ..= 600,000; default

@@ -1,9 +1,10 @@
 //! Settings of consumer groups.
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 /// Limits and timeouts of consumer groups. Times are in milliseconds, sizes in bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct GroupOptions {
     /// Maximum number of members in one group; further ones are rejected. 1 ..= 100,000; default

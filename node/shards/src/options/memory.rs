@@ -1,9 +1,10 @@
 //! Limits on memory.
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 /// Settings of the node-wide memory budget for clients.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct MemoryOptions {
     /// Total memory for in-flight requests, fetched records, unsent responses, and client streams

@@ -1,9 +1,10 @@
 //! Limits on subscriptions.
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 /// Limits on subscriptions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct SubscribeOptions {
     /// Maximum number of open subscriptions on this node; further ones are throttled. At least 1;

@@ -1,5 +1,6 @@
 //! Settings for transactions.
 
+use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -8,7 +9,7 @@ const RETENTION_MS_MAX: u64 = 3_650 * DAY_MS;
 
 /// Limits and timeouts of Kafka transactions and units of work. The node that receives a request
 /// applies its own values, so set the same ones on all nodes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
 pub struct TransactionOptions {
     /// Maximum number of unfinished transactions that one shard coordinates, including prepared
