@@ -1,15 +1,12 @@
 """The virtual host `shop`, read with pika and RabbitMQ's management API."""
 
-import base64
-import http.client
-import json
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from typing import Any
 
 import pika
 import pika.exceptions
-from _cluster import HOST, PASSWORD, Cluster, Failure
+from _cluster import HOST, PASSWORD, Cluster
 from _rows import Rows, flatten, select
 
 QUEUES = ["parcels", "returns", "heavy"]
@@ -21,16 +18,7 @@ FIELDS = {
 
 
 def management_get(cluster: Cluster, path: str) -> Any:
-    login = base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
-    connection = http.client.HTTPConnection(HOST, cluster.port("management"))
-    with closing(connection):
-        headers = {"Authorization": f"Basic {login}"}
-        connection.request("GET", f"/api/{path}", headers=headers)
-        response = connection.getresponse()
-        body = response.read().decode()
-    if response.status != 200:
-        raise Failure(f"GET /api/{path} returned {response.status}: {body}")
-    return json.loads(body)
+    return cluster.get(cluster.port("management"), f"/api/{path}")
 
 
 @contextmanager

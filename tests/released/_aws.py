@@ -11,6 +11,7 @@ from botocore.config import Config
 
 ACCOUNT = "000000000000"
 REGION = "us-east-1"
+RECORDED_ENDPOINT = f"http://{HOST}:21704"
 SUBSCRIBED_QUEUES = ["mail", "mail-raw"]
 QUEUES_WITH_MESSAGES = ["pay.fifo", *SUBSCRIBED_QUEUES]
 
@@ -64,6 +65,8 @@ def drain(cluster: Cluster, queue: str) -> list[dict[str, Any]]:
         # The digest depends on key order in a JSON body, and the timestamp on the run.
         del message["MD5OfBody"]
         del message["Attributes"]["ApproximateFirstReceiveTimestamp"]
+        # UnsubscribeURL names the endpoint of the request.
+        message["Body"] = message["Body"].replace(endpoint(cluster), RECORDED_ENDPOINT)
         messages.append(parse_nested(message))
     # Order is guaranteed only within a group, and the sort is stable.
     messages.sort(key=lambda message: message["Attributes"].get("MessageGroupId", ""))

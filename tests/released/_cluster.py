@@ -1,13 +1,16 @@
 """A cluster of three nodes in a temporary folder, and the command line client."""
 
+import base64
+import http.client
 import json
 import os
 import random
+import shutil
 import socket
 import subprocess
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -27,19 +30,27 @@ class Failure(Exception):
     """A failure whose message is sufficient without a traceback."""
 
 
-def free_ports() -> int:
-    """Returns the first of PORT_COUNT consecutive ports that are free now."""
+def reserve_ports() -> tuple[int, socket.socket]:
+    """Returns the first of PORT_COUNT consecutive free ports, and their reservation.
+
+    The ports stay unbound until the nodes start. The reservation is a socket on the
+    port after them, which keeps concurrent runs from choosing the same block.
+    """
     # Below the ephemeral range, so that no outgoing connection takes one meanwhile.
     # Above 21700 to 21726, with which the data was written: nodes try their stored peer
     # addresses first, and must not find the nodes of a concurrent run there.
-    for first in random.sample(range(22_000, 30_000), 100):
+    # The other test suites use ports below 30000.
+    for first in random.sample(range(30_000, 32_700, PORT_COUNT + 1), 60):
+        reservation = socket.socket()
         try:
+            reservation.bind((HOST, first + PORT_COUNT))
             with ExitStack() as stack:
                 for port in range(first, first + PORT_COUNT):
                     stack.enter_context(socket.socket()).bind((HOST, port))
         except OSError:
+            reservation.close()
             continue
-        return first
+        return first, reservation
     raise Failure(f"found no {PORT_COUNT} consecutive free ports")
 
 
@@ -51,8 +62,10 @@ class Cluster:
         self.fixtures = fixtures
         # A backup has neither passwords nor access keys.
         self.is_restored = is_restored
-        self.binary = os.environ["KONTIKI_BIN"]
-        self.base_port = free_ports()
+        program = os.environ["KONTIKI_BIN"]
+        self.binary = Path(shutil.which(program) or program).absolute()
+        self.base_port, self.reservation = reserve_ports()
+        self.console_port = self.base_port + 2
         # The caller's variables may name another cluster or configuration file.
         self.environment = {
             name: value
@@ -63,7 +76,23 @@ class Cluster:
     def port(self, gateway: str) -> int:
         return self.base_port + GATEWAYS[gateway]
 
-    def run(self, *words: str, user: str = "admin") -> subprocess.CompletedProcess[str]:
+    def fixture(self, name: str) -> str:
+        return (self.fixtures / name).read_text(encoding="utf-8").strip()
+
+    def get(self, port: int, path: str) -> Any:
+        """Returns the JSON response to an administrator's GET request."""
+        login = base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
+        with closing(http.client.HTTPConnection(HOST, port, TIMEOUT_S)) as connection:
+            connection.request("GET", path, headers={"Authorization": f"Basic {login}"})
+            response = connection.getresponse()
+            body = response.read().decode()
+        if response.status != 200:
+            raise Failure(f"GET {path} returned {response.status}: {body}")
+        return json.loads(body)
+
+    def run(
+        self, *words: str, user: str = "admin", data: str = ""
+    ) -> subprocess.CompletedProcess[str]:
         """Runs a client command, which may fail."""
         login = {
             "KONTIKI_BOOTSTRAP": f"{HOST}:{self.base_port}",
@@ -73,15 +102,16 @@ class Cluster:
         return subprocess.run(
             [self.binary, *words],
             env=self.environment | login,
-            stdin=subprocess.DEVNULL,
+            cwd=self.folder,
+            input=data,
             capture_output=True,
             encoding="utf-8",
             timeout=TIMEOUT_S,
         )
 
-    def output(self, *words: str) -> str:
+    def output(self, *words: str, data: str = "") -> str:
         """Runs a client command that must succeed."""
-        result = self.run(*words)
+        result = self.run(*words, data=data)
         if result.returncode != 0:
             raise Failure(f"`kontiki {' '.join(words)}` failed: {result.stderr}")
         return result.stdout
@@ -92,13 +122,23 @@ class Cluster:
     def json(self, command: str) -> Any:
         return json.loads(self.json_text(command))
 
+    def documents(self, command: str, data: str = "") -> list[Any]:
+        """Runs a command that prints any number of JSON documents."""
+        text = self.output(*command.split(), "--output=json", data=data)
+        documents = []
+        while text := text.lstrip():
+            document, end = json.JSONDecoder().raw_decode(text)
+            documents.append(document)
+            text = text[end:]
+        return documents
+
     @contextmanager
     def running(self) -> Iterator[None]:
         administrator = self.folder / "administrator"
         administrator.touch(mode=0o600)
         administrator.write_text(f"admin:{PASSWORD}")
         command = [
-            self.binary,
+            str(self.binary),
             "dev",
             "--nodes=3",
             f"--data-dir={self.folder / 'data'}",

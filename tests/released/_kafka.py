@@ -1,13 +1,15 @@
 """Records and group offsets, read with kafka-python."""
 
-from contextlib import closing
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from typing import Any
 
 import kafka
-from _cluster import HOST, PASSWORD, TIMEOUT_S, Cluster
+from _cluster import HOST, PASSWORD, TIMEOUT_S, Cluster, Failure
 from _rows import Rows, flatten, select
 
-PARTITIONS = [kafka.TopicPartition("events", number) for number in range(2)]
+PARTITION_COUNTS = {"events": 2, "ledger": 1}
 
 
 def options(
@@ -22,23 +24,46 @@ def options(
     }
 
 
-def consume(cluster: Cluster, group: str | None) -> list[tuple[Any, ...]]:
+def consume(
+    cluster: Cluster,
+    group: str | None,
+    topic: str = "events",
+    isolation: str = "read_uncommitted",
+) -> list[tuple[Any, ...]]:
     """Reads to the end, from the group's offsets or else from the beginning."""
     consumer = kafka.KafkaConsumer(
         **options(cluster),
         group_id=group,
         enable_auto_commit=False,
         auto_offset_reset="earliest",
+        isolation_level=isolation,
     )
+    numbers = range(PARTITION_COUNTS[topic])
+    partitions = [kafka.TopicPartition(topic, number) for number in numbers]
     records: list[Any] = []
     with closing(consumer):
-        consumer.assign(PARTITIONS)
-        ends = consumer.end_offsets(PARTITIONS)
+        consumer.assign(partitions)
+        ends = consumer.end_offsets(partitions)
         while any(consumer.position(part) < end for part, end in ends.items()):
             for batch in consumer.poll(timeout_ms=200).values():
                 records += batch
     fields = "partition", "offset", "timestamp", "key", "value", "headers"
     return sorted(tuple(getattr(record, name) for name in fields) for record in records)
+
+
+@contextmanager
+def member(cluster: Cluster, group: str) -> Iterator[None]:
+    """Keeps a member with assigned partitions in the group."""
+    consumer = kafka.KafkaConsumer(
+        "events", group_id=group, enable_auto_commit=False, **options(cluster)
+    )
+    deadline = time.monotonic() + TIMEOUT_S
+    with closing(consumer):
+        while not consumer.assignment():
+            if time.monotonic() > deadline:
+                raise Failure(f"the group {group} assigned no partitions")
+            consumer.poll(timeout_ms=200)
+        yield
 
 
 def read_records(cluster: Cluster) -> Rows:

@@ -1,11 +1,12 @@
-"""Opens the data of released versions with the program at $KONTIKI_BIN.
+"""Opens the data of a released version with the program at $KONTIKI_BIN.
 
-Usage: open_data.py stored|power-cut|backup
+Usage: open_data.py RELEASE stored|power-cut|backup
 
 Exits with 0 if everything is read as the release read it. Otherwise it prints the
 differences, and the last line gives the reason. See tests/it/released/README.md.
 """
 
+import doctest
 import os
 import re
 import signal
@@ -13,17 +14,21 @@ import subprocess
 import sys
 import tempfile
 import traceback
+from collections.abc import Callable
 from pathlib import Path
 
 import _access
 import _amqp
 import _aws
+import _fields
 import _kafka
+import _level8
 import _native
 from _cluster import TIMEOUT_S, Cluster, Failure
-from _rows import differences
+from _rows import Rows, differences
 
-RELEASES = ["2a7ad36"]
+# The feature level of each release's data.
+RELEASES = {"2a7ad36": 7, "df33928": 8}
 FIXTURES = Path(__file__).resolve().parents[1] / "it" / "released"
 WAYS = ["stored", "power-cut", "backup"]
 DIFFERENCES_SHOWN_MAX = 30
@@ -37,8 +42,10 @@ CORRECTED = {
     for it in ("pay-dead.fifo", "mail", "mail-raw")
 }
 
+Step = Callable[[Cluster], Rows]
+
 # In the order of expected.txt.
-STEPS = [
+STEPS: list[Step] = [
     _native.read_topics,
     _native.read_queues,
     _native.read_names,
@@ -51,6 +58,8 @@ STEPS = [
     _amqp.read_definitions,
     _aws.read_queues,
     _aws.read_subscriptions,
+    _level8.read_events,
+    _level8.read_messages,
     # Steps that change the data must follow those that list it.
     _access.use_logins,
     _native.read_last_writes,
@@ -60,6 +69,7 @@ STEPS = [
     _amqp.use_policy,
     _aws.receive_stored,
     _aws.use_filters,
+    _level8.use_conditions_and_feed,
 ]
 
 
@@ -83,9 +93,11 @@ def unpack(fixtures: Path, way: str, folder: Path) -> None:
             os.truncate(folder / "data" / log, int(length))
 
 
-def read_rows(cluster: Cluster) -> list[str]:
+def read_rows(cluster: Cluster, steps: list[Step]) -> list[str]:
     rows: list[str] = []
-    for step in STEPS:
+    for step in steps:
+        if step.__module__ == _level8.__name__ and RELEASES[cluster.fixtures.name] < 8:
+            continue
         signal.alarm(TIMEOUT_S)
         try:
             rows += step(cluster)
@@ -105,6 +117,17 @@ def expected_rows(fixtures: Path, way: str) -> list[str]:
     return [row for row in rows if way != "backup" or not NOT_IN_BACKUP.match(row)]
 
 
+def check_fields(cluster: Cluster) -> list[str]:
+    if not (cluster.fixtures / "fields.txt").exists():
+        return []
+    if doctest.testmod(_fields).failed:
+        raise Failure("the comparison of JSON fields fails its own test")
+    if path := os.environ.get("KONTIKI_RELEASED_WRITE_FIELDS"):
+        _fields.record(cluster, Path(path))
+        return []
+    return _fields.check(cluster)
+
+
 def check(fixtures: Path, way: str, folder: Path) -> str:
     """Returns a summary, or raises Failure."""
     unpack(fixtures, way, folder)
@@ -115,8 +138,11 @@ def check(fixtures: Path, way: str, folder: Path) -> str:
     with cluster.running():
         if cluster.is_restored:
             cluster.output("backup", "restore", backup)
-        rows = read_rows(cluster)
-        receipt = (fixtures / "receipt").read_text().strip()
+        rows = read_rows(cluster, STEPS)
+        # This changes data that the steps read, and describes the prepared transaction.
+        fields = check_fields(cluster) if way == "stored" else []
+        rows += read_rows(cluster, [_level8.commit_prepared])
+        receipt = cluster.fixture("receipt")
         ack = cluster.run("queue", "ack", "held", receipt, "--even-if-ended")
     if path := os.environ.get("KONTIKI_RELEASED_WRITE"):
         Path(path).write_text("\n".join(rows) + "\n", encoding="utf-8")
@@ -129,6 +155,9 @@ def check(fixtures: Path, way: str, folder: Path) -> str:
         problems.append(
             f"{len(lines)} rows are missing (-) or unexpected (+), first: {lines[0]}"
         )
+    if fields:
+        print("\n".join(fields[:DIFFERENCES_SHOWN_MAX]))
+        problems.append(f"{len(fields)} JSON fields are missing, first: {fields[0]}")
     if ack.returncode != 0:
         problems.append(f"the old receipt was refused: {ack.stderr}")
     if problems:
@@ -137,22 +166,22 @@ def check(fixtures: Path, way: str, folder: Path) -> str:
 
 
 def main() -> int:
-    if len(sys.argv) != 2 or sys.argv[1] not in WAYS or "KONTIKI_BIN" not in os.environ:
-        print(f"usage: KONTIKI_BIN=PROGRAM open_data.py {'|'.join(WAYS)}")
+    release, way = sys.argv[1:] if len(sys.argv) == 3 else ("", "")
+    if release not in RELEASES or way not in WAYS or "KONTIKI_BIN" not in os.environ:
+        arguments = f"{'|'.join(RELEASES)} {'|'.join(WAYS)}"
+        print(f"usage: KONTIKI_BIN=PROGRAM open_data.py {arguments}")
         return 2
-    way = sys.argv[1]
     # As exceptions, these signals also stop the cluster and remove its folder.
     for number in signal.SIGALRM, signal.SIGINT, signal.SIGTERM:
         signal.signal(number, interrupt)
-    for release in RELEASES:
-        try:
-            with tempfile.TemporaryDirectory(prefix="kontiki-released.") as folder:
-                summary = check(FIXTURES / release, way, Path(folder))
-        except (Failure, Interrupt, OSError, subprocess.SubprocessError) as error:
-            # On one line, because callers show the last line as the reason.
-            print(f"{release} {way}: {' '.join(str(error).split())}")
-            return 1
-        print(f"{release} {way}: {summary}")
+    try:
+        with tempfile.TemporaryDirectory(prefix="kontiki-released.") as folder:
+            summary = check(FIXTURES / release, way, Path(folder))
+    except (Failure, Interrupt, OSError, subprocess.SubprocessError) as error:
+        # On one line, because callers show the last line as the reason.
+        print(f"{release} {way}: {' '.join(str(error).split())}")
+        return 1
+    print(f"{release} {way}: {summary}")
     return 0
 
 
