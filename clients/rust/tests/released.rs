@@ -4,41 +4,23 @@
 //! A compile error here means that a change breaks users' programs. CONTRIBUTING.md explains how to
 //! extend the API without that.
 
-#![allow(dead_code)]
+// The frozen files cannot follow new lints.
+#![allow(dead_code, clippy::all, clippy::pedantic)]
 
-/// Checks at compile time that a struct can be constructed from exactly these fields, with these
-/// types.
-macro_rules! literal {
-    ($($path:ident)::+ { $($field:ident: $type:ty),* $(,)? }) => {
-        const _: fn($($type),*) -> $($path)::+ = |$($field),*| $($path)::+ { $($field),* };
-    };
-}
+#[macro_use]
+#[path = "released/checks.rs"]
+mod checks;
 
-/// Checks at compile time that an enum has exactly these variants, with these value types.
-macro_rules! exhaustive {
-    ($type:ty { $($variant:ident $(($value:ty))?),* $(,)? }) => {
-        const _: fn($type) = |value| {
-            type Enum = $type;
-            match value {
-                $(Enum::$variant { .. } => { $(let _: fn($value) -> Enum = Enum::$variant;)? })*
-            }
-        };
-    };
-}
-
-/// Checks at compile time that a struct has these public fields, with these types.
-macro_rules! fields {
-    ($struct:ty { $($field:ident: $type:ty),* $(,)? }) => {
-        $(const _: fn($struct) -> $type = |value| value.$field;)*
-    };
-}
-
-/// Checks at compile time that a `#[non_exhaustive]` enum has at least these variants, with these
-/// value types.
-macro_rules! variants {
-    ($type:ident { $($variant:ident($value:ty)),* $(,)? }) => {
-        $(const _: fn($value) -> $type = $type::$variant;)*
-    };
+#[rustfmt::skip]
+#[path = "released/df33928"]
+mod df33928 {
+    mod client;
+    mod consume;
+    mod events;
+    mod messages;
+    mod produce;
+    mod transactions;
+    mod worker;
 }
 
 #[path = "released/e62d41a/consume.rs"]
