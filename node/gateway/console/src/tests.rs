@@ -12,6 +12,7 @@ mod messages;
 mod node;
 mod probes;
 mod queue;
+mod released;
 mod schemas;
 mod topic;
 mod transactions;

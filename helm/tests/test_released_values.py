@@ -1,0 +1,86 @@
+"""The values of released charts still work. The files in `released` never change."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from chart import CHART, Object, render
+
+RELEASED = Path(__file__).with_name("released")
+each_release = pytest.mark.parametrize("release", ["df33928"])
+NAMED_SCHEMAS = ["properties", "patternProperties", "definitions"]
+
+
+def as_list(value: object) -> list[Any]:
+    return value if isinstance(value, list) else [value]
+
+
+def restrictions(old: Object, new: Object, path: str = "") -> Iterator[str]:
+    """Yields each key that the schema `new` lacks, and each rule that is stricter."""
+    for keyword in NAMED_SCHEMAS:
+        for name, schema in old.get(keyword, {}).items():
+            if name in new.get(keyword, {}):
+                yield from restrictions(schema, new[keyword][name], f"{path}.{name}")
+            else:
+                yield f"{path}.{name} is missing"
+    for keyword, rule in new.items():
+        before = old.get(keyword)
+        if rule == before or keyword in [*NAMED_SCHEMAS, "title", "description"]:
+            continue
+        if isinstance(before, dict) and isinstance(rule, dict):
+            # A wider condition can reject more values.
+            if keyword not in ["if", "not"]:
+                yield from restrictions(before, rule, f"{path}.{keyword}")
+                continue
+        if before is None or not is_wider(keyword, as_list(before), as_list(rule)):
+            yield f"{path} has a stricter {keyword}"
+
+
+def is_wider(keyword: str, old: list[Any], new: list[Any]) -> bool:
+    if keyword in ["type", "enum"]:
+        return all(each in new for each in old)
+    if keyword == "required":
+        return set(new) <= set(old)
+    if keyword.startswith("min"):
+        return new < old
+    return keyword.startswith("max") and new > old
+
+
+def keys(values: Object, path: str = "") -> Iterator[str]:
+    for name, value in values.items():
+        yield f"{path}.{name}"
+        if isinstance(value, dict):
+            yield from keys(value, f"{path}.{name}")
+
+
+@each_release
+def test_released_values_exist_and_render(release: str) -> None:
+    old = yaml.safe_load((RELEASED / release / "values.yaml").read_text())
+    new = yaml.safe_load((CHART / "values.yaml").read_text())
+    assert set(keys(old)) - set(keys(new)) == set()
+    assert render(old).keys() == render().keys()
+
+
+@each_release
+def test_the_schema_accepts_what_it_accepted(release: str) -> None:
+    old = json.loads((RELEASED / release / "values.schema.json").read_text())
+    new = json.loads((CHART / "values.schema.json").read_text())
+    assert list(restrictions(old, new)) == []
+
+
+def test_only_restrictions_are_found() -> None:
+    narrow = {"properties": {"a": {"enum": [1], "minimum": 1, "type": "integer"}}}
+    wide = {"properties": {"a": {"enum": [0, 1], "minimum": 0}, "b": {}}}
+    assert list(restrictions(narrow, wide)) == []
+    assert list(restrictions(wide, narrow)) == [
+        ".a has a stricter enum",
+        ".a has a stricter minimum",
+        ".a has a stricter type",
+        ".b is missing",
+    ]
+    assert list(keys({"a": {"b": 1}})) == [".a", ".a.b"]
