@@ -14,6 +14,7 @@
 //! | [`errors`] | every error code is documented |
 //! | [`links`] | links in the documentation resolve |
 //! | [`contract`] | the public gRPC contract only grows |
+//! | [`released`] | metrics and alerts keep their names; incompatible changes have a reason |
 //! | [`client`] | new public types of the Rust client can be extended later |
 //! | [`dependencies`] | allowed dependencies between crates |
 //!
@@ -27,6 +28,7 @@ pub mod dependencies;
 pub mod errors;
 pub mod links;
 pub mod options;
+pub mod released;
 pub mod repository;
 pub mod size;
 pub mod source;

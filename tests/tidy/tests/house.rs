@@ -2,7 +2,8 @@
 
 use kontiki_tidy::repository::Repository;
 use kontiki_tidy::{
-    client, code, contract, cycles, dependencies, errors, links, options, report, size, style,
+    client, code, contract, cycles, dependencies, errors, links, options, released, report, size,
+    style,
 };
 
 #[test]
@@ -95,5 +96,34 @@ fn the_contract_only_grows() {
         "new contract lines; if they are intended, run this test once with \
          KONTIKI_FREEZE_CONTRACT=1 and commit {path}:\n{}",
         added.join("\n")
+    );
+}
+
+#[test]
+fn the_released_contract_metrics_and_alerts_still_exist() {
+    let mut current = contract::lines(kontiki_proto::DESCRIPTORS, "kontiki.v1");
+    current.extend(released::monitoring_names(
+        include_str!("../../../docs/metrics.md"),
+        include_str!("../../../deploy/prometheus/rules/kontiki.yml"),
+    ));
+    for frozen in [
+        include_str!("../released/df33928/kontiki.v1.txt"),
+        include_str!("../released/df33928/monitoring.txt"),
+    ] {
+        let (removed, _) = contract::compare(&frozen.lines().collect::<Vec<_>>(), &current);
+        assert!(removed.is_empty(), "released, but now removed or changed: {removed:#?}");
+    }
+}
+
+#[test]
+fn new_incompatible_changes_have_a_reason() {
+    let rows = released::unjustified_changes(
+        include_str!("../../../docs/operating.md"),
+        include_str!("../released/df33928/incompatible-changes.txt"),
+    );
+    assert!(
+        rows.is_empty(),
+        "the reason must start with `Wrong result:` or `Security hole:`; without one, make the \
+         change compatible: {rows:#?}"
     );
 }
