@@ -53,7 +53,7 @@ def wait_until_ready(process: "subprocess.Popen[str]") -> DevCluster:
 
 def free_ports(count: int) -> int:
     """Returns the first of `count` consecutive free ports, below the ephemeral range."""
-    for first in random.sample(range(30_000, 32_700, count), 50):
+    for first in random.sample(range(13_000, 13_970, count), 30):
         with contextlib.suppress(OSError):
             for port in range(first, first + count):
                 socket.create_server(("127.0.0.1", port)).close()

@@ -4,8 +4,8 @@
 //! node's port while the node restarts.
 //!
 //! Test suites run concurrently, so the others have their own ranges: 10,000 for the Python
-//! package, 11,000 for the deployment, 12,000 for the console, 13,000 for released data, 14,000 for
-//! third-party clients, and 30,000 for `examples/orders`.
+//! package, 11,000 for the deployment, 12,000 for the console, 13,000 for the example, 14,000 for
+//! third-party clients, and 30,000 for released data.
 
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, UdpSocket};
 use std::sync::Mutex;
