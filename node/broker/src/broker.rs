@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use futures_util::future::{BoxFuture, join5};
+use futures_util::future::BoxFuture;
 use kontiki_access::{Authenticator, Client};
 use kontiki_cluster::backup::Backups;
 use kontiki_cluster::{
@@ -18,7 +18,7 @@ use kontiki_queues::{Events, Queues};
 use kontiki_raft::{Clock, Committer, Dialer, FatalHook, RaftService, RecipientCheck};
 use kontiki_schemas::Schemas;
 use kontiki_shards::memory::Memory;
-use kontiki_shards::{Error, InvalidOption, Node, Options};
+use kontiki_shards::{Error, InvalidOption, Node, Options, Tasks};
 use kontiki_state::catalog::{Catalog, NodeSpec, NodeState, Placement};
 use kontiki_storage::engine::Engine;
 use kontiki_storage::id::NodeId;
@@ -229,26 +229,32 @@ impl Broker {
     ///
     /// # Errors
     /// The node cannot be a member of the cluster; the process should exit.
+    ///
+    /// # Panics
+    /// A background task panics. The message begins with the name of the task.
     pub fn run(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(self.run_inner())
     }
 
     async fn run_inner(&self) -> Result<(), Error> {
-        let Services { node, topics, log, queues, groups, transactions, .. } = &*self.services;
-        let Services { events, lookups, feeds, .. } = &*self.services;
-        let others =
-            join5(groups.run(), transactions.run(), events.run(), lookups.run(), feeds.run());
-        tokio::select! {
+        let (services, mut tasks) = (&*self.services, Tasks::default());
+        services.node.spawn_tasks(&mut tasks);
+        services.topics.spawn_tasks(&mut tasks);
+        services.log.spawn_tasks(&mut tasks);
+        services.queues.spawn_tasks(&mut tasks);
+        services.groups.spawn_tasks(&mut tasks);
+        services.transactions.spawn_tasks(&mut tasks);
+        services.events.spawn_tasks(&mut tasks);
+        services.lookups.spawn_tasks(&mut tasks);
+        services.feeds.spawn_tasks(&mut tasks);
+        self.auth.spawn_tasks(&mut tasks);
+        let result = tokio::select! {
             result = self.cluster.run() => result,
-            () = node.watch_shards() => Ok(()),
-            () = topics.run() => Ok(()),
-            () = log.run() => Ok(()),
-            () = queues.run() => Ok(()),
-            // One branch for these, because simulation seeds depend on the number of branches.
-            _ = others => Ok(()),
-            () = self.auth.run() => Ok(()),
-            () = node.stopped() => Ok(()),
-        }
+            () = tasks.join_next() => Ok(()),
+            () = services.node.stopped() => Ok(()),
+        };
+        tasks.shutdown().await;
+        result
     }
 
     pub(crate) fn node(&self) -> &Arc<Node> {

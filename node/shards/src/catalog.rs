@@ -11,7 +11,6 @@ use kontiki_state::shard::ShardMachine;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_storage::key::Space;
 use kontiki_storage::{Error, View};
-use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -28,7 +27,6 @@ pub struct CatalogCopy {
     state: RwLock<CopyState>,
     version: watch::Sender<CatalogVersion>,
     streams_version: watch::Sender<CatalogVersion>,
-    streams_changed: Notify,
     created: Instant,
     /// The time until which this catalog copy is known to be current (its lease), in milliseconds
     /// since `created`; 0 before the first lease.
@@ -94,7 +92,6 @@ impl CatalogCopy {
             state: RwLock::new(state),
             version,
             streams_version,
-            streams_changed: Notify::new(),
             created,
             lease_end_ms,
             expiry,
@@ -229,21 +226,12 @@ impl CatalogCopy {
     }
 
     /// Notifies watchers of the catalog's new version. Called once the changes are written to
-    /// storage.
+    /// storage, or loaded from it.
     pub fn publish(&self) {
         let version = self.read(Catalog::version);
         self.version.send_if_modified(|known| std::mem::replace(known, version) != version);
         let streams = self.read(Catalog::streams_version);
-        let update = |known: &mut CatalogVersion| std::mem::replace(known, streams) != streams;
-        if self.streams_version.send_if_modified(update) {
-            self.streams_changed.notify_waiters();
-        }
-    }
-
-    /// Completes at the first change after this call that [`watch_streams`](Self::watch_streams)
-    /// reports. Unlike a watch, it draws no random number, on which simulation seeds depend.
-    pub fn streams_changed(&self) -> Notified<'_> {
-        self.streams_changed.notified()
+        self.streams_version.send_if_modified(|known| std::mem::replace(known, streams) != streams);
     }
 
     /// Watches for changes of durable subscriptions, and of topics that are not queues.

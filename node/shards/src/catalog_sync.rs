@@ -12,13 +12,13 @@ use kontiki_state::catalog::{Catalog, FeatureLevel, NodeState, Topic};
 use kontiki_storage::id::{LogIndex, NodeId, ShardId};
 use tokio::time::Instant;
 
+use crate::backoff::Backoff;
 use crate::catalog_lease::LEASE;
 use crate::error::Error;
 use crate::node::Node;
 
-/// The initial interval for polling a lagging node; it doubles up to [`BACKOFF_MAX`].
-const BACKOFF_MIN: Duration = Duration::from_millis(1);
-const BACKOFF_MAX: Duration = Duration::from_millis(20);
+/// The intervals for polling a lagging node.
+const BACKOFF: Backoff = Backoff::from_millis(1, 20);
 
 /// Timeout for asking the catalog's leader for its applied index. The request is then retried,
 /// because the leader may have changed.
@@ -103,7 +103,6 @@ impl Node {
         deadline: Instant,
     ) -> Result<(), Error> {
         let request = BarrierRequest { wait_for_leases, ..BarrierRequest::default() };
-        let backoff = Duration::from_millis(self.options.route.retry_ms);
         loop {
             if let Some(index) = self.catalog_index(request, deadline).await
                 && let Some(replica) = self.raft.shard(ShardId::CATALOG)
@@ -118,10 +117,9 @@ impl Node {
                     return Ok(());
                 }
             }
-            if Instant::now() + backoff >= deadline {
+            if !self.backoff().wait_before(deadline).await {
                 return Err(self.router.no_leader(ShardId::CATALOG));
             }
-            tokio::time::sleep(backoff).await;
         }
     }
 
@@ -188,12 +186,10 @@ impl Node {
     }
 
     async fn wait_peer_index(&self, node: NodeId, index: u64, limit: Instant) {
-        let mut backoff = BACKOFF_MIN;
-        while Instant::now() + backoff < limit {
-            tokio::time::sleep(backoff).await;
-            match self.applied_on(node, limit).await {
-                Some(applied) if applied < index => backoff = (backoff * 2).min(BACKOFF_MAX),
-                Some(_) | None => return,
+        let mut backoff = BACKOFF;
+        while backoff.wait_before(limit).await {
+            if self.applied_on(node, limit).await.is_none_or(|applied| applied >= index) {
+                return;
             }
         }
         tracing::debug!(%node, index, "timed out waiting for a node's catalog copy");

@@ -12,6 +12,7 @@
 //! * `serve`: handlers for the proposals and reads of other nodes
 //! * `machine`, `catalog`, `hub`: the replicas' state machines, and change notifications
 //! * `catalog_sync`, `catalog_lease`: keeping the catalog current on all nodes; `retry`: retries
+//! * `tasks`: supervised tasks; `leadership`: their work on led shards; `backoff`: retry delays
 //! * [`memory`], `budget`, `read_limits`: memory limits for clients; [`options`]: settings
 //! * [`batch`]: building record batches; [`filters`]: compiling filters
 //! * [`headers`]: reserved headers, and the properties that all protocols share
@@ -21,6 +22,10 @@
 //! * [`trace`]: the trace contexts of messages, and the spans that link to them
 //! * [`NameFilter`]: the names that a client may see; [`error`]: errors returned to callers
 
+// The compiler needs a higher limit for the deeply nested futures of this crate.
+#![recursion_limit = "256"]
+
+mod backoff;
 pub mod batch;
 mod budget;
 mod catalog;
@@ -34,6 +39,7 @@ pub mod filters;
 pub mod headers;
 mod hub;
 pub mod leader_read;
+mod leadership;
 mod machine;
 pub mod memory;
 mod name_filter;
@@ -45,17 +51,20 @@ mod refusal_log;
 mod retry;
 mod route;
 mod serve;
+mod tasks;
 pub mod trace;
 pub mod validation;
 pub mod validator;
 mod wall_time;
 pub mod wire;
 
+pub use self::backoff::Backoff;
 pub use self::budget::{Budget, Share};
 pub use self::catalog::{CatalogCopy, PartitionLocation};
 pub use self::claim::Claim;
 pub use self::error::{Code, Error, Kind};
 pub use self::hub::{ChangeHub, PartitionWatch};
+pub use self::leadership::{LedPartitions, while_leader};
 pub use self::machine::QueueEvents;
 pub use self::name_filter::NameFilter;
 pub use self::node::{Node, ShutdownGuard, Start, StartError, check_corruption, is_ready_leader};
@@ -66,3 +75,4 @@ pub use self::retry::{RetryOutcome, RetryPolicy};
 pub use self::route::{
     Ack, ProposalFuture, ProposeOptions, QuorumShortfall, Retries, Router, Routing,
 };
+pub use self::tasks::{Tasks, task_output};

@@ -27,6 +27,7 @@ use crate::read::ReadHandler;
 use crate::read_limits::ReadLimits;
 use crate::refusal_log::RefusalLog;
 use crate::route::{self, Router};
+use crate::tasks::Tasks;
 use crate::validator::Validator;
 
 /// The longest time that shutdown waits for connections and streams to clean up.
@@ -208,12 +209,15 @@ impl Node {
         self.validator.get().and_then(Weak::upgrade)
     }
 
-    /// Tracks shard leaders and quorum losses, and renews the lease that guarantees that this
-    /// node's catalog copy is current. Never returns.
-    pub async fn watch_shards(&self) {
-        let leaders = self.router.watch_leaders(Duration::from_secs(1));
-        let expiry = self.catalog.watch_lease();
-        tokio::join!(leaders, self.router.watch_quorums(), self.renew_catalog_lease(), expiry);
+    /// Starts the tasks that track shard leaders and quorum losses, and renew the lease that
+    /// guarantees that this node's catalog copy is current.
+    pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
+        tasks.spawn_with("leader polling", self, |it| {
+            Box::pin(it.router.watch_leaders(Duration::from_secs(1)))
+        });
+        tasks.spawn_with("quorum checks", self, |it| Box::pin(it.router.watch_quorums()));
+        tasks.spawn_with("catalog lease renewal", self, |it| Box::pin(it.renew_catalog_lease()));
+        tasks.spawn_with("catalog lease expiry", self, |it| Box::pin(it.catalog.watch_lease()));
     }
 
     /// Shuts down gracefully; call it after transferring leaderships. Streams release their

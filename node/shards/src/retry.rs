@@ -1,11 +1,10 @@
 //! Retries commands after transient errors and, if they are idempotent, after a lost response.
 
-use std::time::Duration;
-
 use kontiki_state::{catalog, partition};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
+use crate::backoff::Backoff;
 use crate::error::{Code, Error, Kind};
 use crate::node::Node;
 
@@ -41,7 +40,7 @@ pub enum RetryPolicy {
 /// Retries a request until it has a definite result or the deadline passes.
 pub async fn retry_until<T, F>(
     deadline: Instant,
-    backoff: Duration,
+    mut backoff: Backoff,
     policy: RetryPolicy,
     mut attempt: impl FnMut() -> F,
 ) -> RetryOutcome<T>
@@ -61,11 +60,10 @@ where
             failure.is_failover() || failure.kind == Kind::Unknown && policy == RetryPolicy::Always;
         // Give up if the shard has no quorum: the failed attempt has already waited for one.
         let no_quorum = failure.code == Code::NO_QUORUM;
-        if retry && !no_quorum && Instant::now() + backoff < deadline {
+        if retry && !no_quorum && backoff.wait_before(deadline).await {
             if failure.kind == Kind::Unknown {
                 ambiguous = Some(failure);
             }
-            tokio::time::sleep(backoff).await;
             continue;
         }
         // If an earlier attempt may have been applied, report "outcome unknown" instead of a
@@ -77,8 +75,10 @@ where
 }
 
 impl Node {
-    fn backoff(&self) -> Duration {
-        Duration::from_millis(self.options.route.retry_ms)
+    /// Returns the constant backoff for requests that a leader change interrupts.
+    #[must_use]
+    pub fn backoff(&self) -> Backoff {
+        Backoff::from_millis(self.options.route.retry_ms, self.options.route.retry_ms)
     }
 
     /// Proposes a command to the catalog, with retries.
@@ -125,12 +125,13 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use std::collections::VecDeque;
+    use std::time::Duration;
 
     use super::*;
 
     async fn run(responses: &[Result<u8, Error>], left: Duration) -> (RetryOutcome<u8>, usize) {
         let mut left_over: VecDeque<_> = responses.iter().cloned().collect();
-        let backoff = Duration::from_micros(10);
+        let backoff = Backoff::from_millis(1, 1);
         let retried = retry_until(Instant::now() + left, backoff, RetryPolicy::Always, || {
             std::future::ready(left_over.pop_front().expect("too many attempts"))
         });
@@ -155,7 +156,7 @@ mod tests {
         let mut retried = 0;
         let deadline = Instant::now() + LONG;
         let response: RetryOutcome<u8> =
-            retry_until(deadline, Duration::from_micros(10), RetryPolicy::IfNotApplied, || {
+            retry_until(deadline, Backoff::from_millis(1, 1), RetryPolicy::IfNotApplied, || {
                 retried += 1;
                 let failure = if retried == 1 {
                     Error::leader_timeout("shard 0")
@@ -206,7 +207,7 @@ mod tests {
         let deadline = Instant::now() + Duration::from_millis(300);
         let mut first = true;
         let retried: RetryOutcome<u8> =
-            retry_until(deadline, Duration::from_millis(1), RetryPolicy::Always, || {
+            retry_until(deadline, Backoff::from_millis(1, 1), RetryPolicy::Always, || {
                 let is_first = std::mem::replace(&mut first, false);
                 async move {
                     if is_first {

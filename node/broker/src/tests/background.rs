@@ -3,10 +3,12 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kontiki_shards::LedPartitions;
 use kontiki_state::catalog;
 use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::{CrashRetention, Disk};
 
+use super::cluster::three_nodes;
 use super::node::{BEGIN_MS, eventually, node, node_at, record};
 use crate::produce::Record;
 use crate::{Code, Error};
@@ -88,4 +90,31 @@ async fn a_deleted_topic_is_purged_and_removed_from_the_catalog() {
     assert_eq!(fetched.expect_err("the topic is deleted").code, Code::UNKNOWN_TOPIC);
     let is_removed = || core.catalog.read(|catalog| catalog.topic(location.topic).is_none());
     eventually("the catalog drops the topic", is_removed).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn led_partitions_wait_until_a_selected_topic_exists() {
+    let node = node().await;
+    node.create("other", 1, Overrides::default()).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let (core, minute) = (node.broker.node(), Duration::from_secs(60));
+    let mut selected = LedPartitions::new(|topic| topic.name == "t");
+    let mut waiting = Box::pin(selected.wait(core, Duration::from_secs(1)));
+    assert!(tokio::time::timeout(minute, &mut waiting).await.is_err());
+    node.create("t", 2, Overrides::default()).await;
+    tokio::time::timeout(minute, waiting).await.expect("the new topic ends the wait");
+    assert_eq!(selected.list(core).len(), 2);
+}
+
+#[tokio::test]
+async fn work_on_a_shard_is_canceled_when_its_leadership_moves() {
+    let cluster = three_nodes(kontiki_shards::Options::default()).await;
+    cluster.nodes[&1].create("t", 1, Overrides::default()).await;
+    let broker = &cluster.nodes[&cluster.leader("t")].broker;
+    eventually("the leader is ready", || !broker.node().led_shards().is_empty()).await;
+    let mut work = Box::pin(broker.node().for_each_led_shard(|_| std::future::pending::<()>()));
+    assert!(futures_util::FutureExt::now_or_never(&mut work).is_none());
+    let both = futures_util::future::join(work, Box::pin(broker.cluster.transfer_leaderships()));
+    let ended = tokio::time::timeout(Duration::from_secs(60), both).await;
+    assert!(ended.expect("the work is canceled").0.is_empty());
 }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
-use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_shards::{Code, Error, Kind, Node, Tasks};
 use kontiki_state::catalog::access::Access;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -175,6 +175,11 @@ impl Authenticator {
         registry.register("access_logins", help, self.0.login_counts.clone());
         let help = "Denied requests omitted from the audit log by its rate limit";
         registry.register("access_audit_dropped", help, self.0.audit.dropped.clone());
+    }
+
+    /// Starts [`run`](Self::run) as a task.
+    pub fn spawn_tasks(&self, tasks: &mut Tasks) {
+        tasks.spawn_with("access changes", self, |it| Box::pin(it.run()));
     }
 
     /// Watches users, roles, rules and credential files for changes, until the node stops.

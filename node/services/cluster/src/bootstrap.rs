@@ -25,10 +25,9 @@ use tonic::Status;
 
 use super::identity::{Identity, Membership};
 use super::{Cluster, MemberState, is_follower, new_follower};
-use kontiki_shards::{Code, Error};
+use kontiki_shards::{Backoff, Code, Error};
 
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::from_millis(100, 2_000);
 /// How long an empty node tries only its configured addresses. A node that was moved to another
 /// cluster is still contacted by the former one, and must not return there after a brief outage.
 const FALLBACK_DELAY: Duration = Duration::from_secs(10);
@@ -36,7 +35,7 @@ const FALLBACK_DELAY: Duration = Duration::from_secs(10);
 impl Cluster {
     /// Bootstraps or joins a cluster unless the node is already a member, then starts as a member.
     pub(super) async fn bootstrap_or_join(&self) -> Result<(), Error> {
-        let mut wait = BACKOFF_MIN;
+        let mut backoff = BACKOFF;
         let (mut logged, mut rejected_by) = (String::new(), None);
         let bootstrap_at = Instant::now() + Duration::from_millis(self.0.options.founding_wait_ms);
         while self.identity().membership.is_none() {
@@ -56,11 +55,10 @@ impl Cluster {
                 }
             }
             tokio::select! {
-                () = tokio::time::sleep(wait) => {}
+                () = backoff.wait() => {}
                 () = tokio::time::sleep_until(bootstrap_at), if attempted_at < bootstrap_at => {}
                 () = self.0.wake.notified() => {}
             }
-            wait = (wait * 2).min(BACKOFF_MAX);
         }
         self.start_as_member().await
     }

@@ -23,6 +23,7 @@ mod survey;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use kontiki_shards::Tasks;
 use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
@@ -123,8 +124,8 @@ impl Cluster {
     pub(crate) async fn watch_health(&self) {
         // Report disk stalls from a separate task, because a stalled disk can block this one. That
         // task ends when `tasks` is dropped.
-        let mut tasks = tokio::task::JoinSet::new();
-        tasks.spawn(self.clone().report_stalls());
+        let mut tasks = Tasks::<()>::default();
+        tasks.spawn("disk stall reports", Box::pin(self.clone().report_stalls()));
         let polls = async {
             loop {
                 self.poll_peers().await;
@@ -139,7 +140,7 @@ impl Cluster {
                 let _ = tokio::time::timeout(self.health_interval(), disk.changed()).await;
             }
         };
-        tokio::join!(polls, checks);
+        tokio::join!(polls, checks, tasks.join_next());
     }
 
     /// The interval between health checks: shorter while the node is not ready.

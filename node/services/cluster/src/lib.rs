@@ -16,6 +16,9 @@
 //! * `member_state`: lets a removed node join again
 //! * `health`, `describe`: the cluster's health and state
 
+// The compiler needs a higher limit for the deeply nested futures of this crate.
+#![recursion_limit = "256"]
+
 mod add_shards;
 mod admin;
 mod admission;
@@ -38,6 +41,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use documented::DocumentedFields;
+use futures_util::future::BoxFuture;
 use kontiki_raft::{Dialer, RaftNode};
 use kontiki_state::catalog::{Catalog, Command, DiskId, FeatureLevel, NodeSpec, Reply};
 use kontiki_storage::Engine;
@@ -241,17 +245,19 @@ impl Cluster {
     /// # Errors
     /// Storage fails before the node has any replica, or this node has bootstrapped a second
     /// cluster although it already belongs to one.
-    pub async fn run(&self) -> Result<(), Error> {
-        let membership = async {
+    pub fn run(&self) -> BoxFuture<'_, Result<(), Error>> {
+        let membership = async move {
             while self.run_as_member().await? {
                 self.reset_for_rejoin().await?;
             }
             Ok::<(), Error>(())
         };
-        tokio::select! {
-            done = membership => done,
-            () = self.watch_health() => Ok(()),
-        }
+        Box::pin(async move {
+            tokio::select! {
+                done = membership => done,
+                () = self.watch_health() => Ok(()),
+            }
+        })
     }
 
     /// Bootstraps or joins the cluster, then keeps applying the catalog's decisions to this node.

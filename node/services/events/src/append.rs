@@ -14,12 +14,10 @@ mod pending;
 mod tags;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use kontiki_shards::validation::Validation;
 use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::transaction::TransactionId;
-use tokio::time::Instant;
 
 pub(crate) use self::appender::Appenders;
 use self::appender::{Appends, Results};
@@ -158,16 +156,14 @@ impl Events {
         let (deadline, list) = (self.node.default_deadline(), Arc::from(appends));
         let all = Appends { partition: location.partition, list, unit };
         let mut results = self.send(location.shard, all.clone(), deadline).await;
-        let pause = Duration::from_millis(self.node.options.route.retry_ms);
         loop {
             let is_repeated = |index: &usize| should_retry(&all.list[*index], &results[*index]);
             let repeated: Vec<usize> = (0..results.len()).filter(is_repeated).collect();
-            if repeated.is_empty() || Instant::now() + pause >= deadline || self.node.is_stopping()
-            {
+            let is_final = repeated.is_empty() || self.node.is_stopping();
+            if is_final || !self.node.backoff().wait_before(deadline).await {
                 results.iter_mut().filter_map(|it| it.as_mut().err()).for_each(explain_unknown);
                 return results;
             }
-            tokio::time::sleep(pause).await;
             let list = repeated.iter().map(|index| all.list[*index].clone()).collect();
             let again = self.send(location.shard, Appends { list, ..all }, deadline).await;
             for (index, result) in repeated.into_iter().zip(again) {

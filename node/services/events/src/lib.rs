@@ -28,7 +28,7 @@ mod validate;
 
 use std::sync::Arc;
 
-use kontiki_shards::Node;
+use kontiki_shards::{Node, Tasks};
 use kontiki_topics::Topics;
 use prometheus_client::registry::Registry;
 
@@ -63,9 +63,9 @@ impl Events {
         })
     }
 
-    /// Removes hidden events from the stores that this node leads. Returns when the node stops.
-    pub async fn run(self: &Arc<Self>) {
-        cleanup::run(self).await;
+    /// Starts the task that removes hidden events from the stores that this node leads.
+    pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
+        tasks.spawn_with("event cleanup", self, |it| Box::pin(cleanup::run(it)));
     }
 
     /// Registers the event metrics.

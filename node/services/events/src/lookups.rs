@@ -25,7 +25,7 @@ mod wire;
 use std::sync::Arc;
 
 use kontiki_groups::Groups;
-use kontiki_shards::Node;
+use kontiki_shards::{Node, Tasks};
 use prometheus_client::registry::Registry;
 
 use self::indexers::Indexers;
@@ -36,7 +36,7 @@ pub use self::request::{After, Get, KeyedRecord, List, Page, Record};
 pub struct Lookups {
     node: Arc<Node>,
     groups: Arc<Groups>,
-    indexers: Arc<Indexers>,
+    indexers: Indexers,
     metrics: Metrics,
 }
 
@@ -45,13 +45,13 @@ impl Lookups {
     #[must_use]
     pub fn new(node: &Arc<Node>, groups: &Arc<Groups>) -> Arc<Self> {
         let metrics = Metrics::default();
-        let indexers = Arc::new(Indexers::new(node, &metrics));
+        let indexers = Indexers::new(node, &metrics);
         Arc::new(Self { node: Arc::clone(node), groups: Arc::clone(groups), indexers, metrics })
     }
 
-    /// Maintains the indexes of the partitions that this node leads. Never returns.
-    pub async fn run(self: &Arc<Self>) {
-        self.indexers.run().await;
+    /// Starts the task that maintains the indexes of the partitions that this node leads.
+    pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
+        tasks.spawn_with("lookups", self, |it| Box::pin(it.indexers.run()));
     }
 
     /// Registers the service's metrics.

@@ -80,14 +80,15 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
         let mut names: BTreeSet<(ShardId, String)> = groups.active_groups().into_iter().collect();
         names.extend(groups.recent.latest());
         names.extend(candidates.iter().cloned());
-        let mut found = LagsByGroup::new();
-        for shard in groups.node.led_shards() {
-            if let Err(error) = collect_shard(groups, &shard, &names, &mut found).await {
+        let names = &names;
+        let by_shard = groups.node.for_each_led_shard(|shard| async move {
+            collect_shard(groups, &shard, names).await.unwrap_or_else(|error| {
                 tracing::debug!(shard = %shard.id(), %error, "failed to compute group lag for \
                      shard");
-                found.retain(|(id, _), _| *id != shard.id());
-            }
-        }
+                LagsByGroup::new()
+            })
+        });
+        let found: LagsByGroup = by_shard.await.into_values().flatten().collect();
         let active = found.values().filter(|one| one.has_members).count();
         let pause = interval.max(INTERVAL_PER_GROUP * u32::try_from(active).unwrap_or(u32::MAX));
         candidates.retain(|key| found.get(key).is_some_and(|one| one.unknown));
@@ -119,10 +120,9 @@ async fn collect_shard(
     groups: &Groups,
     shard: &Shard,
     names: &BTreeSet<(ShardId, String)>,
-    found: &mut LagsByGroup,
-) -> Result<(), Error> {
+) -> Result<LagsByGroup, Error> {
     let mut positions: Vec<(String, Position)> = Vec::new();
-    let id = shard.id();
+    let (id, mut found) = (shard.id(), LagsByGroup::new());
     let names: Vec<&String> = names.iter().filter(|key| key.0 == id).map(|key| &key.1).collect();
     for (number, name) in (1_usize..).zip(names) {
         if number.is_multiple_of(GROUPS_PER_YIELD) {
@@ -154,13 +154,13 @@ async fn collect_shard(
         positions.extend(named.into_iter().map(|position| (name.clone(), position)));
         while positions.len() >= bounds::PARTITIONS_MAX {
             let chunk = positions.drain(..bounds::PARTITIONS_MAX).collect();
-            add_partition_lags(groups, id, chunk, found).await?;
+            add_partition_lags(groups, id, chunk, &mut found).await?;
         }
     }
-    if positions.is_empty() {
-        return Ok(());
+    if !positions.is_empty() {
+        add_partition_lags(groups, id, positions, &mut found).await?;
     }
-    add_partition_lags(groups, id, positions, found).await
+    Ok(found)
 }
 
 /// Adds the lag of these partitions to their groups' totals.

@@ -16,6 +16,9 @@
 //! * [`stored`]: reads all groups of a shard for the console's statistics
 //! * `maintenance`: expires unused groups; `metrics`: counters
 
+// The compiler needs a higher limit for the deeply nested futures of this crate.
+#![recursion_limit = "256"]
+
 pub mod admin;
 mod assignments;
 pub mod coordinator;
@@ -40,7 +43,7 @@ use std::sync::{Arc, Mutex};
 
 use kontiki_log::Log;
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, Node};
+use kontiki_shards::{Error, Node, Tasks};
 use kontiki_state::catalog::Cluster;
 use kontiki_state::group;
 use kontiki_state::mutant::{self, Mutant};
@@ -86,10 +89,10 @@ impl Groups {
         })
     }
 
-    /// Runs group maintenance and lag collection for the shards that this node leads. Never
-    /// returns.
-    pub async fn run(self: &Arc<Self>) {
-        tokio::join!(maintenance::run(self), lags::run(self));
+    /// Starts group maintenance and lag collection for the shards that this node leads.
+    pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
+        tasks.spawn_with("group maintenance", self, |it| Box::pin(maintenance::run(it)));
+        tasks.spawn_with("group lag", self, |it| Box::pin(lags::run(it)));
     }
 
     /// Registers the consumer group metrics.

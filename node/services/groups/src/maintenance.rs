@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_raft::Shard;
-use kontiki_shards::{Error, is_ready_leader};
+use kontiki_shards::Error;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{Command, CommittedOffset, OFFSETS_MAX, Reply, TopicPartition, read};
 use kontiki_storage::id::ShardId;
@@ -27,31 +27,32 @@ const GROUPS_PER_CHECK: usize = 1_000;
 pub(crate) async fn run(groups: &Arc<Groups>) {
     let interval = Duration::from_millis(groups.node.options.timers.expiry_check_ms);
     // The term and the time of each shard's last scan.
-    let mut scanned: BTreeMap<ShardId, (u64, Instant)> = BTreeMap::new();
+    let mut scanned: BTreeMap<ShardId, Option<(u64, Instant)>> = BTreeMap::new();
     loop {
         let led = groups.node.led_shards();
-        let is_led = |id: ShardId| led.iter().any(|shard| shard.id() == id);
-        scanned.retain(|id, _| is_led(*id));
-        groups.recent.retain(is_led);
+        groups.recent.retain(|id| led.iter().any(|shard| shard.id() == id));
         let checks = groups.recent.count().div_ceil(GROUPS_PER_CHECK).max(1);
         let pause = interval.saturating_mul(u32::try_from(checks).unwrap_or(u32::MAX));
-        for shard in &led {
+        let previous = &scanned;
+        let scans = groups.node.for_each_led_shard(|shard| async move {
             let term = shard.role().term;
-            let last = scanned.get(&shard.id()).copied().filter(|(known, _)| *known == term);
+            let last =
+                previous.get(&shard.id()).copied().flatten().filter(|(known, _)| *known == term);
             if last.is_some_and(|(_, at)| at.elapsed() < pause) {
-                continue;
+                return last;
             }
-            if let Err(error) = scan(groups, shard).await {
+            if let Err(error) = scan(groups, &shard).await {
                 // Do not record this scan as done, so that it is retried soon. Consumer lag metrics
                 // are incomplete until one succeeds.
                 tracing::debug!(shard = %shard.id(), %error, "group maintenance scan failed");
-                continue;
+                return last;
             }
-            scanned.insert(shard.id(), (term, Instant::now()));
             if last.is_none() {
                 groups.lags.refresh.notify_one();
             }
-        }
+            Some((term, Instant::now()))
+        });
+        scanned = scans.await;
         tokio::time::sleep(interval.min(POLL_INTERVAL)).await;
     }
 }
@@ -59,7 +60,7 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
 /// Scans all groups of a shard, and deletes expired groups and the offsets of deleted topics.
 async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
     let (mut after, mut count) = (String::new(), 0_usize);
-    while is_ready_leader(shard) {
+    loop {
         let (view, space) = shard.view();
         let found = read::groups(view.as_ref(), space, &after, PAGE)?;
         let is_last = found.len() < PAGE;

@@ -9,6 +9,9 @@
 //! * `traffic`: record and byte counters per topic
 //! * `serve`: handles these requests on the shard leader
 
+// The compiler needs a higher limit for the deeply nested futures of this crate.
+#![recursion_limit = "256"]
+
 pub mod browse;
 mod compaction;
 pub mod fetch;
@@ -28,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_proto::node::subscriptions_response;
-use kontiki_shards::Node;
+use kontiki_shards::{Node, Tasks};
 use kontiki_storage::id::SubscriptionId;
 use kontiki_topics::Topics;
 use prometheus_client::collector::Collector;
@@ -81,15 +84,16 @@ impl Log {
         })
     }
 
-    /// Runs the background tasks: subscription maintenance, lag collection, cleanup of topic
-    /// counters and log compaction. Never returns.
-    pub async fn run(self: &Arc<Self>) {
-        tokio::join!(
-            subscriptions::maintenance::run(self),
-            lags::run(self),
-            self.traffic.run(&self.node),
-            compaction::run(&self.node, &self.metrics.compaction)
-        );
+    /// Starts the background tasks of topics and subscriptions.
+    pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
+        tasks.spawn_with("subscription maintenance", self, |it| {
+            Box::pin(subscriptions::maintenance::run(it))
+        });
+        tasks.spawn_with("subscription lag", self, |it| Box::pin(lags::run(it)));
+        tasks.spawn_with("topic counter cleanup", self, |it| Box::pin(it.traffic.run(&it.node)));
+        tasks.spawn_with("log compaction", self, |it| {
+            Box::pin(compaction::run(&it.node, &it.metrics.compaction))
+        });
     }
 
     /// Returns the subscriptions that are open on this node, as protobuf messages to send to

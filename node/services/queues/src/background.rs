@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kontiki_shards::Tasks;
 use prometheus_client::registry::Registry;
 
 use crate::consumers::{gateway, liveness};
@@ -10,19 +11,17 @@ use crate::state::Queues;
 use crate::{cleanup, redrive_runner, ticks, transfers};
 
 impl Queues {
-    /// Runs the background tasks for the queues that this node leads. Never returns.
+    /// Starts the background tasks for the queues that this node leads.
     ///
     /// The tasks fire timers, transfer messages between queues, advance redrives and delete unused
     /// queues. They propose only commands that change state, so an idle cluster stays cheap.
-    pub async fn run(self: &Arc<Self>) {
-        tokio::join!(
-            ticks::run(self),
-            transfers::run(self),
-            redrive_runner::run(self),
-            cleanup::run(self),
-            gateway::send_heartbeats(self),
-            liveness::run(self)
-        );
+    pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
+        tasks.spawn_with("queue timers", self, |it| Box::pin(ticks::run(it)));
+        tasks.spawn_with("transfers", self, |it| Box::pin(transfers::run(it)));
+        tasks.spawn_with("redrives", self, |it| Box::pin(redrive_runner::run(it)));
+        tasks.spawn_with("queue cleanup", self, |it| Box::pin(cleanup::run(it)));
+        tasks.spawn_with("consumer heartbeats", self, |it| Box::pin(gateway::send_heartbeats(it)));
+        tasks.spawn_with("consumer liveness", self, |it| Box::pin(liveness::run(it)));
     }
 
     /// Registers the counters that are aggregated over all queues.

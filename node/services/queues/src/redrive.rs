@@ -6,12 +6,11 @@
 //! node.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{Request, Response};
-use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{Backoff, Code, Error, Kind, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::filter::FilterText;
 pub use kontiki_state::filter::Language;
@@ -24,10 +23,8 @@ use crate::state::Queues;
 
 /// Prefix of the reserved headers that a redrive may remove.
 const REMOVABLE: &str = "kontiki.dlq.";
-/// Initial interval for polling a redrive's progress; doubles after each poll.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum interval for polling a redrive's progress.
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+/// The intervals for polling a redrive's progress.
+const POLL_BACKOFF: Backoff = Backoff::from_millis(20, 500);
 
 /// A request to start a redrive.
 #[derive(Debug, Clone, Default)]
@@ -217,7 +214,7 @@ impl RedriveHandle {
     /// # Errors
     /// The redrive was canceled or failed, or polling failed (the redrive then keeps running).
     pub async fn step(&mut self) -> Result<(Progress, bool), Error> {
-        let mut pause = POLL_INTERVAL;
+        let mut backoff = POLL_BACKOFF;
         loop {
             let mut task = self.queues.describe_redrive(&self.queue, self.number).await?;
             (self.redact)(&mut task);
@@ -238,8 +235,7 @@ impl RedriveHandle {
                 self.last_progress = Some(task.progress);
                 return Ok((task.progress, false));
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(POLL_INTERVAL_MAX);
+            backoff.wait().await;
         }
     }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_raft::Shard;
-use kontiki_shards::{Error, check_corruption};
+use kontiki_shards::{Backoff, Error, check_corruption};
 use kontiki_state::queue::read as rows;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
@@ -52,9 +52,8 @@ type JobFuture<'a> = BoxFuture<'a, (TransferJob, Result<(Step, u64), Error>)>;
 
 pub(super) async fn run(queues: &Arc<Queues>) {
     let timers = &queues.node.options.timers;
-    let first = Duration::from_millis(timers.refused_again_ms);
-    let longest = Duration::from_millis(timers.refused_again_ms_max).max(first);
-    let mut state = TransferState::new(RetryBackoff { first, longest });
+    let backoff = Backoff::from_millis(timers.refused_again_ms, timers.refused_again_ms_max);
+    let mut state = TransferState::new(backoff);
     let mut in_flight: FuturesUnordered<JobFuture<'_>> = FuturesUnordered::new();
     let mut next_scan = Instant::now();
     let (mut catalog, mut was_changing) = (queues.node.catalog.watch(), false);
@@ -137,13 +136,6 @@ struct ParkedSource {
     targets: usize,
 }
 
-/// Minimum and maximum delay before retrying a target queue that rejected moved messages.
-#[derive(Debug, Clone, Copy)]
-struct RetryBackoff {
-    first: Duration,
-    longest: Duration,
-}
-
 #[derive(Debug)]
 struct TransferState {
     /// Source queues that have a move to another queue in flight.
@@ -160,7 +152,7 @@ struct TransferState {
 }
 
 impl TransferState {
-    fn new(backoff: RetryBackoff) -> Self {
+    fn new(backoff: Backoff) -> Self {
         let (busy, paused, last, known) = Default::default();
         Self { busy, paused, last, round: 0, known, retries: ParkedTargets::new(backoff) }
     }
@@ -256,7 +248,7 @@ impl TransferState {
 /// The retry schedule of target queues that have rejected moved messages.
 #[derive(Debug)]
 struct ParkedTargets {
-    backoff: RetryBackoff,
+    backoff: Backoff,
     queues: HashMap<Target, TargetState>,
     /// When to retry moving messages to each target queue. A target is absent while its retry is
     /// running.
@@ -276,7 +268,7 @@ struct TargetState {
 }
 
 impl ParkedTargets {
-    fn new(backoff: RetryBackoff) -> Self {
+    fn new(backoff: Backoff) -> Self {
         let (queues, due) = Default::default();
         Self { backoff, queues, due }
     }
@@ -354,7 +346,7 @@ impl ParkedTargets {
             Ok(None) => drop(queue.sources.remove(&source)),
             Err(()) => {
                 queue.batch_size = 1;
-                queue.pause = (queue.pause * 2).clamp(self.backoff.first, self.backoff.longest);
+                queue.pause = self.backoff.after(queue.pause);
                 at += queue.pause;
             }
         }
@@ -377,7 +369,7 @@ mod tests {
     const FIRST: Duration = Duration::from_secs(1);
 
     fn retries() -> ParkedTargets {
-        ParkedTargets::new(RetryBackoff { first: FIRST, longest: Duration::from_secs(8) })
+        ParkedTargets::new(Backoff::new(FIRST, Duration::from_secs(8)))
     }
 
     fn turn(retries: &mut ParkedTargets, at: Instant) -> Option<(PartitionId, usize)> {

@@ -79,22 +79,22 @@ impl PartitionSnapshot {
 /// queues since deleted. Covers the shards that this node leads. Never returns.
 pub(crate) async fn run(node: &Arc<Node>) {
     loop {
-        let earlier = node.catalog.read(PartitionSnapshot::of);
+        let earlier = &node.catalog.read(PartitionSnapshot::of);
         tokio::time::sleep(ORIGIN_GRACE).await;
         if !node.supports(FeatureLevel::DELETED_CLEANUP) {
             continue;
         }
-        for shard in node.led_shards() {
-            for renumbered in [false, true] {
-                remove_origins(node, &shard, renumbered, &earlier).await;
-            }
-        }
+        node.for_each_led_shard(|shard| async move {
+            remove_origins(node, &shard, false, earlier).await;
+            remove_origins(node, &shard, true, earlier).await;
+        })
+        .await;
     }
 }
 
 async fn remove_origins(node: &Node, shard: &Shard, renumbered: bool, earlier: &PartitionSnapshot) {
     let mut after = None;
-    while is_ready_leader(shard) {
+    loop {
         let (view, space) = shard.view();
         let page = read::origins(view.as_ref(), space, renumbered, after, PAGE);
         drop(view);

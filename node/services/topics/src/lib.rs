@@ -39,7 +39,7 @@ use std::sync::Arc;
 
 use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
-use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_shards::{Code, Error, Kind, Node, Tasks};
 use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_state::partition;
 use kontiki_state::queue::QueueSettings;
@@ -137,14 +137,16 @@ impl Topics {
         }
     }
 
-    /// Runs the background tasks that make partitions match the catalog, apply retention, and clean
-    /// up after deleted partitions. Never returns.
-    pub async fn run(&self) {
-        tokio::join!(
-            reconcile::run(&self.node, &self.drains),
-            retention::run(&self.node, &self.retained_batches),
-            cleanup::run(&self.node)
-        );
+    /// Starts the tasks that make partitions match the catalog, apply retention, and clean
+    /// up after deleted partitions.
+    pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
+        tasks.spawn_with("topic reconciliation", self, |it| {
+            Box::pin(reconcile::run(&it.node, &it.drains))
+        });
+        tasks.spawn_with("retention", self, |it| {
+            Box::pin(retention::run(&it.node, &it.retained_batches))
+        });
+        tasks.spawn_with("origin cleanup", self, |it| Box::pin(cleanup::run(&it.node)));
     }
 
     /// Serves a request for the offsets and sizes of partitions that this node leads.

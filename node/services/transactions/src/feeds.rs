@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use kontiki_log::Log;
 use kontiki_queues::Queues;
-use kontiki_shards::Node;
+use kontiki_shards::{Node, Tasks};
 pub use kontiki_state::catalog::{FEED_LABEL_BYTES_MAX, FeedOwner};
 pub use kontiki_state::event_filter::{EventFilter, TextMatch};
 use prometheus_client::metrics::counter::Counter;
@@ -67,9 +67,9 @@ impl Feeds {
         })
     }
 
-    /// Copies the records of the partitions that this node leads. Returns when the node stops.
-    pub async fn run(self: &Arc<Self>) {
-        scheduler::run(self).await;
+    /// Starts the task that copies the records of the partitions that this node leads.
+    pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
+        tasks.spawn_with("feeds", self, |it| Box::pin(scheduler::run(it)));
     }
 
     /// Registers the feed metrics.

@@ -42,7 +42,7 @@ use kontiki_events::Events;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
 use kontiki_queues::Queues;
-use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_shards::{Code, Error, Kind, Node, Tasks};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group;
 pub use kontiki_state::transaction::{Decision, ProducerIdentity, State, TransactionId};
@@ -50,7 +50,7 @@ use kontiki_storage::id::ShardId;
 use prometheus_client::registry::Registry;
 
 use self::metrics::Metrics;
-use self::tasks::Tasks;
+use self::tasks::DetachedTasks;
 use self::unit::NAME_BYTES_MAX;
 
 /// The transactions of a cluster, as seen from one node.
@@ -62,7 +62,7 @@ pub struct Transactions {
     pub(crate) events: Arc<Events>,
     /// The shards that are known to have adopted the feature level of transactions.
     raised: Mutex<BTreeSet<ShardId>>,
-    tasks: Tasks,
+    tasks: DetachedTasks,
     metrics: Metrics,
 }
 
@@ -83,15 +83,15 @@ impl Transactions {
             groups: Arc::clone(groups),
             events: Arc::clone(events),
             raised: Mutex::default(),
-            tasks: Tasks::new(),
+            tasks: DetachedTasks::new(),
             metrics: Metrics::new(),
         })
     }
 
-    /// Aborts overdue transactions, finishes abandoned ones and removes expired rows in the shards
-    /// that this node leads. Returns when the node stops.
-    pub async fn run(self: &Arc<Self>) {
-        recovery::run(self).await;
+    /// Starts the task that aborts overdue transactions, finishes abandoned ones and removes
+    /// expired rows in the shards that this node leads.
+    pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
+        tasks.spawn_with("transaction recovery", self, |it| Box::pin(recovery::run(it)));
     }
 
     /// Registers the transaction metrics.

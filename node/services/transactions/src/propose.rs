@@ -102,12 +102,8 @@ impl Transactions {
 
     /// Waits before a retry. Returns `error` if there is no time for one.
     pub(crate) async fn back_off(&self, error: Error, deadline: Instant) -> Result<(), Error> {
-        let retry_at = Instant::now() + Duration::from_millis(self.node.options.route.retry_ms);
-        if retry_at >= deadline || self.node.is_stopping() {
-            return Err(error);
-        }
-        tokio::time::sleep_until(retry_at).await;
-        Ok(())
+        let may_retry = !self.node.is_stopping() && self.node.backoff().wait_before(deadline).await;
+        if may_retry { Ok(()) } else { Err(error) }
     }
 
     /// Proposes [`Step::Decide`], and returns the transaction's row after it.

@@ -11,30 +11,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_raft::Shard;
-use kontiki_shards::check_corruption;
 use kontiki_shards::leader_read::StorageResult;
+use kontiki_shards::{Tasks, check_corruption};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::transaction::{Totals, read};
 use kontiki_storage::id::ShardId;
 use prometheus_client::metrics::gauge::Gauge;
-use tokio::task::JoinSet;
 
 use self::pass::Report;
 use crate::Transactions;
-use crate::tasks::task_output;
 
-/// Runs recovery until the node stops or the future is dropped. It uses its own task, so that a
-/// check delays no other background work.
+/// Checks the led shards periodically. Never returns.
 pub(crate) async fn run(service: &Arc<Transactions>) {
-    let scheduler = Scheduler {
+    let mut scheduler = Scheduler {
         service: Arc::clone(service),
         reports: BTreeMap::new(),
         running: BTreeSet::new(),
-        passes: JoinSet::new(),
+        passes: Tasks::default(),
     };
-    let mut task = JoinSet::new();
-    task.spawn(scheduler.run());
-    task.join_next().await.and_then(task_output);
+    loop {
+        tokio::time::sleep(Duration::from_millis(service.node.options.transactions.check_ms)).await;
+        if service.node.supports(FeatureLevel::TRANSACTIONS) {
+            scheduler.check().await;
+        }
+    }
 }
 
 struct Scheduler {
@@ -43,24 +43,12 @@ struct Scheduler {
     reports: BTreeMap<ShardId, Report>,
     /// The shards that have a task in `passes`.
     running: BTreeSet<ShardId>,
-    passes: JoinSet<(ShardId, Report)>,
+    passes: Tasks<(ShardId, Report)>,
 }
 
 impl Scheduler {
-    async fn run(mut self) {
-        let node = Arc::clone(&self.service.node);
-        let interval = Duration::from_millis(node.options.transactions.check_ms);
-        while !node.is_stopping() {
-            tokio::time::sleep(interval).await;
-            if node.supports(FeatureLevel::TRANSACTIONS) {
-                self.check().await;
-            }
-        }
-    }
-
     async fn check(&mut self) {
-        while let Some(joined) = self.passes.try_join_next() {
-            let Some((shard, report)) = task_output(joined) else { continue };
+        for (shard, report) in self.passes.take_finished() {
             self.running.remove(&shard);
             self.reports.insert(shard, report);
         }
@@ -85,9 +73,10 @@ impl Scheduler {
         let service = Arc::clone(&self.service);
         let previous = self.reports.get_mut(&shard.id());
         let blocked = previous.map(|it| std::mem::take(&mut it.blocked)).unwrap_or_default();
-        self.passes.spawn(async move {
+        let task = Box::pin(async move {
             (shard.id(), Box::pin(pass::run(&service, &shard, &blocked, expires)).await)
         });
+        self.passes.spawn("pass", task);
     }
 
     fn publish(&self, all: &[Totals]) {

@@ -1,21 +1,19 @@
 //! Runs steps of the commit protocol in their own tasks, so that they continue if the client
 //! disconnects. Otherwise leases, keys and offsets would stay blocked until recovery frees them.
 
-use std::panic::resume_unwind;
 use std::sync::Arc;
 
-use kontiki_shards::Error;
+use kontiki_shards::{Error, task_output};
 use tokio::sync::Semaphore;
-use tokio::task::JoinError;
 
 /// Maximum number of such tasks on a node.
 const TASKS_MAX: usize = 16_384;
 
 /// Limits the tasks that outlive their requests.
 #[derive(Debug)]
-pub(crate) struct Tasks(Arc<Semaphore>);
+pub(crate) struct DetachedTasks(Arc<Semaphore>);
 
-impl Tasks {
+impl DetachedTasks {
     pub(crate) fn new() -> Self {
         Self(Arc::new(Semaphore::new(TASKS_MAX)))
     }
@@ -47,15 +45,6 @@ impl Tasks {
     }
 }
 
-/// Returns a task's output, or `None` if the task was canceled. Propagates a panic.
-pub(crate) fn task_output<T>(joined: Result<T, JoinError>) -> Option<T> {
-    match joined {
-        Ok(output) => Some(output),
-        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-        Err(_) => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
@@ -64,7 +53,7 @@ mod tests {
     use super::*;
 
     /// Drops the request after one poll, and returns whether its work still ends.
-    async fn survives_drop(tasks: &Tasks) -> bool {
+    async fn survives_drop(tasks: &DetachedTasks) -> bool {
         let (resume, resumed) = oneshot::channel();
         let (end, ended) = oneshot::channel();
         let request = tasks.detach(async move {
@@ -78,7 +67,7 @@ mod tests {
 
     #[tokio::test]
     async fn work_outlives_its_request_only_within_the_limit() {
-        let tasks = Tasks(Arc::new(Semaphore::new(1)));
+        let tasks = DetachedTasks(Arc::new(Semaphore::new(1)));
         assert!(survives_drop(&tasks).await);
         let _held = Arc::clone(&tasks.0).acquire_owned().await.unwrap();
         assert!(!survives_drop(&tasks).await);

@@ -13,7 +13,7 @@ use kontiki_proto::node::{
     Failure, HoldShardsRequest, HoldShardsResponse, KeepCopiesRequest, KeepCopiesResponse,
     ReleaseShardsRequest, ReleaseShardsResponse,
 };
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Backoff, Code, Error, Kind};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -27,8 +27,8 @@ use crate::backup::Backups;
 const HOLD_MAX: Duration = Duration::from_secs(1);
 /// Timeout of backup requests to other nodes, except the request that pauses shards.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Initial backoff between attempts; it doubles each time.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
+/// The delays between attempts. Only the deadline limits them.
+const BACKOFF: Backoff = Backoff::from_millis(100, u64::MAX);
 
 /// A started backup: a copy of every shard, kept on the node that was its leader.
 #[derive(Debug, Clone)]
@@ -56,18 +56,16 @@ impl Backups {
         let deadline = self.node.default_deadline();
         self.node.catalog_barrier(deadline).await?;
         let backup = BackupId(self.node.random());
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = BACKOFF;
         loop {
             let why = match self.attempt(backup).await {
                 Ok(begun) => return Ok(begun),
                 Err(why) => why,
             };
             tracing::info!(target: "kontiki_backup::begin", %backup, %why, "backup attempt failed");
-            if Instant::now() + backoff >= deadline {
+            if !backoff.wait_before(deadline).await {
                 return Err(why);
             }
-            tokio::time::sleep(backoff).await;
-            backoff *= 2;
         }
     }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use kontiki_raft::Shard;
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadContext, StorageResult};
-use kontiki_shards::{Code, Error, Kind, Node, is_ready_leader};
+use kontiki_shards::{Backoff, Code, Error, Kind, Node, is_ready_leader};
 use kontiki_state::partition::lookups::{
     IndexLookups, LookupRow, RowChange, Unindexed, {self},
 };
@@ -24,7 +24,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
 use kontiki_storage::key::index::IndexKeys;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::lookups::key::index_key;
 use crate::lookups::metrics::Metrics;
@@ -35,9 +35,8 @@ const PAGE: FetchLimit = FetchLimit { bytes_max: 1 << 20, rows_max: 1_024 };
 const COMMAND: ScanLimit = ScanLimit { rows: lookups::ROWS_MAX, bytes: 256 << 10 };
 /// How often an idle indexer checks its partition without a notification.
 const IDLE_CHECK: Duration = Duration::from_secs(5);
-/// The delay after a failure. It doubles with each further one.
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// The delays after failures.
+const BACKOFF: Backoff = Backoff::from_millis(20, 5_000);
 /// Pruning scans the whole index, and retention moves the log start all the time. So each pass is
 /// followed by a pause of at least this long, and of a millisecond for each row that it kept.
 const PRUNE_PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -112,10 +111,10 @@ impl Indexer {
     /// holds one of the node's `permits`.
     pub(crate) async fn run(mut self, permits: Arc<Semaphore>) {
         let watch = self.node.hub.watch(vec![self.partition]);
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = BACKOFF;
         while self.is_leader() {
             match Box::pin(self.step(&permits)).await {
-                Ok(Step::Worked) => backoff = BACKOFF_MIN,
+                Ok(Step::Worked) => backoff = BACKOFF,
                 Ok(Step::Idle) => {
                     let _ = timeout(IDLE_CHECK, watch.changed()).await;
                 }
@@ -128,8 +127,7 @@ impl Indexer {
                         tracing::warn!(target: "kontiki_lookups::indexer", %partition, %error, "indexing keys failed; retrying");
                         self.metrics.failures.inc();
                     }
-                    sleep(backoff).await;
-                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                    backoff.wait().await;
                 }
             }
         }

@@ -2,10 +2,9 @@
 //! units of work that advance their positions.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{Backoff, Code, Error, Kind, PartitionLocation};
 use kontiki_state::catalog::{Feed, Subscription};
 use kontiki_state::partition::{Command, POSITIONS_MAX, PositionKey};
 use kontiki_storage::id::SubscriptionId;
@@ -16,9 +15,8 @@ use super::cursors::Cursors;
 use super::start;
 use crate::Log;
 
-/// The first and the longest delay before the deletion of a pinned position is repeated.
-const RETRY_MIN: Duration = Duration::from_millis(5);
-const RETRY_MAX: Duration = Duration::from_millis(200);
+/// The delays before the deletion of a pinned position is repeated.
+const BACKOFF: Backoff = Backoff::from_millis(5, 200);
 
 impl Log {
     /// Returns the offset at which a durable subscription starts in a partition, if it has no
@@ -73,7 +71,7 @@ async fn delete_positions(
     mut partitions: ByShard<()>,
     deadline: Instant,
 ) -> Result<(), Error> {
-    let mut delay = RETRY_MIN;
+    let mut backoff = BACKOFF;
     loop {
         let mut deletions = Vec::new();
         for (shard, all) in &partitions {
@@ -89,11 +87,9 @@ async fn delete_positions(
         if pinned.is_empty() {
             return Ok(());
         }
-        if Instant::now() + delay >= deadline {
+        if !backoff.wait_before(deadline).await {
             return Err(Error::leader_timeout("an unfinished unit of work"));
         }
         partitions.values_mut().for_each(|all| all.retain(|(id, ())| pinned.contains_key(id)));
-        tokio::time::sleep(delay).await;
-        delay = (delay * 2).min(RETRY_MAX);
     }
 }

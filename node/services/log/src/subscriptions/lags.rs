@@ -76,9 +76,7 @@ pub(crate) async fn run(log: &Arc<Log>) {
         let started = Instant::now();
         let mut found = ByShard::new();
         if log.node.catalog.read(|catalog| catalog.subscriptions_after("").next().is_some()) {
-            for shard in log.node.led_shards() {
-                found.insert(shard.id(), scan_shard(&shard).await);
-            }
+            found = log.node.for_each_led_shard(scan_shard).await;
         }
         *log.lags.lock() = found;
         let pause = interval.max(started.elapsed() * PAUSE_FACTOR);
@@ -92,11 +90,11 @@ pub(crate) async fn run(log: &Arc<Log>) {
     }
 }
 
-async fn scan_shard(shard: &Shard) -> BTreeMap<SubscriptionId, SubscriptionLag> {
+async fn scan_shard(shard: Shard) -> BTreeMap<SubscriptionId, SubscriptionLag> {
     let mut all: BTreeMap<SubscriptionId, SubscriptionLag> = BTreeMap::new();
     let mut after = None;
-    while is_ready_leader(shard) {
-        let (found, last) = match scan_page(shard, after) {
+    loop {
+        let (found, last) = match scan_page(&shard, after) {
             Ok(found) => found,
             Err(error) => {
                 tracing::debug!(shard = %shard.id(), %error, "failed to read subscription \
@@ -113,7 +111,6 @@ async fn scan_shard(shard: &Shard) -> BTreeMap<SubscriptionId, SubscriptionLag> 
         after = last;
         tokio::task::yield_now().await;
     }
-    all
 }
 
 type Page = (Vec<(SubscriptionId, SubscriptionLag)>, Option<PositionKey>);

@@ -24,9 +24,9 @@ pub(crate) async fn run(log: &Arc<Log>) {
         if Instant::now() < cleanup_at {
             continue;
         }
-        for shard in log.node.led_shards() {
+        log.node.for_each_led_shard(|shard| async move {
             let mut after = None;
-            while is_ready_leader(&shard) {
+            loop {
                 match log.delete_orphaned_positions(&shard, after).await {
                     Ok(Some(last)) => after = Some(last),
                     Ok(None) => break,
@@ -37,7 +37,7 @@ pub(crate) async fn run(log: &Arc<Log>) {
                     }
                 }
             }
-        }
+        }).await;
         cleanup_at = Instant::now() + interval;
     }
 }

@@ -7,13 +7,12 @@ use std::time::Duration;
 use kontiki_shards::wire::{
     Consumer, ConsumerEvent, Request, Response, {self},
 };
-use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation, Tasks};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{
     DetachCause, QueueSettings, {self},
 };
 use kontiki_storage::id::{PartitionId, ShardId};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::attachment::{Attachment, AttachmentState, CONFIRMED_FOR, Phase, random_key};
@@ -301,15 +300,16 @@ impl Queues {
 
 /// Sends this node's heartbeats. They overlap, so that a lost one does not delay the next.
 pub(crate) async fn send_heartbeats(queues: &Arc<Queues>) {
-    let mut pending = JoinSet::new();
+    let mut pending = Tasks::<()>::default();
     loop {
         tokio::time::sleep(GATEWAY_HEARTBEAT_INTERVAL).await;
-        while pending.try_join_next().is_some() {}
+        pending.take_finished();
         let is_supported = queues.node.supports(FeatureLevel::STORED_CONSUMERS);
         queues.attachments.lock().retain(|shard, all| {
             all.retain(|_, consumer| consumer.strong_count() > 0);
             let consumers = all.values().filter_map(std::sync::Weak::upgrade).collect();
-            pending.spawn(send_heartbeat(Arc::clone(queues), *shard, consumers, is_supported));
+            let heartbeat = send_heartbeat(Arc::clone(queues), *shard, consumers, is_supported);
+            pending.spawn("heartbeat", Box::pin(heartbeat));
             !all.is_empty()
         });
     }

@@ -9,12 +9,13 @@ use futures_util::stream::{
     StreamExt as _, {self},
 };
 use kontiki_raft::Shard;
+use kontiki_shards::Tasks;
 use kontiki_state::mutant::{
     Mutant, {self},
 };
 use kontiki_state::queue::DetachCause;
 use kontiki_storage::id::{PartitionId, ShardId};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::attachment::CONFIRMED_FOR;
@@ -46,10 +47,10 @@ struct Leadership {
 }
 
 pub(crate) async fn run(queues: &Arc<Queues>) {
-    let (mut led, mut tasks) = (BTreeMap::<ShardId, Leadership>::new(), JoinSet::new());
+    let (mut led, mut tasks) = (BTreeMap::<ShardId, Leadership>::new(), Tasks::<()>::default());
     loop {
         tokio::time::sleep(ROUND_INTERVAL).await;
-        while tasks.try_join_next().is_some() {}
+        tasks.take_finished();
         let mut before = std::mem::take(&mut led);
         for leader in queues.node.led_shards() {
             let (shard, term, now) = (leader.id(), leader.role().term, Instant::now());
@@ -74,14 +75,14 @@ pub(crate) async fn run(queues: &Arc<Queues>) {
             let is_free =
                 |task: &Option<AbortHandle>| task.as_ref().is_none_or(|it| it.is_finished());
             if !round.closed.is_empty() && is_free(&leadership.deleting) {
-                let closed = std::mem::take(&mut round.closed);
-                leadership.deleting = Some(tasks.spawn(delete(Arc::clone(queues), closed)));
+                let deleted = delete(Arc::clone(queues), std::mem::take(&mut round.closed));
+                leadership.deleting = Some(tasks.spawn("delete", Box::pin(deleted)));
             }
             if is_free(&leadership.detaching) {
                 let idle = find_idle(queues, shard, leadership, &round);
                 if !idle.is_empty() || !round.lost.is_empty() {
                     let detached = detach(Arc::clone(queues), leader, term, round.lost, idle);
-                    leadership.detaching = Some(tasks.spawn(detached));
+                    leadership.detaching = Some(tasks.spawn("detach", Box::pin(detached)));
                 }
             }
         }

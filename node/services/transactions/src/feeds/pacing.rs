@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use kontiki_queues::MESSAGES_MAX;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Backoff, Code, Error, Kind};
 use tokio::time::Instant;
 
 /// The bytes to read for each message of a batch, and the least to read.
@@ -58,10 +58,8 @@ impl Pacing {
     /// the next attempt, and whether the feed counts as paused.
     pub(crate) fn fail(&mut self, error: &Error, retrying: u32) -> (Duration, bool) {
         let longest = shared_interval(retrying).min(Duration::from_secs(10));
-        let (since, delay) = match self.failing {
-            Some((since, delay)) => (since, (delay * 2).min(longest)),
-            None => (Instant::now(), BACKOFF_MIN),
-        };
+        let (since, previous) = self.failing.unwrap_or((Instant::now(), Duration::ZERO));
+        let delay = Backoff::new(BACKOFF_MIN, longest).after(previous);
         self.failing = Some((since, delay));
         (delay, !is_transient(error) || since.elapsed() >= TRANSIENT_MAX)
     }

@@ -1,18 +1,17 @@
 //! Runs one copier for each feed and each of its partitions that this node leads.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_log::subscriptions::topic_filter;
 use kontiki_raft::Shard;
-use kontiki_shards::{NameFilter, PartitionLocation};
+use kontiki_shards::{NameFilter, PartitionLocation, Tasks};
 use kontiki_state::catalog::{Catalog, CatalogVersion, Subscription, Topic};
 use kontiki_state::partition::PositionKey;
 use kontiki_storage::id::{ShardId, SubscriptionId, TopicId};
-use tokio::task::{AbortHandle, JoinError, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::task::AbortHandle;
+use tokio::time::sleep;
 
 use crate::feeds::Feeds;
 use crate::feeds::copier::Copier;
@@ -21,15 +20,12 @@ use crate::feeds::status::{Assignment, COPIERS_MAX};
 
 /// The interval between checks for leader changes, while any feed exists.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The interval between checks of the catalog without feeds. Loading it sends no notification.
-const CATALOG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after each check, which lets many catalog changes share the next one.
 const CHECK_DELAY: Duration = Duration::from_millis(20);
 /// The number of feeds whose topics are updated before the task yields.
 const FEEDS_AT_ONCE: usize = 64;
 
-/// Runs the copiers until the future is dropped. It uses its own task: waking the broker's would
-/// draw from tokio's random generator, on which simulation seeds depend.
+/// Runs the copiers. Never returns.
 pub(crate) async fn run(service: &Arc<Feeds>) {
     let scheduler = Scheduler {
         service: Arc::clone(service),
@@ -37,21 +33,9 @@ pub(crate) async fn run(service: &Arc<Feeds>) {
         feeds: BTreeMap::new(),
         led: BTreeSet::new(),
         copiers: BTreeMap::new(),
-        tasks: JoinSet::new(),
+        tasks: Tasks::default(),
     };
-    let mut task = JoinSet::new();
-    task.spawn(scheduler.run());
-    if let Some(joined) = task.join_next().await {
-        propagate_panic(joined);
-    }
-}
-
-fn propagate_panic(joined: Result<(), JoinError>) {
-    if let Err(error) = joined
-        && error.is_panic()
-    {
-        resume_unwind(error.into_panic());
-    }
+    scheduler.run().await;
 }
 
 /// A feed and the topics that it reads.
@@ -116,33 +100,34 @@ struct Scheduler {
     /// The shards that this node leads; empty if there are no feeds.
     led: BTreeSet<ShardId>,
     copiers: BTreeMap<PositionKey, AbortHandle>,
-    tasks: JoinSet<()>,
+    tasks: Tasks,
 }
 
 impl Scheduler {
     async fn run(mut self) {
         let node = Arc::clone(&self.service.node);
-        while !node.is_stopping() {
-            let changed = node.catalog.streams_changed();
+        let mut changes = node.catalog.watch_streams();
+        loop {
             let version = Some(node.catalog.read(Catalog::streams_version));
             let is_changed = std::mem::replace(&mut self.version, version) != version;
             if is_changed {
                 self.refresh_feeds().await;
             }
-            let (led, interval) = match self.feeds.is_empty() {
-                true => (BTreeSet::new(), CATALOG_CHECK_INTERVAL),
-                false => (node.led_shards().iter().map(Shard::id).collect(), LEADER_CHECK_INTERVAL),
+            let led = match self.feeds.is_empty() {
+                true => BTreeSet::new(),
+                false => node.led_shards().iter().map(Shard::id).collect(),
             };
             if is_changed || led != self.led {
                 self.led = led;
                 node.catalog.read(|catalog| self.assign(catalog));
                 sleep(CHECK_DELAY).await;
             }
-            while let Some(joined) = self.tasks.try_join_next() {
-                propagate_panic(joined);
+            tokio::select! {
+                // This cannot fail, because the node owns the sender.
+                _ = changes.changed() => {}
+                () = sleep(LEADER_CHECK_INTERVAL), if !self.feeds.is_empty() => {}
+                () = self.tasks.join_next() => {}
             }
-            // A timeout only starts the next check.
-            let _ = timeout(interval, changed).await;
         }
     }
 
@@ -181,7 +166,7 @@ impl Scheduler {
                 let copier = previous.remove(&key).unwrap_or_else(|| {
                     let (row, is_store) = (Arc::clone(&feed.row), topic.settings().event_store);
                     let source = Source::new(row, (&topic.name, number), location, is_store);
-                    self.tasks.spawn(Copier::new(&self.service, source).run())
+                    self.tasks.spawn("copier", Box::pin(Copier::new(&self.service, source).run()))
                 });
                 self.copiers.insert(key, copier);
                 *assignment.readers.entry(key.partition).or_default() += 1;

@@ -1,0 +1,111 @@
+//! Named, supervised background tasks. A panic passes from each task to the owner of its set, and
+//! so reaches the broker, which stops the node.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tokio::task::{AbortHandle, JoinError, JoinSet};
+
+/// A set of tasks, which are aborted when it is dropped. The owner must keep calling
+/// [`join_next`](Self::join_next) or [`take_finished`](Self::take_finished), which resume the panic
+/// of a task with its name.
+pub struct Tasks<T = ()>(JoinSet<T>);
+
+impl<T> Default for Tasks<T> {
+    fn default() -> Self {
+        Self(JoinSet::new())
+    }
+}
+
+impl<T: Send + 'static> Tasks<T> {
+    /// Starts a task. It is boxed, so that Tokio's task code is not compiled for each future.
+    pub fn spawn(&mut self, name: &'static str, task: BoxFuture<'static, T>) -> AbortHandle {
+        self.0.spawn(async move {
+            let outcome = AssertUnwindSafe(task).catch_unwind().await;
+            outcome.unwrap_or_else(|panic| resume_named(name, &*panic))
+        })
+    }
+
+    /// Starts a task that borrows its own clone of `service`.
+    pub fn spawn_with<S: Clone + Send + Sync + 'static>(
+        &mut self,
+        name: &'static str,
+        service: &S,
+        run: fn(&S) -> BoxFuture<'_, T>,
+    ) {
+        let service = service.clone();
+        self.spawn(name, Box::pin(async move { run(&service).await }));
+    }
+
+    /// Waits until a task returns, which is never if the set is empty. Cancel safe.
+    pub async fn join_next(&mut self) -> T {
+        while let Some(joined) = self.0.join_next().await {
+            if let Some(output) = task_output(joined) {
+                return output;
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Removes the tasks that have ended, and returns the outputs of those that were not aborted.
+    pub fn take_finished(&mut self) -> Vec<T> {
+        std::iter::from_fn(|| self.0.try_join_next()).filter_map(task_output).collect()
+    }
+
+    /// Aborts all tasks, and waits until they are dropped.
+    pub async fn shutdown(&mut self) {
+        self.0.shutdown().await;
+    }
+}
+
+/// Returns a task's output, or `None` if the task was aborted. Resumes its panic.
+pub fn task_output<T>(joined: Result<T, JoinError>) -> Option<T> {
+    match joined {
+        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+        joined => joined.ok(),
+    }
+}
+
+/// Prefixes a panic's message with `name`. Unlike `panic!`, it does not run the panic hook again.
+fn resume_named(name: &str, panic: &(dyn Any + Send)) -> ! {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    let message = formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
+    resume_unwind(Box::new(format!("{name}: {message}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_reaches_the_owner_with_the_names_of_its_tasks() {
+        let (mut outer, mut inner) = (Tasks::<()>::default(), Tasks::<()>::default());
+        inner.spawn("sweep", Box::pin(async { panic!("broken") }));
+        outer.spawn("compaction", Box::pin(async move { inner.join_next().await }));
+        let error = tokio::spawn(async move { outer.join_next().await }).await.unwrap_err();
+        assert!(error.to_string().contains("compaction: sweep: broken"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn an_aborted_task_has_no_output() {
+        let mut tasks = Tasks::<u8>::default();
+        tasks.spawn("aborted", Box::pin(pending::<u8>())).abort();
+        tasks.spawn("finished", Box::pin(async { 7_u8 }));
+        assert_eq!(tasks.join_next().await, 7);
+        assert_eq!(tasks.join_next().now_or_never(), None);
+    }
+
+    #[tokio::test]
+    async fn shutdown_releases_the_service() {
+        let (mut tasks, service) = (Tasks::<()>::default(), Arc::new(()));
+        tasks.spawn_with("idle", &service, |_| Box::pin(pending::<()>()));
+        assert_eq!(Arc::strong_count(&service), 2);
+        tasks.shutdown().await;
+        assert_eq!(Arc::strong_count(&service), 1);
+    }
+}
