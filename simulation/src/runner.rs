@@ -8,7 +8,7 @@
 //! * `analysis`: failure analysis, which uses [`shrink`]
 //! * `names`: the names accepted on the command line
 //!
-//! Nothing in this crate is simulated: it uses real time, threads and files.
+//! Nothing in this module is simulated: it uses real time, threads and files.
 
 mod analysis;
 mod batch;

@@ -1,4 +1,4 @@
-//! Tests of the `kontiki-sim` executable. They also make `make test` build that executable.
+//! Tests of the `kontiki-sim` executable.
 
 use std::process::{Command, Output};
 

@@ -1,4 +1,4 @@
-//! A day of rates, queue depths and lag in bounded memory, for the console. This crate has no clock
+//! A day of rates, queue depths and lag in bounded memory, for the console. It has no clock
 //! and no I/O: the broker takes the samples.
 //!
 //! Each object has one series, in two resolutions: slots of 10 s for an hour, and of 3 min for a

@@ -2,7 +2,7 @@
 //!
 //! Only the shard's leader computes partition assignments. It proposes the group's complete new
 //! state, which replaces the old one only if the version matches. A former leader therefore cannot
-//! change a group, and replicas agree even if their releases assign differently. This crate treats
+//! change a group, and replicas agree even if their releases assign differently. It treats
 //! membership as opaque bytes, which are empty (no members) after a restore.
 //!
 //! Nothing is held in memory. A group is stored in rows, with one more row for each partition in

@@ -14,7 +14,9 @@
 //! * [`group`]: consumer groups, their members and committed offsets
 //! * [`queue`]: leases, delays, priorities, message groups, expiry and dead-lettering
 //! * [`transaction`]: Kafka transactions, units of work and idempotency keys
-//! * [`settings`]: topic settings
+//! * `apply`, `overlay`, `merged`: applying one command, and reading its unwritten changes
+//! * [`settings`], `queue_settings`: topic and queue settings; `level`: feature levels
+//! * [`restore`], [`era`]: restoring a backup, and keeping ids unique across restores
 //! * [`filter`]: the source text of content filters and patterns
 //! * [`rejection`]: committed rejections with stable codes
 //! * [`codec`]: the binary encoding of commands, replies and rows

@@ -1,5 +1,5 @@
 //! The simulation's workload of Kafka transactions. It records a history and leaves judging it to
-//! `kontiki-checks`. The caller supplies the network, so this crate does not depend on turmoil.
+//! `kontiki-checks`. The caller supplies the network, so this module does not depend on turmoil.
 //!
 //! | module | contents |
 //! |---|---|

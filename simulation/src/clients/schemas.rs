@@ -1,5 +1,5 @@
 //! The simulation's workload of the schema registry, validation and tracking. It records a history
-//! and leaves judging it to `kontiki-checks`. The caller supplies the clients, so this crate does
+//! and leaves judging it to `kontiki-checks`. The caller supplies the clients, so this module does
 //! not depend on turmoil.
 //!
 //! | module | contents |

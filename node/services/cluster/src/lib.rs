@@ -13,6 +13,7 @@
 //! * `disks`: reacts to low disk space
 //! * `admin`: operator commands
 //! * `add_shards`: adds shards to a running cluster
+//! * [`backup`]: copies of all shards, and their restore
 //! * `member_state`: lets a removed node join again
 //! * `health`, `describe`: the cluster's health and state
 

@@ -5,6 +5,7 @@
 //! * `append`: conditional appends, decided on the store's leader
 //! * `streams`: limits and deletion of streams, which are events; `metadata`: their format
 //! * `read`: pages and subscriptions; [`filter`]: selects events by stream and type
+//! * [`lookups`]: reads by key in compacted topics, such as read models
 //! * `cleanup`: removes hidden events
 //! * [`trace`]: the trace context in an event's metadata; `correlation`: its correlation id
 //! * `metrics`

@@ -1,6 +1,6 @@
 //! Consumer group coordination: membership and partition assignment.
 //!
-//! This crate uses no clock, randomness or I/O. The leader of a group's shard runs a
+//! It uses no clock, randomness or I/O. The leader of a group's shard runs a
 //! [`Coordinator`] and passes it the members' [requests](CoordinatorRequest). It stores each change
 //! before responding, so that a new shard leader can continue without a rebalance. Heartbeat times
 //! and pending requests are not stored.

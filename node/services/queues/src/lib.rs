@@ -20,6 +20,7 @@
 //! | `redrive_wait`, `origins` | redrives with a full target; the default targets of a redrive |
 //! | [`exchanges`], [`requests`] | publish and bind; request/reply |
 //! | [`staging`] | the steps of sends and settlements, for transactions that propose them |
+//! | [`messages`], [`inspection`] | ids, receipts and broker headers; scans and summaries |
 //! | `aliases`, `recipient` | the ids and consumers that a tracked queue records |
 //! | `serve`, `background` | request handling and background tasks on the leader |
 //! | `gauges`, `metrics`, `traffic`, `trend` | metrics and message rates |

@@ -12,6 +12,7 @@
 //! * `kafka`: the requests of Kafka's transactional producers
 //! * [`admin`]: list, describe and decide; `query`: reads on shard leaders
 //! * [`inspection`]: the oldest transactions and their holdings, from the shards that respond
+//! * [`feeds`]: copies records to queues, with units of work
 //! * `recovery`: timeouts, abandoned transactions and expiry
 //! * `propose`: proposals to shards; `tasks`: work that outlives its request; `metrics`
 
