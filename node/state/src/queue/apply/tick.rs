@@ -300,6 +300,13 @@ fn next_due(update: &mut QueueUpdate<'_>) -> Result<Option<i64>, Error> {
     let mut due = update.queue.deadlines.first().map(|(at, _)| *at);
     let mut earlier = |at: i64| due = Some(due.map_or(at, |known: i64| known.min(at)));
     let far = i64::MAX - 1;
+    // A standby consumer waits for the end of a handover. One without a deadline needs no timer.
+    if let Some((_, until_ms)) = update.queue.state.consumers.handover
+        && until_ms > update.ctx.stamp.time_ms
+        && until_ms != i64::MAX
+    {
+        earlier(until_ms);
+    }
     if update.queue.state.scheduled > 0
         && let from = update.queue.scheduled_from()
         && let Some((row_key, _)) = update.ctx.first(keys::due_range(space, id, from, far))?

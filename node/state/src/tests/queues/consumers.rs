@@ -119,6 +119,21 @@ fn the_standby_waits_briefly_for_the_messages_of_a_canceled_consumer() {
 }
 
 #[test]
+fn an_earlier_tick_keeps_the_timer_of_a_handover() {
+    let mut queue = queue(single());
+    queue.attach(1, connected("a"));
+    queue.attach(3, connected("b"));
+    queue.lease_to(1, 1);
+    queue.leave(1, None, u64::MAX);
+    let (_, until_ms) = queue.state().consumers.handover.unwrap();
+    queue.tick();
+    assert_eq!(queue.state().due_ms, Some(until_ms));
+    queue.advance(1_000);
+    assert!(!queue.tick(), "the timer fires once");
+    assert_eq!(queue.state().consumers.handover, None);
+}
+
+#[test]
 fn an_adopted_queue_waits_for_the_holders_of_earlier_leases() {
     let mut queue = Fixture::at_level(FeatureLevel(8));
     queue.create(QUEUE, auto_delete());
