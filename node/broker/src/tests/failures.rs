@@ -7,8 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::exchanges::{bound, exchange};
 use super::node::{TestNode, node, node_with_raft};
-use crate::exchanges::{BindingSpec, BindingTarget, CreateExchange, ExchangeKind, PatternSyntax};
+use crate::exchanges::{
+    Argument, BindingSpec, BindingTarget, CreateExchange, ExchangeKind, PatternSyntax,
+};
 use crate::queues::{
     Action, Create, Description, FailureReason, Message, NewMessage, Receive, Send, Settle,
 };
@@ -149,6 +152,24 @@ async fn an_oversized_dead_letter_is_moved_without_its_failure_headers() {
     let message = node.receive_one("dead").await;
     assert_eq!((message.body.len(), message.headers.len()), (bytes, 0));
     node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.moved == 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_oversized_dead_letter_is_routed_by_the_headers_that_it_loses() {
+    let raft = kontiki_raft::Options { link_message_bytes_max: 4 << 20, ..Default::default() };
+    let node = node_with_raft(raft).await;
+    node.queue("dead", &[]).await;
+    node.queue("jobs", &[("dead_letter_exchange", "x"), ("message_bytes_max", "4194304")]).await;
+    exchange(&node, "x", ExchangeKind::Headers).await;
+    let reason = "kontiki.dlq.reason";
+    let arguments = vec![Argument { name: reason.to_owned(), value: Some(b"rejected".to_vec()) }];
+    node.session.bind(BindingSpec { arguments, ..bound("x", "dead", "") }).await.unwrap();
+    node.send_one("jobs", vec![b'x'; (3 << 20) - 800]).await;
+    let message = node.receive_one("jobs").await;
+    node.reject("jobs", message.receipt, &"y".repeat(1_000)).await;
+    let dead = headers(&node.receive_one("dead").await);
+    assert!(!dead.contains_key(reason), "{dead:?}");
+    assert_eq!(dead["kontiki.exchange"], "x");
 }
 
 #[tokio::test(start_paused = true)]

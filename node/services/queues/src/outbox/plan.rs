@@ -62,6 +62,16 @@ pub(super) struct TransferBatch {
     pub(super) is_cycle: bool,
 }
 
+/// A message to move, with its record.
+#[derive(Clone)]
+struct LoadedMessage {
+    message: OutboxMessage,
+    /// The record with its dead-letter headers, on which routing and cycle detection depend.
+    record: Record,
+    /// The record to store instead, if those headers are omitted.
+    stripped: Option<Record>,
+}
+
 /// Moves one batch from the front of `messages` to other queues. All messages in the batch have the
 /// same destinations.
 pub(super) async fn transfer_batch(
@@ -74,14 +84,19 @@ pub(super) async fn transfer_batch(
     let mut loaded = load(queues, source, route, messages, mode).await?;
     // Route with an up-to-date catalog: a stale one may lack recently added bindings.
     queues.node.ensure_current_catalog(Instant::now() + STEP_TIMEOUT).await?;
-    let mut run = plan(queues, source, route, mode, loaded.clone()).await?;
+    let mut run = plan(queues, source, route, loaded.clone()).await?;
     let keeps = rules::keeps_unroutable(&source.settings)
         && matches!(route.goal, TransferGoal::Exchange { .. })
         && !route.shared;
-    if run.targets.is_empty() && !run.is_cycle && !keeps {
+    if run.targets.is_empty() && !keeps {
         // Before dropping messages, make sure that the local catalog is up to date.
         queues.node.catalog_barrier(Instant::now() + STEP_TIMEOUT).await?;
-        run = plan(queues, source, route, mode, loaded.clone()).await?;
+        let current = Source::of(queues, source.shard, source.queue);
+        if current.is_none_or(|it| it.settings != source.settings) {
+            // The route was derived from stale settings, so start over.
+            return Ok(Step::done());
+        }
+        run = plan(queues, source, route, loaded.clone()).await?;
     }
     // Skip the kept dead letters that still have no route, because later ones may have one.
     while keeps && run.targets.is_empty() && route.parked == Some(NO_ROUTE) {
@@ -90,7 +105,7 @@ pub(super) async fn transfer_batch(
             let detail = format!("the dead letters of queue {:?} have no route", source.name);
             return Err(Error::new(Kind::NotFound, Code::RETURNED, detail));
         }
-        run = plan(queues, source, route, mode, loaded.clone()).await?;
+        run = plan(queues, source, route, loaded.clone()).await?;
     }
     if keeps && run.targets.is_empty() {
         let messages: Vec<OutboxMessage> = run.messages.into_iter().map(|(one, _)| one).collect();
@@ -116,7 +131,7 @@ async fn load(
     route: &TransferRoute,
     messages: Vec<OutboxMessage>,
     mode: DeadLetterHeaders,
-) -> Result<Vec<(OutboxMessage, Record)>, Error> {
+) -> Result<Vec<LoadedMessage>, Error> {
     let delivered: Vec<DeliveredMessage> = messages
         .iter()
         .map(|OutboxMessage { outgoing, .. }| DeliveredMessage {
@@ -151,15 +166,14 @@ async fn load(
             | Transfer::AttemptsExhausted
             | Transfer::Diverted { .. } => None,
         };
-        let record = match (mode, &route.goal) {
-            (_, TransferGoal::Back) => unchanged(record),
-            (DeadLetterHeaders::Omit, _) => bare(record),
-            (DeadLetterHeaders::Add, goal) => {
-                let direct = matches!(goal, TransferGoal::Queue(_));
-                envelope(&source.name, &ids, direct, outgoing, history.as_ref(), edits, record)
-            }
-        };
-        (message, record)
+        if route.goal == TransferGoal::Back {
+            return LoadedMessage { message, record: unchanged(record), stripped: None };
+        }
+        let stripped = (mode == DeadLetterHeaders::Omit).then(|| bare(record.clone()));
+        let direct = matches!(route.goal, TransferGoal::Queue(_));
+        let record =
+            envelope(&source.name, &ids, direct, outgoing, history.as_ref(), edits, record);
+        LoadedMessage { message, record, stripped }
     });
     Ok(wrapped.collect())
 }
@@ -170,8 +184,7 @@ async fn plan(
     queues: &Queues,
     source: &Source<'_>,
     route: &TransferRoute,
-    mode: DeadLetterHeaders,
-    loaded: Vec<(OutboxMessage, Record)>,
+    loaded: Vec<LoadedMessage>,
 ) -> Result<TransferBatch, Error> {
     let mut run = TransferBatch { messages: Vec::new(), targets: Vec::new(), is_cycle: false };
     let mut sum = BATCH_BYTES;
@@ -186,14 +199,9 @@ async fn plan(
     };
     let fixed = fixed.map(|(topic, name)| target(queues, topic).ok_or_else(|| unknown_queue(name)));
     let fixed = fixed.transpose()?;
-    for (message, mut record) in loaded {
+    for LoadedMessage { message, mut record, mut stripped } in loaded {
         let is_first = run.messages.is_empty();
-        // Without its dead-letter headers, a message could match other bindings or none.
-        let is_bare = mode == DeadLetterHeaders::Omit && fixed.is_none();
-        let own = route
-            .parked
-            .filter(|_| route.shared || is_bare)
-            .and_then(|queue| target_at(queues, queue));
+        let own = route.parked.filter(|_| route.shared).and_then(|queue| target_at(queues, queue));
         let mut targets: Vec<Target> = fixed.iter().cloned().chain(own).collect();
         if let TransferGoal::Exchange { name, key } = &route.goal {
             // Binding filters must not see the BCC keys. The queue's own key replaces them.
@@ -201,10 +209,15 @@ async fn plan(
             let bcc = if key.is_some() { Vec::new() } else { bcc };
             let mut all = set_routing_headers(source, (name, key.as_deref()), &mut record);
             all.extend_from_slice(&bcc);
-            if !route.shared && targets.is_empty() {
+            if !route.shared {
                 targets = routed(queues, source, (name, &all), &record, &mut turn).await?;
             }
             keys::store_bcc(&mut record.headers, &bcc);
+            if let Some(stripped) = &mut stripped {
+                keys::take_bcc(&mut stripped.headers);
+                set_routing_headers(source, (name, key.as_deref()), stripped);
+                keys::store_bcc(&mut stripped.headers, &bcc);
+            }
         }
         let routed_count = targets.len();
         if message.outgoing.transfer.explicit_target().is_none() {
@@ -218,6 +231,7 @@ async fn plan(
         (run.targets, run.is_cycle) = (targets, is_cycle);
         let limit = run.targets.iter().map(|target| target.bytes_max).min();
         let limit = limit.map_or(TRANSFER_BYTES_MAX, |limit| limit.min(TRANSFER_BYTES_MAX));
+        let record = stripped.unwrap_or(record);
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         sum += BatchBuilder::record_bytes_max(key, value, &record.headers);
         if !is_first && sum > limit {
