@@ -152,13 +152,52 @@ impl Session {
         call.finish(self.services.queues.bind(binding).await)
     }
 
-    /// Deletes a binding. Returns false if it did not exist.
+    /// Deletes a binding, which may be given in its redacted form. Returns false if it did not
+    /// exist.
     ///
     /// # Errors
-    /// The exchange or queue does not exist, or the catalog is unavailable.
+    /// The exchange or queue does not exist, several bindings have this redacted form, or the
+    /// catalog is unavailable.
     pub async fn unbind(&self, binding: BindingSpec) -> Result<bool, Error> {
+        Box::pin(self.unbind_with_id(binding, None)).await
+    }
+
+    /// Like [`Session::unbind`]. `id` selects one of the bindings with the same redacted form.
+    ///
+    /// # Errors
+    /// As [`Session::unbind`].
+    pub async fn unbind_with_id(
+        &self,
+        mut binding: BindingSpec,
+        id: Option<u64>,
+    ) -> Result<bool, Error> {
         let call = self.start_bind(Verb::Unbind, &binding)?;
+        let call = call.ensure(self.restore_arguments(&mut binding, id))?;
         call.finish(self.services.queues.unbind(binding).await)
+    }
+
+    /// Replaces redacted arguments with those of the stored binding, if there is one.
+    fn restore_arguments(&self, shown: &mut BindingSpec, id: Option<u64>) -> Result<(), Error> {
+        if sns::dead_letter_queue(&shown.arguments) != Some(HIDDEN) {
+            return Ok(());
+        }
+        // Stored arguments are sorted.
+        shown.arguments.sort_unstable();
+        let is_match = |it: &BindingSpec| {
+            (&it.to, &it.key, &it.syntax) == (&shown.to, &shown.key, &shown.syntax)
+                && self.caller.redacted_binding(&it.arguments).as_ref() == Some(&shown.arguments)
+        };
+        let after = id.unwrap_or(0).saturating_sub(1);
+        let query = BindingQuery { source: Some(shown.source.clone()), to: None, after, limit: 1 };
+        let (mut found, more) = self.services.queues.list_bindings(&query, is_match)?;
+        if more && id.is_none() {
+            let expected = "the actual name, because several bindings differ only in it";
+            return Err(Error::invalid(sns::DEAD_LETTER_ARGUMENT, HIDDEN, expected));
+        }
+        if let Some(stored) = found.pop().filter(|it| id.is_none_or(|id| id == it.id)) {
+            shown.arguments = stored.spec.arguments;
+        }
+        Ok(())
     }
 
     /// Returns a page of bindings sorted by number, and whether more follow.
@@ -223,12 +262,11 @@ impl Session {
         let (kind, name, destination) = destination_of(binding);
         let detail = || format!("{kind}={name:?} key={:?}", binding.key);
         let call = self.caller.start_with(verb, &binding.source, detail)?;
-        let dead_letter = sns::dead_letter_queue(&binding.arguments);
-        let call = call.ensure(refuse_placeholder(sns::DEAD_LETTER_ARGUMENT, dead_letter))?;
         let call = if matches!(verb, Verb::Unbind) {
             call.ensure(self.check_unbind(&binding.source, kind, name))?
         } else {
-            call
+            let dead_letter = sns::dead_letter_queue(&binding.arguments);
+            call.ensure(refuse_placeholder(sns::DEAD_LETTER_ARGUMENT, dead_letter))?
         };
         call.ensure(self.check_route(verb, (Kind::Exchange, &binding.source), Some(destination)))
     }

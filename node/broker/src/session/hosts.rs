@@ -255,10 +255,13 @@ impl Session {
         Call::new(&self.caller, verb, name, detail).ensure(self.check_change(verb, key))
     }
 
+    pub(super) fn is_policymaker(&self, host: &str) -> bool {
+        let client = self.client();
+        client.roles().iter().any(|role| role == POLICYMAKER) && client.may_access_host(host)
+    }
+
     fn check_change(&self, verb: Verb, key: &ParameterKey) -> Result<(), Error> {
         self.caller.admit()?;
-        let client = self.client();
-        let is_policymaker = client.roles().iter().any(|role| role == POLICYMAKER);
         match key.component {
             Component::Permission => {
                 self.caller.authorize_for(verb, Right::Alter, Kind::Access, "")
@@ -267,8 +270,8 @@ impl Session {
                 let topic = host::native(&key.host, &key.name);
                 self.caller.authorize_for(verb, Right::Create, Kind::Topic, &topic)
             }
-            Component::Policy if is_policymaker && client.may_access_host(&key.host) => {
-                client.require_current_rights()
+            Component::Policy if self.is_policymaker(&key.host) => {
+                self.client().require_current_rights()
             }
             Component::Host
             | Component::Policy

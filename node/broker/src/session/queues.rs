@@ -18,7 +18,9 @@ use crate::counters::Verb;
 use crate::headers;
 use crate::session::audit::{self, Call};
 use crate::session::caller::first_failure;
-use crate::session::redaction::{refuse_placeholders, remove_placeholders};
+use crate::session::redaction::{
+    HIDDEN, omit_conflicting_value, refuse_placeholders, remove_placeholders,
+};
 use crate::session::{Destination, Protocol, Session, spans};
 
 /// Setting values as strings, by name.
@@ -100,15 +102,17 @@ impl Session {
         &self,
         name: &str,
         mut set: SettingMap,
-        reset: Vec<String>,
+        mut reset: Vec<String>,
         validate_only: bool,
         precondition: impl FnOnce(&QueueSettings) -> bool,
     ) -> Result<SettingMap, Error> {
-        remove_placeholders(&mut set);
+        remove_placeholders(&mut set, &mut reset);
         let detail = || audit::settings(&set, &reset, validate_only);
         let call = self.caller.start_with(Verb::AlterQueue, name, detail)?;
         let call = call.ensure(self.check_labels(labels(&set)))?;
         let call = call.ensure(self.check_schema_subject(Verb::AlterQueue, &set))?;
+        let names_exchange = set.contains_key("dead_letter_exchange");
+        let names_key = set.contains_key("dead_letter_routing_key");
         let permit = |old: &QueueSettings, new: &QueueSettings| {
             if !precondition(old) {
                 let detail =
@@ -116,10 +120,22 @@ impl Session {
                 return Err(Error::new(ErrorKind::Conflict, Code::QUEUE_SETTINGS_CHANGED, detail));
             }
             let [old, new] = [old, new].map(Destination::dead_letter);
-            self.check_route(Verb::AlterQueue, (Kind::Queue, name), new.filter(|_| new != old))
+            let changed = new.filter(|_| new != old);
+            self.check_route(Verb::AlterQueue, (Kind::Queue, name), changed).map_err(|mut error| {
+                // The part of the route that the request leaves unchanged may be hidden.
+                if let Some(Destination::Exchange { name: exchange, .. }) = changed {
+                    if !names_exchange && !self.may_describe(Kind::Exchange, exchange) {
+                        error.detail = error.detail.replace(&format!("{exchange:?}"), HIDDEN);
+                    }
+                    if !names_key {
+                        self.caller.redact_text(&self.services.node, &mut error.detail);
+                    }
+                }
+                error
+            })
         };
         let altered = self.services.queues.alter_queue(name, set, reset, validate_only, permit);
-        let mut settings = call.finish(Box::pin(altered).await)?;
+        let mut settings = call.finish(Box::pin(altered).await).map_err(omit_conflicting_value)?;
         self.redact_queue_settings(name, &mut settings);
         Ok(settings)
     }

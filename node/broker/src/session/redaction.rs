@@ -37,6 +37,13 @@ impl Caller {
         self.client.allowed(Right::Describe, kind, name)
     }
 
+    /// Whether the destination of a route is hidden. A client that may set the route to any name
+    /// must be able to read it back, so only a deny rule hides it then.
+    fn hides_destination(&self, kind: Kind, name: &str, may_set_any: bool) -> bool {
+        !self.may_see(kind, name)
+            && (!may_set_any || self.client.is_denied(Right::Describe, kind, name))
+    }
+
     /// Replaces the name of a hidden object, and returns whether it did.
     pub(super) fn redact_name(&self, kind: Kind, name: &mut String) -> bool {
         let is_hidden = !name.is_empty() && !self.may_see(kind, name);
@@ -86,7 +93,7 @@ impl Caller {
         }
     }
 
-    /// Redacts the error of a write that an exchange has routed.
+    /// Redacts an error that can name objects other than those of the request.
     pub(super) fn redact_error(&self, node: &Node, error: &mut Error) {
         // These errors only repeat names from the request.
         if !matches!(error.kind, ErrorKind::Denied | ErrorKind::NotFound) {
@@ -149,10 +156,26 @@ pub(super) fn refuse_placeholders(settings: &BTreeMap<String, String>) -> Result
 }
 
 /// Removes the redacted settings that a client has sent back, so that they keep their values.
-pub(super) fn remove_placeholders(set: &mut BTreeMap<String, String>) {
-    set.retain(|key, value| {
-        !(REDACTED_SETTINGS.contains(&key.as_str()) && value.as_str() == HIDDEN)
-    });
+pub(super) fn remove_placeholders(set: &mut BTreeMap<String, String>, reset: &mut Vec<String>) {
+    for key in REDACTED_SETTINGS {
+        if set.get(key).is_some_and(|value| value == HIDDEN) {
+            set.remove(key);
+            // A value overrides a reset in the same request.
+            reset.retain(|other| other != key);
+        }
+    }
+}
+
+/// Removes the value from the error for a setting that conflicts with another one. It may be a
+/// stored, hidden name, and any other value would conflict too.
+pub(super) fn omit_conflicting_value(mut error: Error) -> Error {
+    if let Some((setting, rest)) = error.detail.split_once(" is ")
+        && REDACTED_SETTINGS.iter().any(|it| setting.ends_with(*it))
+        && let Some(at) = rest.rfind(", expected no value")
+    {
+        error.detail = format!("{setting} is set{}", &rest[at..]);
+    }
+    error
 }
 
 /// Returns the name with which `text` starts, with its length there and its kind. A name without
@@ -204,12 +227,33 @@ impl Session {
         is_changed.then(|| Value::Object(fields).to_string())
     }
 
-    /// Returns AMQP arguments, or the definition of a policy, with hidden destinations replaced.
+    /// Returns AMQP arguments, or the policy in effect, with hidden destinations replaced.
     #[must_use]
     pub fn redacted_arguments(
         &self,
         virtual_host: &str,
         arguments: &Map<String, Value>,
+    ) -> Map<String, Value> {
+        self.redacted_routes(virtual_host, arguments, false)
+    }
+
+    /// Returns the definition of a policy with hidden destinations replaced.
+    #[must_use]
+    pub fn redacted_policy(
+        &self,
+        virtual_host: &str,
+        definition: &Map<String, Value>,
+    ) -> Map<String, Value> {
+        let may_set = self.is_policymaker(virtual_host)
+            || self.client().allowed(Right::Alter, Kind::Cluster, "");
+        self.redacted_routes(virtual_host, definition, may_set)
+    }
+
+    fn redacted_routes(
+        &self,
+        virtual_host: &str,
+        arguments: &Map<String, Value>,
+        may_set_any: bool,
     ) -> Map<String, Value> {
         let mut shown = arguments.clone();
         for (key, value) in &mut shown {
@@ -228,7 +272,10 @@ impl Session {
                 }
                 _ => None,
             };
-            if kind.is_some_and(|kind| !self.may_describe(kind, &name)) {
+            let Some(kind) = kind else { continue };
+            let may_set_any = may_set_any
+                || kind != Kind::Exchange && self.client().may_use_default_exchange(virtual_host);
+            if self.caller.hides_destination(kind, &name, may_set_any) {
                 *value = HIDDEN.into();
             }
         }
@@ -269,8 +316,10 @@ impl Session {
             (Some(_), Some(_)) => ("dead_letter_routing_key", Kind::Queue),
         };
         let Some(value) = settings.get_mut(setting).filter(|it| !it.is_empty()) else { return };
+        let may_set_any =
+            host.as_ref().is_some_and(|it| caller.client.may_use_default_exchange(it));
         let name = host.map_or_else(|| value.clone(), |it| host::native(&it, value).into_owned());
-        if !caller.may_see(kind, &name) {
+        if caller.hides_destination(kind, &name, may_set_any) {
             HIDDEN.clone_into(value);
             settings.remove(&declaration);
         }

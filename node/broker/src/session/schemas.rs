@@ -194,7 +194,10 @@ impl Session {
         if let Ok(numbers) = &result {
             call.set_detail(&format!("versions={numbers:?} permanent={is_permanent}"));
         }
-        call.finish(result)
+        call.finish(result).map_err(|mut error| {
+            self.caller.redact_error(&self.services.node, &mut error);
+            error
+        })
     }
 
     /// Returns the settings of a subject, which need not exist, or for the empty name those of the

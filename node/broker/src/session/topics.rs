@@ -104,11 +104,11 @@ impl Session {
         &self,
         topic: &str,
         mut set: SettingMap,
-        reset: Vec<String>,
+        mut reset: Vec<String>,
         configs: KafkaConfigs,
         validate_only: bool,
     ) -> Result<SettingMap, Error> {
-        remove_placeholders(&mut set);
+        remove_placeholders(&mut set, &mut reset);
         let detail = || audit_detail(&set, &reset, &configs, validate_only);
         let call = self.caller.start_on_configs(Verb::AlterTopic, topic, detail)?;
         let call = call.ensure(self.check_schema_subject(Verb::AlterTopic, &set))?;

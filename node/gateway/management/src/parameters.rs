@@ -27,7 +27,7 @@ fn to_json(call: &RequestContext, row: &Parameter) -> Value {
         Component::Policy => {
             let mut policy = document(row);
             if let Some(Value::Object(definition)) = policy.get_mut("definition") {
-                *definition = call.session.redacted_arguments(host, definition);
+                *definition = call.session.redacted_policy(host, definition);
             }
             merged(policy, json!({ "vhost": host, "name": name }))
         }

@@ -112,15 +112,20 @@ async fn only_an_impersonator_publishes_with_another_user_id() {
 }
 
 #[tokio::test]
-async fn arguments_and_policies_name_no_hidden_destination() {
+async fn arguments_and_effective_policies_name_no_hidden_destination() {
     let node = imported().await;
     let own = json!({ "configure": "^ann", "write": "^ann", "read": "^ann" });
     node.call(ROOT, "PUT permissions/shop/pat", own).await;
     let by_key = json!({ "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "secret" });
     let definition = json!({ "dead-letter-exchange": "secret" });
     let alternate = json!({ "alternate-exchange": "secret" });
+    let mut policy = json!({ "pattern": "^ann", "priority": 99, "definition": definition });
+    assert_eq!(node.call("pat:lime", "PUT policies/shop/a", &policy).await.0, 201);
+    // A policymaker may name any exchange, and so reads it back.
+    assert_eq!(node.call("pat:lime", "GET policies/shop/a", "").await.1["definition"], definition);
+    policy["definition"]["dead-letter-exchange"] = json!("(hidden)");
+    assert_eq!(node.call("pat:lime", "PUT policies/shop/a", &policy).await.0, 400);
     for (path, body) in [
-        ("policies/shop/a", json!({ "pattern": "^ann", "priority": 99, "definition": definition })),
         ("queues/shop/ann.q", json!({ "arguments": { "x-dead-letter-exchange": "secret" } })),
         ("queues/shop/ann.key", json!({ "arguments": by_key })),
         ("exchanges/shop/ann.e", json!({ "type": "direct", "arguments": alternate })),
@@ -139,4 +144,32 @@ async fn arguments_and_policies_name_no_hidden_destination() {
         let error = node.call("pat:lime", request, body).await.1.to_string();
         assert!(error.contains("inequivalent") && error.contains("(hidden)"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_user_of_the_default_exchange_reads_its_routing_key_back() {
+    let node = imported().await;
+    let own = json!({ "configure": "^ann", "write": "^amq.default$", "read": "^ann" });
+    node.call(ROOT, "PUT permissions/shop/pat", own).await;
+    let arguments = json!({ "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "jobs" });
+    let body = json!({ "arguments": arguments });
+    assert_eq!(node.call("pat:lime", "PUT queues/shop/ann.q", body).await.0, 201);
+    let (_, shown) = node.call("pat:lime", "GET queues/shop/ann.q", "").await;
+    assert_eq!(shown["arguments"]["x-dead-letter-routing-key"], "jobs");
+}
+
+#[tokio::test]
+async fn a_binding_with_a_hidden_dead_letter_queue_can_be_removed() {
+    let node = imported().await;
+    let own = json!({ "configure": "", "write": "^ann", "read": "^orders$" });
+    node.call(ROOT, "PUT permissions/shop/pat", own).await;
+    node.call(ROOT, "PUT queues/shop/ann.q", json!({})).await;
+    let path = "bindings/shop/e/orders/q/ann.q";
+    let body = json!({ "routing_key": "k", "arguments": { "sns.dead-letter": "secret" } });
+    assert_eq!(node.call(ROOT, &format!("POST {path}"), body).await.0, 201);
+    let (_, shown) = node.call("pat:lime", &format!("GET {path}"), "").await;
+    assert_eq!(shown[0]["arguments"]["sns.dead-letter"], "(hidden)");
+    let delete = format!("DELETE {path}/{}", shown[0]["properties_key"].as_str().unwrap());
+    assert_eq!(node.call("pat:lime", &delete, "").await.0, 204);
+    assert_eq!(node.call(ROOT, &format!("GET {path}"), "").await.1, json!([]));
 }

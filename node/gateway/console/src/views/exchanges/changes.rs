@@ -144,7 +144,7 @@ pub(super) async fn unbind(request: &ViewRequest<'_>) -> Result<String, Error> {
     let query = BindingQuery { after: id.saturating_sub(1), limit: 1, ..BindingQuery::default() };
     let (found, _) = request.session.list_bindings(&query)?;
     let removed = match found.into_iter().find(|it| it.id == id && it.spec.source == source) {
-        Some(binding) => Box::pin(request.session.unbind(binding.spec)).await?,
+        Some(binding) => Box::pin(request.session.unbind_with_id(binding.spec, Some(id))).await?,
         None => false,
     };
     Ok(json!({ "removed": removed }).to_string())
