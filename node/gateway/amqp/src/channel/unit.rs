@@ -10,7 +10,7 @@ use kontiki_broker::exchanges::Publication;
 use kontiki_broker::queues::MESSAGES_MAX;
 use kontiki_broker::transactions::unit::{Unit, UnitWrite, WriteOutcome};
 use kontiki_broker::validation::without_index;
-use kontiki_broker::{Code, Error, FeatureLevel, Kind};
+use kontiki_broker::{Backoff, Code, Error, FeatureLevel, Kind};
 use tokio::time::{Instant, sleep};
 
 use super::precondition_failed;
@@ -21,8 +21,8 @@ use crate::topology::{AmqpError, VirtualHost};
 
 /// Maximum retries of a unit that was refused for a temporary reason.
 const RETRIES_MAX: u32 = 8;
-/// The backoff doubles this many times, so all retries together wait for about 13 seconds.
-const BACKOFF_DOUBLINGS_MAX: u32 = 5;
+/// All retries together wait for about 13 seconds.
+const BACKOFF: Backoff = Backoff::from_millis(BACKOFF_MS_MIN as u64, 3_200);
 
 /// The result of a unit of work that does not close the channel.
 pub(super) enum UnitResult {
@@ -64,6 +64,7 @@ async fn submit(
         return Ok(UnitResult::Unsuitable);
     }
     let (started_at, mut blocked, mut retries) = (Instant::now(), None, 0);
+    let mut delay = Duration::ZERO;
     loop {
         let host = conn.host();
         // As in RabbitMQ, acknowledging a message of a deleted queue has no effect.
@@ -91,8 +92,8 @@ async fn submit(
         if !is_temporary(&error) || retries == RETRIES_MAX || conn.ended_by.get().is_some() {
             return Err(closing_error(error));
         }
-        let backoff_ms = BACKOFF_MS_MIN << retries.min(BACKOFF_DOUBLINGS_MAX);
-        let backoff = Duration::from_millis(error.retry_after_ms.max(backoff_ms).into());
+        delay = BACKOFF.after(delay);
+        let backoff = delay.max(Duration::from_millis(error.retry_after_ms.into()));
         if started_at.elapsed() + backoff >= BLOCKED_THRESHOLD {
             blocked.get_or_insert_with(|| conn.block(&error.detail));
         }
