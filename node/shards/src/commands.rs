@@ -62,16 +62,11 @@ impl Node {
         let options =
             ProposeOptions::applied_by(deadline).fail_fast().with_retries(retry_safety(&command));
         let command = shard::Command::from(command).encode();
-        match self.call(shard, command, Vec::new(), options).await? {
-            shard::Reply::Partition(reply) => Ok(reply),
-            shard::Reply::Catalog(_)
-            | shard::Reply::Queue(_)
-            | shard::Reply::Group(_)
-            | shard::Reply::Transaction(_)
-            | shard::Reply::Restored(_) => {
-                Err(Error::internal("unexpected reply to a partition command"))
-            }
-        }
+        let shard::Reply::Partition(reply) = self.call(shard, command, Vec::new(), options).await?
+        else {
+            return Err(Error::internal("unexpected reply to a partition command"));
+        };
+        Ok(reply)
     }
 
     /// Proposes a partition command with the default deadline.
@@ -115,16 +110,12 @@ impl Node {
         options: ProposeOptions,
     ) -> Result<catalog::Reply, Error> {
         let command = shard::Command::from(command).encode();
-        match self.call(ShardId::CATALOG, command, Vec::new(), options).await? {
-            shard::Reply::Catalog(reply) => Ok(reply),
-            shard::Reply::Partition(_)
-            | shard::Reply::Queue(_)
-            | shard::Reply::Group(_)
-            | shard::Reply::Transaction(_)
-            | shard::Reply::Restored(_) => {
-                Err(Error::internal("unexpected reply to a catalog command"))
-            }
-        }
+        let shard::Reply::Catalog(reply) =
+            self.call(ShardId::CATALOG, command, Vec::new(), options).await?
+        else {
+            return Err(Error::internal("unexpected reply to a catalog command"));
+        };
+        Ok(reply)
     }
 
     /// Proposes a queue command to a shard. The command's order in the shard is fixed when this
@@ -152,16 +143,10 @@ impl Node {
         let command = shard::Command::from(command).encode();
         let request = self.call(shard, command, payloads, options);
         async move {
-            match request.await? {
-                shard::Reply::Queue(reply) => Ok(reply),
-                shard::Reply::Partition(_)
-                | shard::Reply::Catalog(_)
-                | shard::Reply::Group(_)
-                | shard::Reply::Transaction(_)
-                | shard::Reply::Restored(_) => {
-                    Err(Error::internal("unexpected reply to a queue command"))
-                }
-            }
+            let shard::Reply::Queue(reply) = request.await? else {
+                return Err(Error::internal("unexpected reply to a queue command"));
+            };
+            Ok(reply)
         }
     }
 
@@ -178,16 +163,10 @@ impl Node {
         let command = shard::Command::from(command).encode();
         let request = self.call(shard, command, Vec::new(), options.fail_fast());
         async move {
-            match request.await? {
-                shard::Reply::Group(reply) => Ok(reply),
-                shard::Reply::Partition(_)
-                | shard::Reply::Catalog(_)
-                | shard::Reply::Queue(_)
-                | shard::Reply::Transaction(_)
-                | shard::Reply::Restored(_) => {
-                    Err(Error::internal("unexpected reply to a consumer group command"))
-                }
-            }
+            let shard::Reply::Group(reply) = request.await? else {
+                return Err(Error::internal("unexpected reply to a consumer group command"));
+            };
+            Ok(reply)
         }
     }
 
@@ -204,14 +183,7 @@ impl Node {
         let retries = if command.is_idempotent() { Retries::Safe } else { Retries::Unsafe };
         let options = ProposeOptions::applied_by(deadline).fail_fast().with_retries(retries);
         let options = ProposeOptions { brings: command.consumer_wakeup(), ..options };
-        let command = shard::Command::from(command).encode();
-        let request = self.call(shard, command, payloads, options);
-        async move {
-            let shard::Reply::Transaction(reply) = request.await? else {
-                return Err(Error::internal("unexpected reply to a transaction command"));
-            };
-            Ok(reply)
-        }
+        self.call_transaction_with(shard, command, payloads, options)
     }
 
     /// Proposes a step of a backup restore to a data shard or the catalog. Idempotent.
@@ -227,16 +199,11 @@ impl Node {
     ) -> Result<RestoreStatus, Error> {
         let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
         let command = shard::Command::from(request).encode();
-        match self.call(shard, command, payloads, options).await? {
-            shard::Reply::Restored(done) => Ok(done),
-            shard::Reply::Partition(_)
-            | shard::Reply::Catalog(_)
-            | shard::Reply::Group(_)
-            | shard::Reply::Transaction(_)
-            | shard::Reply::Queue(_) => {
-                Err(Error::internal("unexpected reply to a restore command"))
-            }
-        }
+        let shard::Reply::Restored(done) = self.call(shard, command, payloads, options).await?
+        else {
+            return Err(Error::internal("unexpected reply to a restore command"));
+        };
+        Ok(done)
     }
 
     /// Returns the end offset of each queue in a shard. Call it after the whole backup has been

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::error::Error;
 use crate::node::Node;
 use crate::route::{ProposeOptions, Retries, Routing};
-use crate::wire::{Request, Response};
+use crate::wire::{PeerRequest, Request, Response};
 
 /// Serves reads of the shards that this node leads, by dispatching them to the services.
 pub trait ReadHandler: Send + Sync {
@@ -48,14 +48,15 @@ impl Node {
     /// # Errors
     /// Fails if the leader rejects the request or does not respond in time, or if this node has no
     /// memory left for reads.
-    pub async fn read_shard(
+    pub async fn read_shard<R: PeerRequest>(
         &self,
         shard: ShardId,
-        request: Request,
+        request: R,
         deadline: Instant,
-    ) -> Result<(Response, Vec<Bytes>), Error> {
-        let (response, payloads) = self.read(shard, request, deadline, Routing::Forward).await?;
-        Ok((response, payloads?))
+    ) -> Result<(R::Response, Vec<Bytes>), Error> {
+        let (response, payloads) =
+            self.read_untyped(shard, request.into_message(), deadline, Routing::Forward).await?;
+        Ok((R::parse(response)?, payloads?))
     }
 
     /// Like [`read_shard`](Self::read_shard), but returns the response even if its batches exceed
@@ -63,7 +64,24 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the leader rejects the request or does not respond in time.
-    pub async fn read(
+    pub async fn read<R: PeerRequest>(
+        &self,
+        shard: ShardId,
+        request: R,
+        deadline: Instant,
+        routing: Routing,
+    ) -> Result<(R::Response, Result<Vec<Bytes>, Error>), Error> {
+        let (response, payloads) =
+            self.read_untyped(shard, request.into_message(), deadline, routing).await?;
+        Ok((R::parse(response)?, payloads))
+    }
+
+    /// The part of [`read`](Self::read) that is not compiled for each request type. Pass the
+    /// response to [`PeerRequest::parse`].
+    ///
+    /// # Errors
+    /// As [`read`](Self::read).
+    pub async fn read_untyped(
         &self,
         shard: ShardId,
         request: Request,
@@ -120,9 +138,9 @@ impl Node {
         Ok(payloads.into_iter().map(|payload| share.attach(payload)).collect())
     }
 
-    /// Returns the error for a response whose type does not match the request.
+    /// Returns the error for a response whose number of parts does not match the request.
     #[must_use]
-    pub fn unexpected_response(shard: ShardId) -> Error {
-        Error::internal(format!("unexpected response type from shard {shard}"))
+    pub fn wrong_part_count(shard: ShardId) -> Error {
+        Error::internal(format!("the response from shard {shard} has the wrong number of parts"))
     }
 }

@@ -4,6 +4,7 @@
 // Most field names are self-explanatory.
 #![allow(missing_docs)]
 
+pub mod call;
 mod isolation;
 mod queue;
 mod select;
@@ -14,6 +15,7 @@ use kontiki_state::queue::RedriveTask;
 use kontiki_storage::id::NodeId;
 use minicbor::{Decode, Encode};
 
+pub use self::call::PeerRequest;
 pub use self::isolation::Isolation;
 pub use self::queue::{
     Attachment, Consumer, ConsumerEvent, DeliveredMessage, Peek, QueueConsumers, QueueCounts,
@@ -25,8 +27,21 @@ pub use self::select::{
 };
 use crate::error::{Code, Error, Kind};
 
-/// The version byte in front of requests and responses.
-const VERSION: u8 = 1;
+/// The version byte in front of requests, responses and the messages embedded in them.
+pub const VERSION: u8 = 1;
+
+/// Encodes a service's own message, to embed it in a [`Request`] or [`Response`].
+pub fn encode<T: Encode<()>>(message: &T) -> Vec<u8> {
+    codec::encode(VERSION, message).into()
+}
+
+/// Decodes an embedded message.
+///
+/// # Errors
+/// The message is corrupt, or from a newer release.
+pub fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, Error> {
+    Ok(codec::decode(VERSION, bytes)?)
+}
 
 /// A read request to the leader of a shard. Partitions are identified by their ids.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]

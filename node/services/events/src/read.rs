@@ -14,12 +14,11 @@ mod tags;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::wire::{Request, Response};
-use kontiki_shards::{Error, Kind, Node};
+use kontiki_shards::{Error, Kind};
 use kontiki_state::mutant::{self, Mutant};
 use tokio::time::Instant;
 
-use self::query::{LIMIT_MAX, Query, end_cursor};
+use self::query::{LIMIT_MAX, Query, ReadEvents, end_cursor};
 use crate::request::{Page, Poll, Polled, Read, Source, StreamRow};
 use crate::{Events, validate};
 
@@ -104,13 +103,10 @@ impl Events {
         // Rounded up, so that a poll does not return before its time.
         let wait_ms = u32::try_from(wait.as_micros().div_ceil(1_000)).unwrap_or(u32::MAX);
         let wait_ms = if omits_events { 0 } else { wait_ms };
-        let request = Request::ReadEvents { request: query.encode(), wait_ms };
+        let request = ReadEvents(query, wait_ms);
         let deadline = self.node.default_deadline() + wait;
-        let (response, payloads) = self.node.read_shard(location.shard, request, deadline).await?;
-        let Response::Events(summary) = response else {
-            return Err(Node::unexpected_response(location.shard));
-        };
-        query::decode_page(&summary, payloads)
+        let (summary, payloads) = self.node.read_shard(location.shard, request, deadline).await?;
+        query::decode_page(summary, payloads)
     }
 
     fn check_read(&self, read: &Read) -> Result<(), Error> {

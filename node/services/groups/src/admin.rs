@@ -2,14 +2,15 @@
 
 use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
+use kontiki_shards::wire::PeerRequest as _;
 use kontiki_shards::{Error, NameFilter, Routing};
 use kontiki_state::catalog::Cluster;
 use kontiki_state::group::GroupSummary;
 use kontiki_storage::id::ShardId;
 
 use crate::Groups;
-use crate::coordinator::{CoordinatorRequest, CoordinatorResponse, GroupDescription};
-use crate::request::{GroupOperation, GroupRequest, GroupResponse};
+use crate::coordinator::GroupDescription;
+use crate::request::{Delete, Describe, List};
 
 /// One page of a list of groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -54,17 +55,14 @@ impl Groups {
         let count = self.node.catalog.read(|catalog| catalog.cluster().map(Cluster::hashed_shards));
         let shards = 1..=count.ok_or_else(Error::not_ready)?;
         let requests = shards.map(|shard| async move {
-            let request = GroupRequest {
-                group: after.to_owned(),
-                operation: GroupOperation::List(limit + 1),
-            };
-            (shard, self.call_shard(ShardId(shard), request, Routing::Forward).await)
+            let list = List(limit + 1).into_message();
+            (shard, self.call_shard(ShardId(shard), after, list, Routing::Forward).await)
         });
         let mut listed = GroupPage::default();
         let mut cut_off: Option<String> = None;
         for (shard, response) in join_all(requests).await {
-            match response {
-                Ok(GroupResponse::Listed(groups)) => {
+            match response.and_then(List::parse) {
+                Ok(groups) => {
                     if groups.len() > limit as usize {
                         // The shard may have more consumer groups after the last one that it
                         // returned.
@@ -72,15 +70,6 @@ impl Groups {
                         cut_off = cut_off.into_iter().chain(last).min();
                     }
                     listed.groups.extend(groups);
-                }
-                Ok(
-                    GroupResponse::Coordinator(_)
-                    | GroupResponse::Committed(_)
-                    | GroupResponse::Done
-                    | GroupResponse::Validated(_)
-                    | GroupResponse::Stable(_),
-                ) => {
-                    return Err(Self::unexpected_response());
                 }
                 Err(error) => {
                     tracing::debug!(shard, %error, "failed to list groups of shard");
@@ -103,16 +92,7 @@ impl Groups {
     /// # Errors
     /// The group does not exist, or its coordinator is unavailable.
     pub async fn describe(&self, group: &str, routing: Routing) -> Result<GroupDescription, Error> {
-        match self.call_coordinator(group, CoordinatorRequest::Describe, routing).await? {
-            CoordinatorResponse::Described(description) => Ok(description),
-            CoordinatorResponse::MemberIdRequired(_)
-            | CoordinatorResponse::Joined(_)
-            | CoordinatorResponse::Synced(_)
-            | CoordinatorResponse::Done
-            | CoordinatorResponse::Left(_)
-            | CoordinatorResponse::Subscribed(_)
-            | CoordinatorResponse::Heartbeat(_) => Err(Self::unexpected_response()),
-        }
+        self.call_leader(group, Describe(), routing).await
     }
 
     /// Deletes a group with its offsets, if it has no members.
@@ -120,13 +100,6 @@ impl Groups {
     /// # Errors
     /// The group has members or does not exist, or its coordinator is unavailable.
     pub async fn delete(&self, group: &str, routing: Routing) -> Result<(), Error> {
-        match self.call_leader(group, GroupOperation::Delete, routing).await? {
-            GroupResponse::Done => Ok(()),
-            GroupResponse::Coordinator(_)
-            | GroupResponse::Committed(_)
-            | GroupResponse::Listed(_)
-            | GroupResponse::Validated(_)
-            | GroupResponse::Stable(_) => Err(Self::unexpected_response()),
-        }
+        self.call_leader(group, Delete(), routing).await
     }
 }

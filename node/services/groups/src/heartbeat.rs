@@ -11,10 +11,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::Groups;
-use crate::coordinator::{
-    CoordinatorRequest, CoordinatorResponse, Heartbeat, HeartbeatResponse, Partitions,
-    TopicPartition,
-};
+use crate::coordinator::{Heartbeat, HeartbeatResponse, Partitions, TopicPartition};
+use crate::request::SendHeartbeat;
 
 /// A heartbeat response, with the topic names and committed offsets that the client needs.
 pub(crate) struct MemberAssignment {
@@ -45,13 +43,7 @@ impl Groups {
         group: &str,
         request: Heartbeat,
     ) -> Result<HeartbeatResponse, Error> {
-        let result = self
-            .call_coordinator(group, CoordinatorRequest::Heartbeat(request), Routing::Forward)
-            .await?;
-        let CoordinatorResponse::Heartbeat(response) = result else {
-            return Err(Self::unexpected_response());
-        };
-        Ok(response)
+        self.call_leader(group, SendHeartbeat(request), Routing::Forward).await
     }
 
     /// Sends a group member's heartbeat, and returns its assignment with topic names and committed

@@ -6,7 +6,7 @@ use kontiki_shards::{Code, Error, Kind, Routing};
 use crate::Groups;
 use crate::coordinator::{CoordinatorRequest, CoordinatorResponse, GroupRejection, Pattern};
 use crate::error::rejection_error;
-use crate::request::{GroupOperation, GroupResponse};
+use crate::request::CallCoordinator;
 use crate::topics::matcher;
 
 impl Groups {
@@ -21,14 +21,7 @@ impl Groups {
         request: CoordinatorRequest,
         routing: Routing,
     ) -> Result<CoordinatorResponse, Error> {
-        match self.call_leader(group, GroupOperation::Coordinator(request), routing).await? {
-            GroupResponse::Coordinator(response) => Ok(response),
-            GroupResponse::Committed(_)
-            | GroupResponse::Done
-            | GroupResponse::Listed(_)
-            | GroupResponse::Validated(_)
-            | GroupResponse::Stable(_) => Err(Self::unexpected_response()),
-        }
+        self.call_leader(group, CallCoordinator(request), routing).await
     }
 
     /// Checks that the client may read every topic that a pattern matches.

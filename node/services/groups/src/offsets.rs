@@ -10,9 +10,9 @@ use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
 use kontiki_storage::id::{ShardId, TopicId};
 
 use crate::Groups;
-use crate::coordinator::{Committer, CoordinatorResponse, TopicPartition};
+use crate::coordinator::{Committer, TopicPartition};
 use crate::error::subscribed_to;
-use crate::request::{GroupOperation, GroupResponse};
+use crate::request::{Commit, DeleteOffsets, DeleteUnsubscribed, GetOffsets};
 
 /// An offset to commit: the position from which the group resumes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,17 +93,8 @@ impl Groups {
         let mut commits = Vec::with_capacity(offsets.len());
         let resolved = self.resolve_offsets(offsets)?.into_iter();
         let outcomes = resolved.map(|one| one.map(|commit| commits.push(commit))).collect();
-        match self
-            .call_leader(group, GroupOperation::Commit { by, offsets: commits }, routing)
-            .await?
-        {
-            GroupResponse::Done => Ok(outcomes),
-            GroupResponse::Coordinator(_)
-            | GroupResponse::Committed(_)
-            | GroupResponse::Listed(_)
-            | GroupResponse::Validated(_)
-            | GroupResponse::Stable(_) => Err(Self::unexpected_response()),
-        }
+        self.call_leader(group, Commit(by, commits), routing).await?;
+        Ok(outcomes)
     }
 
     /// Validates offsets and resolves their topics. Fails as a whole if there are too many.
@@ -183,14 +174,7 @@ impl Groups {
         wanted: Option<Vec<TopicPartition>>,
         routing: Routing,
     ) -> Result<Vec<(TopicPartition, CommittedOffset)>, Error> {
-        match self.call_leader(group, GroupOperation::Committed(wanted), routing).await? {
-            GroupResponse::Committed(found) => Ok(found),
-            GroupResponse::Coordinator(_)
-            | GroupResponse::Done
-            | GroupResponse::Listed(_)
-            | GroupResponse::Validated(_)
-            | GroupResponse::Stable(_) => Err(Self::unexpected_response()),
-        }
+        self.call_leader(group, GetOffsets(wanted), routing).await
     }
 
     /// Resolves topic ids to names. Offsets of deleted topics are omitted.
@@ -224,14 +208,8 @@ impl Groups {
     ) -> Result<Vec<Result<(), Error>>, Error> {
         let resolved = self.locate_partitions(&partitions);
         let existing = resolved.iter().filter_map(|at| at.as_ref().ok()).copied().collect();
-        match self.call_leader(group, GroupOperation::DeleteOffsets(existing), routing).await? {
-            GroupResponse::Done => Ok(resolved.into_iter().map(|at| at.map(drop)).collect()),
-            GroupResponse::Coordinator(_)
-            | GroupResponse::Committed(_)
-            | GroupResponse::Listed(_)
-            | GroupResponse::Validated(_)
-            | GroupResponse::Stable(_) => Err(Self::unexpected_response()),
-        }
+        self.call_leader(group, DeleteOffsets(existing), routing).await?;
+        Ok(resolved.into_iter().map(|at| at.map(drop)).collect())
     }
 
     /// Like [`delete_offsets`](Self::delete_offsets), but a group of consumers may have members.
@@ -251,12 +229,7 @@ impl Groups {
         }
         let resolved = self.locate_partitions(&partitions);
         let existing = resolved.iter().flatten().copied().collect();
-        let operation = GroupOperation::DeleteUnsubscribed(existing);
-        let response = self.call_leader(group, operation, routing).await?;
-        let GroupResponse::Coordinator(CoordinatorResponse::Subscribed(subscribed)) = response
-        else {
-            return Err(Self::unexpected_response());
-        };
+        let subscribed = self.call_leader(group, DeleteUnsubscribed(existing), routing).await?;
         let outcomes = resolved.into_iter().zip(partitions).map(|(at, (topic, _))| {
             if subscribed.0.contains(&at?) { Err(subscribed_to(group, &topic)) } else { Ok(()) }
         });

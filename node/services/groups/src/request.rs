@@ -4,20 +4,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_shards::wire::{Request, Response};
-use kontiki_shards::{Error, Routing};
-use kontiki_state::codec;
+use kontiki_shards::wire::{PeerRequest, Request, Response, decode, encode};
+use kontiki_shards::{Error, Routing, peer_requests};
 use kontiki_state::group::{CommittedOffset, GroupSummary, PartitionCommit, TopicPartition};
 use kontiki_storage::id::ShardId;
 use minicbor::{Decode, Encode};
-use tokio::time::Instant;
 
 use crate::Groups;
 use crate::coordinator::{
-    Committer, CoordinatorRequest, CoordinatorResponse, Heartbeat, Partitions,
+    Committer, CoordinatorRequest, CoordinatorResponse, GroupDescription, Heartbeat,
+    HeartbeatResponse, Partitions,
 };
 
-const VERSION: u8 = 1;
 /// Maximum time that a sync request waits for the group leader's assignments.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -159,47 +157,58 @@ impl GroupOperation {
     }
 }
 
-impl GroupRequest {
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        Ok(codec::decode(VERSION, bytes)?)
-    }
-}
+peer_requests! {
+    into GroupOperation, from Response::Group(bytes) => decode::<GroupResponse>(&bytes)?;
 
-impl From<GroupResponse> for Response {
-    fn from(response: GroupResponse) -> Self {
-        Self::Group(codec::encode(VERSION, &response).into())
-    }
+    pub(crate) CallCoordinator(request: CoordinatorRequest) -> CoordinatorResponse =
+        GroupOperation::Coordinator(request), GroupResponse::Coordinator(response) => response;
+    pub(crate) SendHeartbeat(heartbeat: Heartbeat) -> HeartbeatResponse =
+        GroupOperation::Coordinator(CoordinatorRequest::Heartbeat(heartbeat)),
+        GroupResponse::Coordinator(CoordinatorResponse::Heartbeat(response)) => response;
+    pub(crate) Describe() -> GroupDescription =
+        GroupOperation::Coordinator(CoordinatorRequest::Describe),
+        GroupResponse::Coordinator(CoordinatorResponse::Described(group)) => group;
+    pub(crate) Commit(by: Committer, offsets: Vec<PartitionCommit>) -> () =
+        GroupOperation::Commit { by, offsets }, GroupResponse::Done => ();
+    pub(crate) GetOffsets(of: Option<Vec<TopicPartition>>) -> Vec<(TopicPartition, CommittedOffset)>
+        = GroupOperation::Committed(of), GroupResponse::Committed(found) => found;
+    pub(crate) GetStable(of: Option<Vec<TopicPartition>>) -> StoredOffsets =
+        GroupOperation::Stable(of), GroupResponse::Stable(found) => found;
+    pub(crate) DeleteOffsets(partitions: Vec<TopicPartition>) -> () =
+        GroupOperation::DeleteOffsets(partitions), GroupResponse::Done => ();
+    pub(crate) DeleteUnsubscribed(partitions: Vec<TopicPartition>) -> Partitions =
+        GroupOperation::DeleteUnsubscribed(partitions),
+        GroupResponse::Coordinator(CoordinatorResponse::Subscribed(kept)) => kept;
+    pub(crate) Delete() -> () = GroupOperation::Delete, GroupResponse::Done => ();
+    pub(crate) List(limit: u32) -> Vec<(String, GroupSummary)> =
+        GroupOperation::List(limit), GroupResponse::Listed(groups) => groups;
+    pub(crate) Validate(by: Committer, partitions: Partitions, is_unit: bool) -> u64 =
+        GroupOperation::Validate { by, partitions, is_unit }, GroupResponse::Validated(it) => it;
 }
 
 impl Groups {
     /// Sends an operation to the leader of the group's shard.
-    pub(crate) async fn call_leader(
+    pub(crate) async fn call_leader<R: PeerRequest<GroupOperation>>(
         &self,
         group: &str,
-        operation: GroupOperation,
+        request: R,
         routing: Routing,
-    ) -> Result<GroupResponse, Error> {
+    ) -> Result<R::Response, Error> {
         let shard = self.shard_of(group)?;
-        self.call_shard(shard, GroupRequest { group: group.to_owned(), operation }, routing).await
+        R::parse(self.call_shard(shard, group, request.into_message(), routing).await?)
     }
 
     pub(crate) async fn call_shard(
         &self,
         shard: ShardId,
-        group_request: GroupRequest,
+        group: &str,
+        operation: GroupOperation,
         routing: Routing,
-    ) -> Result<GroupResponse, Error> {
-        let deadline: Instant =
-            self.node.default_deadline() + group_request.operation.extra_timeout();
-        let once = !group_request.operation.is_idempotent();
-        let request =
-            Request::Group { request: codec::encode(VERSION, &group_request).into(), once };
-        let (response, _) = self.node.read(shard, request, deadline, routing).await?;
-        let Response::Group(bytes) = response else { return Err(Self::unexpected_response()) };
-        Ok(codec::decode(VERSION, &bytes)?)
-    }
-
-    pub(crate) fn unexpected_response() -> Error {
-        Error::internal("unexpected response from the group coordinator")
+    ) -> Result<Response, Error> {
+        let deadline = self.node.default_deadline() + operation.extra_timeout();
+        let once = !operation.is_idempotent();
+        let request = encode(&GroupRequest { group: group.to_owned(), operation });
+        let request = Request::Group { request, once };
+        Ok(self.node.read_untyped(shard, request, deadline, routing).await?.0)
     }
 }

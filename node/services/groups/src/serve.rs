@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
-use kontiki_shards::wire::Response;
+use kontiki_shards::wire::{Response, decode, encode};
 use kontiki_shards::{Error, is_ready_leader};
 use kontiki_state::group::{CommittedOffset, TopicPartition, read};
 use kontiki_state::mutant::{self, Mutant};
@@ -23,7 +23,7 @@ impl Groups {
         reading: &ReadContext<'_>,
         request: &[u8],
     ) -> Result<ReadOutput, Error> {
-        let GroupRequest { group, operation } = GroupRequest::decode(request)?;
+        let GroupRequest { group, operation } = decode::<GroupRequest>(request)?;
         let response = match operation {
             GroupOperation::List(limit) => {
                 let query = |view: &dyn View, space: Space| {
@@ -56,7 +56,7 @@ impl Groups {
                 reading.confirm_rejection(self.call_task(reading, group, operation)).await?
             }
         };
-        Ok(Response::from(response).into())
+        Ok(Response::Group(encode(&response)).into())
     }
 }
 

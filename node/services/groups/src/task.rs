@@ -376,7 +376,7 @@ impl GroupTask {
                 GroupOperation::Committed(_)
                 | GroupOperation::Stable(_)
                 | GroupOperation::List(_) => {
-                    let _ = response.send(Err(Groups::unexpected_response()));
+                    let _ = response.send(Err(Error::internal("a group's task serves no reads")));
                     continue;
                 }
             };

@@ -12,7 +12,7 @@ use crate::Groups;
 use crate::coordinator::{Committer, TopicPartition};
 use crate::error::check_feature_level;
 use crate::offsets::{Offset, Position, ValidatedOffsets};
-use crate::request::{GroupOperation, GroupResponse, StoredOffsets};
+use crate::request::{GetStable, StoredOffsets, Validate};
 
 impl Groups {
     /// Validates offsets that a Kafka transaction wants to commit, and stores the group if it is
@@ -55,11 +55,8 @@ impl Groups {
         check_feature_level(&self.node, "transactions", FeatureLevel::TRANSACTIONS)?;
         let offsets = self.resolve_offsets(offsets)?;
         let partitions = offsets.iter().flatten().map(|one| one.topic_partition).collect();
-        let operation = GroupOperation::Validate { by, partitions, is_unit };
-        let response = self.call_leader(group, operation, Routing::Forward).await?;
-        let GroupResponse::Validated(version) = response else {
-            return Err(Self::unexpected_response());
-        };
+        let request = Validate(by, partitions, is_unit);
+        let version = self.call_leader(group, request, Routing::Forward).await?;
         Ok(ValidatedOffsets { shard, version, offsets })
     }
 
@@ -146,10 +143,6 @@ impl Groups {
                 self.read_committed(group, wanted, routing).await?.into_iter().collect();
             return Ok(StoredOffsets { committed, ..StoredOffsets::default() });
         }
-        let response = self.call_leader(group, GroupOperation::Stable(wanted), routing).await?;
-        let GroupResponse::Stable(found) = response else {
-            return Err(Self::unexpected_response());
-        };
-        Ok(found)
+        self.call_leader(group, GetStable(wanted), routing).await
     }
 }

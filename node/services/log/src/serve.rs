@@ -6,9 +6,7 @@ pub(crate) mod select;
 
 use bytes::Bytes;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
-use kontiki_shards::wire::{
-    self, Attach, Fetch, OffsetQuery, OffsetSpec, Positions, Request, Response, Select,
-};
+use kontiki_shards::wire::{self, Attach, Fetch, OffsetQuery, OffsetSpec, Positions, Select, call};
 use kontiki_shards::{Error, Node, Routing};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
@@ -92,18 +90,16 @@ impl Log {
         routing: Routing,
     ) -> Result<Vec<Result<PartitionBatches, Error>>, Error> {
         let requested = fetch.partitions.len();
-        let read = self.node.read(shard, Request::Fetch(fetch), deadline, routing);
-        let (response, payloads) = read.await?;
-        let (Response::Fetched(parts), mut payloads) = (response, payloads?) else {
-            return Err(Node::unexpected_response(shard));
-        };
+        let read = self.node.read(shard, call::Fetch(fetch), deadline, routing);
+        let (parts, payloads) = read.await?;
+        let mut payloads = payloads?;
         let count = |part: &wire::FetchedPart| match part {
             wire::FetchedPart::Done(fetched) => fetched.batches as usize,
             wire::FetchedPart::Failed(_) => 0,
         };
         let batches: usize = parts.iter().map(count).sum();
         if parts.len() != requested || batches != payloads.len() {
-            return Err(Node::unexpected_response(shard));
+            return Err(Node::wrong_part_count(shard));
         }
         payloads.reverse();
         let outcome = |part: wire::FetchedPart| {
@@ -126,13 +122,10 @@ impl Log {
         let requested = queries.len();
         let query =
             |(partition, at): (PartitionId, OffsetSpec)| OffsetQuery { partition: partition.0, at };
-        let request = Request::Offsets(queries.into_iter().map(query).collect());
-        let (response, _) = self.node.read(shard, request, deadline, routing).await?;
-        let Response::Offsets(parts) = response else {
-            return Err(Node::unexpected_response(shard));
-        };
+        let request = call::Offsets(queries.into_iter().map(query).collect());
+        let (parts, _) = self.node.read(shard, request, deadline, routing).await?;
         if parts.len() != requested {
-            return Err(Node::unexpected_response(shard));
+            return Err(Node::wrong_part_count(shard));
         }
         Ok(parts.into_iter().map(Result::from).collect())
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::wire::{QueueCounts, Request, Response};
+use kontiki_shards::wire::{QueueCounts, call};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::catalog::{AlterTopic, Catalog, FeatureLevel, Topic, host};
 use kontiki_state::queue::{Command, QueueSettings, Reply};
@@ -313,13 +313,10 @@ impl Queues {
         let mut has_more =
             counts.moving > 0 && self.node.supports(FeatureLevel::PURGE_DEAD_LETTERS);
         while has_more {
-            let request = Request::PurgeRefused { queue: location.partition.0, before: before.0 };
+            let request = call::PurgeRefused(location.partition.0, before.0);
             let result =
                 self.node.read_shard(location.shard, request, self.node.default_deadline());
-            let (response, _) = result.await.map_err(|error| queue_error(name, error))?;
-            let Response::Purged { removed, more } = response else {
-                return Err(Error::internal("unexpected response to a purge request"));
-            };
+            let ((removed, more), _) = result.await.map_err(|error| queue_error(name, error))?;
             (all, has_more) = (all + removed, more);
         }
         Ok(all)
@@ -370,12 +367,9 @@ impl Queues {
         queue: PartitionId,
         shard: ShardId,
     ) -> Result<QueueCounts, Error> {
-        let request = Request::Queues(vec![queue.0]);
+        let request = call::Queues(vec![queue.0]);
         let result = self.node.read_shard(shard, request, self.node.default_deadline()).await;
-        let (response, _) = result.map_err(|error| queue_error(name, error))?;
-        let Response::Queues(mut parts) = response else {
-            return Err(Error::internal("unexpected response to a queue counts request"));
-        };
+        let (mut parts, _) = result.map_err(|error| queue_error(name, error))?;
         let part = parts.pop().ok_or_else(|| Error::internal("empty queue counts response"))?;
         let counts: Result<QueueCounts, Error> = part.into();
         counts.map_err(|error| queue_error(name, error))

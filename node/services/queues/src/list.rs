@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
-use kontiki_shards::wire::{QueueCounts, QueuePart, Request, Response};
+use kontiki_shards::wire::{QueueCounts, QueuePart, call};
 use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -106,11 +106,8 @@ impl Queues {
         }
         let deadline = (Instant::now() + COUNTS_TIMEOUT).min(self.node.default_deadline());
         let requests = parts.into_iter().map(|(shard, queues)| async move {
-            let request = Request::Queues(queues.clone());
-            let result = self.node.read_shard(shard, request, deadline).await;
-            match result {
-                Ok((Response::Queues(parts), _)) => queues.into_iter().zip(parts).collect(),
-                Ok(_) => Vec::new(),
+            match self.node.read_shard(shard, call::Queues(queues.clone()), deadline).await {
+                Ok((parts, _)) => queues.into_iter().zip(parts).collect(),
                 Err(error) => {
                     tracing::debug!(%shard, %error, "failed to get queue counts");
                     Vec::new()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_shards::Error;
-use kontiki_shards::wire::{self, Request, Response};
+use kontiki_shards::wire::{self, call};
 use kontiki_storage::id::{PartitionId, ShardId};
 
 use crate::limits::MESSAGES_MAX;
@@ -83,12 +83,9 @@ impl Queues {
         from: u64,
         max: u32,
     ) -> Result<PeekPage, Error> {
-        let request = Request::Peek(wire::Peek { queue: queue.0, from, max });
-        let (response, payloads) =
+        let request = call::Peek(wire::Peek { queue: queue.0, from, max });
+        let ((messages, next), payloads) =
             self.node.read_shard(shard, request, self.node.default_deadline()).await?;
-        let Response::Peeked { messages, next } = response else {
-            return Err(Error::internal("unexpected response to a peek request"));
-        };
         let records = records_of(&messages, &payloads)?;
         let ids = self.ids(queue);
         let seen = messages.iter().zip(records).map(|(delivered, record)| {

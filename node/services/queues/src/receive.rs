@@ -6,10 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_records::Header;
 use kontiki_shards::options::bounds;
-use kontiki_shards::wire::{
-    DeliveredMessage, {self},
-};
-use kontiki_shards::{Error, Node, PartitionLocation, Routing};
+use kontiki_shards::wire::{self, DeliveredMessage, call};
+use kontiki_shards::{Error, PartitionLocation, Routing};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::Grant;
 use kontiki_storage::id::Offset;
@@ -146,15 +144,15 @@ impl Queues {
             consumer: (!consumer.is_empty()).then_some(consumer),
             priority: (priority != 0).then_some(priority),
             attempt: self.attempt(&receive.attempt_id)?,
-            anonymous: receive.unregistered.then_some(true),
-            fair_share: receive.evenly.then_some(true),
-            refuse_at_limit: receive.fail_at_limit.then_some(true),
+            unregistered: receive.unregistered.then_some(true),
+            evenly: receive.evenly.then_some(true),
+            fail_at_limit: receive.fail_at_limit.then_some(true),
             sole: receive.attachment.as_ref().and_then(|it| it.is_exclusive.then_some(true)),
             attachment: None,
             recipient,
             credit: receive.credit,
             read_ahead: (receive.read_ahead > 0).then_some(receive.read_ahead),
-            sqs: is_sqs.then_some(true),
+            is_sqs: is_sqs.then_some(true),
         };
         // Look up what is needed to build message ids now: the queue may be deleted while the
         // receive waits.
@@ -191,12 +189,9 @@ impl Queues {
         request: wire::Receive,
         deadline: Instant,
     ) -> Result<(Leased, Option<u64>), Error> {
-        let request = wire::Request::Receive(request);
-        let (response, payloads) =
+        let request = call::Receive(request);
+        let (delivered, payloads) =
             self.node.read(location.shard, request, deadline, Routing::Forward).await?;
-        let wire::Response::Received(delivered) = response else {
-            return Err(Node::unexpected_response(location.shard));
-        };
         let grants = delivered.iter().map(grant).collect();
         let guard = LeaseGuard::new(&self.node, location.shard, location.partition, grants);
         let records = records_of(&delivered, &payloads?)?;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_shards::options::bounds;
-use kontiki_shards::wire::{Request, Response};
+use kontiki_shards::wire::call;
 use kontiki_shards::{Backoff, Code, Error, Kind, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::filter::FilterText;
@@ -127,13 +127,10 @@ impl Queues {
     /// Unknown queue, or no leader in time.
     pub async fn redrives(self: &Arc<Self>, queue: &str) -> Result<Vec<Task>, Error> {
         let (location, _) = self.queue(queue)?;
-        let request = Request::Redrives(location.partition.0);
+        let request = call::Redrives(location.partition.0);
         let result =
             self.node.read_shard(location.shard, request, self.node.default_deadline()).await;
-        let (response, _) = result.map_err(|error| queue_error(queue, error))?;
-        let Response::Redrives(tasks) = response else {
-            return Err(Error::internal("unexpected response to a redrive list request"));
-        };
+        let (tasks, _) = result.map_err(|error| queue_error(queue, error))?;
         Ok(tasks.into_iter().rev().map(to_task).collect())
     }
 

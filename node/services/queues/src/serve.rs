@@ -121,7 +121,7 @@ async fn receive(
     let queue = PartitionId(receive.queue);
     let waits = Duration::from_millis(receive.wait_ms.into());
     let until = (reading.started + waits).min(reading.deadline);
-    let fail_at_limit = receive.refuse_at_limit == Some(true);
+    let fail_at_limit = receive.fail_at_limit == Some(true);
     // Dropping `leased` returns its messages to the queue, so an early return loses none.
     let leased = loop {
         match lease(queues, reading, &receive, until).await {
@@ -167,7 +167,7 @@ async fn lease(
 ) -> Result<LeaseGuard, Error> {
     let (shard, queue) = (reading.replica.id(), PartitionId(receive.queue));
     let Receive { max, lease_ms, attempt, .. } = *receive;
-    let (polls, is_sqs) = (receive.wait_ms == 0, receive.sqs == Some(true));
+    let (polls, is_sqs) = (receive.wait_ms == 0, receive.is_sqs == Some(true));
     let wanted = Acquire { max, lease_ms, attempt, polls, is_sqs, ..Acquire::default() };
     if attempt.is_some() {
         let again = Command::Reacquire { queue, request: wanted };
@@ -181,8 +181,8 @@ async fn lease(
     let waiter = ReceiveWaiter {
         wanted,
         identity: leader::identify(queues, reading, receive).await?,
-        unregistered: receive.anonymous == Some(true),
-        evenly: receive.fair_share == Some(true),
+        unregistered: receive.unregistered == Some(true),
+        evenly: receive.evenly == Some(true),
         credit: receive.credit,
         read_ahead: receive.read_ahead.unwrap_or(0),
         turn: Turn::default(),

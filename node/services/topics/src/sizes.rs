@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
-use kontiki_shards::wire::{Request, Response, Size};
+use kontiki_shards::wire::{Response, Size, call};
 use kontiki_shards::{Error, NameFilter, Node, check_corruption};
 use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_state::partition::{PartitionState, read};
@@ -24,11 +24,10 @@ impl Topics {
         partitions: &[PartitionId],
         deadline: Instant,
     ) -> Result<Vec<Result<Size, Error>>, Error> {
-        let request = Request::Sizes(partitions.iter().map(|partition| partition.0).collect());
-        let (response, _) = self.node.read_shard(shard, request, deadline).await?;
-        let Response::Sizes(parts) = response else { return Err(Node::unexpected_response(shard)) };
+        let request = call::Sizes(partitions.iter().map(|partition| partition.0).collect());
+        let (parts, _) = self.node.read_shard(shard, request, deadline).await?;
         if parts.len() != partitions.len() {
-            return Err(Node::unexpected_response(shard));
+            return Err(Node::wrong_part_count(shard));
         }
         Ok(parts.into_iter().map(Result::from).collect())
     }

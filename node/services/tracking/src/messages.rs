@@ -16,7 +16,7 @@ use crate::limits::{MESSAGES_MAX, ROUNDS_MAX, STEP_BYTES_MAX};
 use crate::records::topic_created_ms;
 use crate::report::{MessageState, TrackedMessage, Visibility};
 use crate::search::Search;
-use crate::wire::{FoundMessage, MessageQuery, ShardQuery};
+use crate::wire::{FindMessages, FoundMessage, MessageQuery};
 
 /// The messages found so far, by their native ids.
 #[derive(Default)]
@@ -128,7 +128,7 @@ impl Round {
         catalog: &Catalog,
         visible: &Visibility,
         tracked: &BTreeMap<ShardId, Vec<u64>>,
-    ) -> Vec<(ShardId, ShardQuery)> {
+    ) -> Vec<(ShardId, FindMessages)> {
         let mut queries: BTreeMap<ShardId, MessageQuery> = BTreeMap::new();
         for text in &self.natives {
             // An id from another era names a message that a restore has lost.
@@ -148,7 +148,7 @@ impl Round {
                 query.aliases = self.aliases.iter().copied().collect();
             }
         }
-        queries.into_iter().map(|(shard, query)| (shard, ShardQuery::Messages(query))).collect()
+        queries.into_iter().map(|(shard, query)| (shard, FindMessages(query))).collect()
     }
 }
 
@@ -169,7 +169,7 @@ impl Trail {
                 break;
             }
             let queries = node.catalog.read(|catalog| round.queries(catalog, visible, &tracked));
-            let found = search.request::<FoundMessage>(queries).await;
+            let found = search.request(queries).await;
             self.is_truncated |= found.is_truncated;
             round = node.catalog.read(|catalog| self.add(catalog, found.items, &round));
         }

@@ -14,7 +14,8 @@ use crate::limits::{READERS_MAX, RECORDS_MAX, SCAN_BYTES, SCAN_RECORDS};
 use crate::report::{Query, Reader, ReaderKind, TrackedRecord, Visibility};
 use crate::search::Search;
 use crate::wire::{
-    FoundReader, FoundRecord, Matches, ReadPartition, ReaderId, RecordQuery, Scan, ShardQuery,
+    FindReaders, FindRecords, FoundReader, FoundRecord, Matches, ReadPartition, ReaderId,
+    RecordQuery, Scan,
 };
 
 /// A record whose readers are not known yet.
@@ -40,14 +41,14 @@ pub(crate) async fn find(
     let catalog = &search.node.catalog;
     let partitions = catalog.read(|catalog| searched_partitions(catalog, query))?;
     let queries = catalog.read(|catalog| by_address(catalog, search.visible, &query.id));
-    let mut found = search.request::<FoundRecord>(queries).await.items;
+    let mut found = search.request(queries).await.items;
     if query.stream.is_empty() {
         found.extend(scan(search, &query.topic, &partitions, texts).await);
     } else if let Some(at) = partitions.first() {
         let (stream, ids) = (query.stream.clone(), texts.to_vec());
         let lookup = RecordQuery::Stream { partition: at.partition.0, stream, ids };
-        let queries = vec![(at.shard, ShardQuery::Records(lookup))];
-        found.extend(search.request::<FoundRecord>(queries).await.items);
+        let queries = vec![(at.shard, FindRecords(lookup))];
+        found.extend(search.request(queries).await.items);
     }
     Ok(locate(search, found))
 }
@@ -95,7 +96,7 @@ fn searched_partitions(catalog: &Catalog, query: &Query) -> Result<Vec<Partition
 }
 
 /// Returns the queries for the records that an id names by their offsets.
-fn by_address(catalog: &Catalog, visible: &Visibility, text: &str) -> Vec<(ShardId, ShardQuery)> {
+fn by_address(catalog: &Catalog, visible: &Visibility, text: &str) -> Vec<(ShardId, FindRecords)> {
     let mut wanted: BTreeMap<ShardId, Vec<(u64, u64)>> = BTreeMap::new();
     for address in id::addresses(text) {
         if let Some(topic) = catalog.topic_named(address.topic)
@@ -114,7 +115,7 @@ fn by_address(catalog: &Catalog, visible: &Visibility, text: &str) -> Vec<(Shard
     {
         wanted.entry(at.shard).or_default().push((partition.0, offset.0));
     }
-    let query = |(shard, records)| (shard, ShardQuery::Records(RecordQuery::At(records)));
+    let query = |(shard, records)| (shard, FindRecords(RecordQuery::At(records)));
     wanted.into_iter().map(query).collect()
 }
 
@@ -132,7 +133,7 @@ async fn scan(
     let (records, bytes) = (SCAN_RECORDS.div_ceil(count), SCAN_BYTES.div_ceil(count));
     let query = |(shard, partitions)| {
         let scan = Scan { partitions, ids: texts.to_vec(), records, bytes };
-        (shard, ShardQuery::Records(RecordQuery::Scan(scan)))
+        (shard, FindRecords(RecordQuery::Scan(scan)))
     };
     let queries = by_shard.into_iter().map(query).collect();
     let found: Matches<FoundRecord> = search.request(queries).await;
@@ -197,7 +198,7 @@ pub(crate) async fn with_readers(
     let partitions = Vec::from_iter(located.iter().map(|it| it.partition).collect::<BTreeSet<_>>());
     // A group's name determines its shard, so any shard may have one.
     let shards: Vec<ShardId> = node.catalog.read(|catalog| catalog.serving_shards().collect());
-    let query = |shard| (shard, ShardQuery::Readers(partitions.clone()));
+    let query = |shard| (shard, FindReaders(partitions.clone()));
     let queries = shards.into_iter().map(query).collect();
     let Matches::<FoundReader> { items, mut is_truncated } = search.request(queries).await;
     let mut readers: BTreeMap<u64, BTreeSet<Reader>> = BTreeMap::new();

@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt as _, stream};
-use kontiki_shards::wire::{Request, Response};
-use kontiki_shards::{Error, Node};
+use kontiki_shards::wire::{PeerRequest, Request, Response};
+use kontiki_shards::{Error, Node, Routing};
 use kontiki_storage::id::ShardId;
-use minicbor::Decode;
 use tokio::time::Instant;
 
 use crate::limits::{REQUESTS_MAX, SEARCH_TIMEOUT, SHARD_TIMEOUT};
 use crate::report::Visibility;
-use crate::wire::{self, Matches, ShardQuery};
+use crate::wire::Matches;
 
 pub(crate) struct Search<'a> {
     pub(crate) node: &'a Node,
@@ -49,20 +48,20 @@ impl<'a> Search<'a> {
     }
 
     /// Sends each query to its shard's leader, and joins the responses in the order of the queries.
-    pub(crate) async fn request<T>(&mut self, queries: Vec<(ShardId, ShardQuery)>) -> Matches<T>
+    pub(crate) async fn request<R, T>(&mut self, queries: Vec<(ShardId, R)>) -> Matches<T>
     where
-        T: for<'b> Decode<'b, ()>,
+        R: PeerRequest<Response = Matches<T>>,
     {
         let mut requests = Vec::with_capacity(queries.len());
         for (shard, query) in queries {
             if !self.unavailable.contains(&shard) {
-                requests.push(send(self.node, shard, query, self.deadline));
+                requests.push(send(self.node, shard, query.into_message(), self.deadline));
             }
         }
         let responses: Vec<_> = stream::iter(requests).buffered(REQUESTS_MAX).collect().await;
         let mut all = Matches::default();
         for (shard, response) in responses {
-            match response.and_then(|bytes| wire::decode::<Matches<T>>(&bytes)) {
+            match response.and_then(R::parse) {
                 Ok(found) => {
                     all.items.extend(found.items);
                     all.is_truncated |= found.is_truncated;
@@ -80,15 +79,10 @@ impl<'a> Search<'a> {
 async fn send(
     node: &Node,
     shard: ShardId,
-    query: ShardQuery,
+    request: Request,
     deadline: Instant,
-) -> (ShardId, Result<Vec<u8>, Error>) {
+) -> (ShardId, Result<Response, Error>) {
     let deadline = deadline.min(Instant::now() + SHARD_TIMEOUT);
-    let request = Request::Tracking(wire::encode(&query));
-    let result = match Box::pin(node.read_shard(shard, request, deadline)).await {
-        Ok((Response::Tracking(bytes), _)) => Ok(bytes),
-        Ok(_) => Err(Node::unexpected_response(shard)),
-        Err(error) => Err(error),
-    };
-    (shard, result)
+    let result = Box::pin(node.read_untyped(shard, request, deadline, Routing::Forward)).await;
+    (shard, result.map(|(response, _)| response))
 }

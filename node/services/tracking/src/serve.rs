@@ -7,11 +7,11 @@ mod snapshot;
 
 use kontiki_shards::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
-use kontiki_shards::wire::Response;
+use kontiki_shards::wire::{self, Response};
 
 use self::snapshot::Snapshot;
 use crate::Tracking;
-use crate::wire::{self, ShardQuery};
+use crate::wire::ShardQuery;
 
 impl Tracking {
     /// Handles an encoded query from this node or another one. The sender has checked permissions.

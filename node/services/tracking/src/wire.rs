@@ -1,32 +1,30 @@
 //! Requests to the leader of a shard, and their encoding between nodes: one version byte, then CBOR
 //! whose field numbers are only ever appended. Partitions and queues are identified by their ids.
 
-use kontiki_shards::Error;
-use kontiki_state::codec;
+use kontiki_shards::peer_requests;
+use kontiki_shards::wire::{Request, Response, decode, encode};
 use kontiki_state::queue::tracking::{Alias, Step};
 use minicbor::{Decode, Encode};
 
 use crate::report::MessageState;
 
-const VERSION: u8 = 1;
+peer_requests! {
+    into Request, from Response::Tracking(bytes) => bytes;
 
-pub(crate) fn encode<T: Encode<()>>(value: &T) -> Vec<u8> {
-    codec::encode(VERSION, value).into()
-}
-
-pub(crate) fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, Error> {
-    Ok(codec::decode(VERSION, bytes)?)
+    pub(crate) FindMessages(query: MessageQuery) -> Matches<FoundMessage> =
+        Request::Tracking(encode(&ShardQuery::Messages(query))), found => decode(&found)?;
+    pub(crate) FindRecords(query: RecordQuery) -> Matches<FoundRecord> =
+        Request::Tracking(encode(&ShardQuery::Records(query))), found => decode(&found)?;
+    pub(crate) FindReaders(partitions: Vec<ReadPartition>) -> Matches<FoundReader> =
+        Request::Tracking(encode(&ShardQuery::Readers(partitions))), found => decode(&found)?;
 }
 
 #[derive(Debug, Encode, Decode)]
 pub(crate) enum ShardQuery {
-    /// The response has [`FoundMessage`]s.
     #[n(0)]
     Messages(#[n(0)] MessageQuery),
-    /// The response has [`FoundRecord`]s.
     #[n(1)]
     Records(#[n(0)] RecordQuery),
-    /// The response has [`FoundReader`]s.
     #[n(2)]
     Readers(#[n(0)] Vec<ReadPartition>),
 }

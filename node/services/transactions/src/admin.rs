@@ -12,7 +12,7 @@ use kontiki_state::transaction::{Decider, KeyState, Origin, Transaction};
 use crate::finish::Finish;
 use crate::metrics::Form;
 use crate::propose::{may_be_applied, outcome_unknown, rejection_error, with_grace};
-use crate::query::{PAGE_ROWS, ProducerEntry, Query};
+use crate::query::{GetProducer, ListProducers, ListUnfinished, PAGE_ROWS, ProducerEntry};
 use crate::{Decision, ProducerIdentity, State, TransactionId, Transactions};
 
 /// A transaction as operators see it.
@@ -164,7 +164,7 @@ impl Transactions {
         for shard in shards.into_iter().skip_while(|shard| shard.0 < first) {
             let mut after = list.after.filter(|id| id.coordinator() == shard);
             loop {
-                let rows = self.read_transactions(shard, Query::Unfinished(after)).await?;
+                let rows = self.query(shard, ListUnfinished(after)).await?;
                 let is_last = rows.len() < PAGE_ROWS;
                 after = rows.last().map(|row| row.id);
                 for row in rows {
@@ -193,7 +193,7 @@ impl Transactions {
         name: &str,
     ) -> Result<Option<TransactionalIdInfo>, Error> {
         let shard = self.shard_of("transactional id", name)?;
-        let entry = self.read_producers(shard, Query::Producer(name.to_owned())).await?.pop();
+        let entry = self.query(shard, GetProducer(name.to_owned())).await?;
         Ok(entry.map(|entry| self.producer_info(entry)))
     }
 
@@ -211,7 +211,7 @@ impl Transactions {
         for shard in self.node.led_shards() {
             let mut next = Some(String::new());
             while let Some(after) = next {
-                let entries = self.read_producers(shard.id(), Query::Producers(after)).await?;
+                let entries = self.query(shard.id(), ListProducers(after)).await?;
                 next = entries.get(PAGE_ROWS - 1).map(|last| last.name.clone());
                 for entry in entries {
                     if visible.allows(&entry.name) {

@@ -13,7 +13,7 @@ use kontiki_storage::id::ShardId;
 use tokio::time::timeout;
 
 use crate::admin::{TransactionInfo, name_of};
-use crate::query::{PAGE_ROWS, Query};
+use crate::query::{ListTargets, ListUnfinished, PAGE_ROWS};
 use crate::{State, Transactions};
 
 /// The time after which a shard counts as unavailable.
@@ -95,7 +95,7 @@ impl Transactions {
     /// Reads the holdings of a transaction. Those in deleted topics and queues are left out.
     pub async fn inspect(&self, transaction: TransactionInfo) -> Inspection {
         let id = transaction.id;
-        let read = |shard| self.read_targets(shard, id);
+        let read = |shard| self.query(shard, ListTargets(id));
         let (targets, unavailable) = read_shards(&transaction.shards, read).await;
         let mut counts: BTreeMap<(HoldingKind, String), u64> = BTreeMap::new();
         self.node.catalog.read(|catalog| {
@@ -115,7 +115,7 @@ impl Transactions {
         let mut found: Vec<Transaction> = Vec::new();
         for _ in 0..PAGES_MAX {
             let after = found.last().map(|row| row.id);
-            let rows = self.read_transactions(shard, Query::Unfinished(after)).await?;
+            let rows = self.query(shard, ListUnfinished(after)).await?;
             let is_last = rows.len() < PAGE_ROWS;
             found.extend(rows);
             if is_last {

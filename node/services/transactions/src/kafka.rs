@@ -26,7 +26,7 @@ use crate::propose::{
     definite, first_step, outcome_unknown, rejection_error, transaction_of, unexpected_reply,
     with_grace,
 };
-use crate::query::{ProducerEntry, Query};
+use crate::query::{GetProducer, ProducerEntry};
 use crate::submit::GROUP_RETRIES_MAX;
 use crate::{Decision, ProducerIdentity, State, TransactionId, Transactions};
 
@@ -264,7 +264,7 @@ impl Transactions {
             let (view, space) = replica.view();
             read::producer(view.as_ref(), space, name).ok().flatten()
         });
-        let entry = self.read_producers(shard, Query::Producer(name.to_owned())).await?.pop();
+        let entry = self.query(shard, GetProducer(name.to_owned())).await?;
         let latest = entry.as_ref().and_then(|entry| entry.row.transaction);
         if before.is_some_and(|before| before.transaction != latest) {
             let subject = format!("transactional id {name:?}");

@@ -1,25 +1,22 @@
 //! Reads of transactional state on a shard's leader, and their encoding between nodes: one version
 //! byte, then CBOR whose field numbers are only ever appended.
 
-use kontiki_shards::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult};
-use kontiki_shards::wire::{Request, Response};
-use kontiki_state::codec;
+use kontiki_shards::wire::{PeerRequest, Request, Response, decode, encode};
+use kontiki_shards::{Error, peer_requests};
 use kontiki_state::transaction::{KeyRow, ProducerRow, Target, Transaction, read};
 use kontiki_storage::View;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key::Space;
 use minicbor::{Decode, Encode};
 
-use crate::propose::unexpected_reply;
 use crate::{TransactionId, Transactions};
 
-const VERSION: u8 = 1;
 /// Number of rows in a full page. A shorter page is the last one.
 pub(crate) const PAGE_ROWS: usize = 128;
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub(crate) enum Query {
+enum Query {
     /// The row of a transaction.
     #[n(0)]
     Transaction(#[n(0)] TransactionId),
@@ -52,6 +49,22 @@ enum Rows {
     Targets(#[n(0)] Vec<(Target, u64)>),
 }
 
+peer_requests! {
+    into Request, from Response::Transaction(bytes) => decode::<Rows>(&bytes)?;
+
+    GetTransaction(id: TransactionId) -> Option<Transaction> =
+        Query::Transaction(id).embed(), Rows::Transactions(mut rows) => rows.pop();
+    pub(crate) ListUnfinished(after: Option<TransactionId>) -> Vec<Transaction> =
+        Query::Unfinished(after).embed(), Rows::Transactions(rows) => rows;
+    GetKey(name: String) -> Option<KeyRow> = Query::Key(name).embed(), Rows::Key(row) => row;
+    pub(crate) GetProducer(name: String) -> Option<ProducerEntry> =
+        Query::Producer(name).embed(), Rows::Producers(mut entries) => entries.pop();
+    pub(crate) ListProducers(after: String) -> Vec<ProducerEntry> =
+        Query::Producers(after).embed(), Rows::Producers(entries) => entries;
+    pub(crate) ListTargets(id: TransactionId) -> Vec<(Target, u64)> =
+        Query::Targets(id).embed(), Rows::Targets(targets) => targets;
+}
+
 /// A transactional id with its latest transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct ProducerEntry {
@@ -78,6 +91,10 @@ impl ProducerEntry {
 }
 
 impl Query {
+    fn embed(&self) -> Request {
+        Request::Transaction(encode(self))
+    }
+
     fn read(&self, view: &dyn View, space: Space) -> StorageResult<Rows> {
         Ok(match self {
             Self::Transaction(id) => {
@@ -106,29 +123,19 @@ impl Transactions {
     /// # Errors
     /// This node does not lead the shard, or its rows cannot be read.
     pub async fn serve(reading: &ReadContext<'_>, request: &[u8]) -> Result<ReadOutput, Error> {
-        let query: Query = codec::decode(VERSION, request)?;
+        let query: Query = decode(request)?;
         let read_rows = |view: &dyn View, space: Space| query.read(view, space);
         let rows = reading.read_confirmed(read_rows).await?;
-        Ok(Response::Transaction(codec::encode(VERSION, &rows).into()).into())
+        Ok(Response::Transaction(encode(&rows)).into())
     }
 
-    async fn query(&self, shard: ShardId, query: Query) -> Result<Rows, Error> {
-        let request = Request::Transaction(codec::encode(VERSION, &query).into());
-        let deadline = self.node.default_deadline();
-        let (response, _) = self.node.read_shard(shard, request, deadline).await?;
-        let Response::Transaction(bytes) = response else { return Err(unexpected_reply()) };
-        Ok(codec::decode(VERSION, &bytes)?)
-    }
-
-    /// Sends [`Query::Transaction`] or [`Query::Unfinished`] to a shard's leader.
-    pub(crate) async fn read_transactions(
+    /// Sends a query to a shard's leader.
+    pub(crate) async fn query<R: PeerRequest>(
         &self,
         shard: ShardId,
-        query: Query,
-    ) -> Result<Vec<Transaction>, Error> {
-        let rows = self.query(shard, query).await?;
-        let Rows::Transactions(rows) = rows else { return Err(unexpected_reply()) };
-        Ok(rows)
+        query: R,
+    ) -> Result<R::Response, Error> {
+        Ok(self.node.read_shard(shard, query, self.node.default_deadline()).await?.0)
     }
 
     /// Reads a transaction's row from the leader of its coordinator.
@@ -136,29 +143,7 @@ impl Transactions {
         &self,
         id: TransactionId,
     ) -> Result<Option<Transaction>, Error> {
-        Ok(self.read_transactions(id.coordinator(), Query::Transaction(id)).await?.pop())
-    }
-
-    /// Reads the targets of a transaction's part from the leader of `shard`.
-    pub(crate) async fn read_targets(
-        &self,
-        shard: ShardId,
-        id: TransactionId,
-    ) -> Result<Vec<(Target, u64)>, Error> {
-        let rows = self.query(shard, Query::Targets(id)).await?;
-        let Rows::Targets(targets) = rows else { return Err(unexpected_reply()) };
-        Ok(targets)
-    }
-
-    /// Sends [`Query::Producer`] or [`Query::Producers`] to a shard's leader.
-    pub(crate) async fn read_producers(
-        &self,
-        shard: ShardId,
-        query: Query,
-    ) -> Result<Vec<ProducerEntry>, Error> {
-        let rows = self.query(shard, query).await?;
-        let Rows::Producers(entries) = rows else { return Err(unexpected_reply()) };
-        Ok(entries)
+        self.query(id.coordinator(), GetTransaction(id)).await
     }
 
     /// Reads an idempotency key's row from the leader of its shard; `None` if it has expired.
@@ -167,14 +152,16 @@ impl Transactions {
         shard: ShardId,
         name: &str,
     ) -> Result<Option<KeyRow>, Error> {
-        let rows = self.query(shard, Query::Key(name.to_owned())).await?;
-        let Rows::Key(row) = rows else { return Err(unexpected_reply()) };
+        let row = self.query(shard, GetKey(name.to_owned())).await?;
         Ok(row.filter(|row| !row.is_expired(self.node.time_ms())))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use kontiki_shards::wire::VERSION;
+    use kontiki_state::codec;
+
     use super::*;
 
     #[test]

@@ -26,14 +26,14 @@ pub struct Receive {
     pub attempt: Option<u64>,
     /// Whether to receive without registering the caller as a consumer of the queue.
     #[n(7)]
-    pub anonymous: Option<bool>,
+    pub unregistered: Option<bool>,
     /// Whether to limit the number of messages taken, so that other waiting consumers get some too.
     #[n(8)]
-    pub fair_share: Option<bool>,
+    pub evenly: Option<bool>,
     /// Whether to return an error instead of no messages when the queue has reached
     /// `in_flight_max`.
     #[n(9)]
-    pub refuse_at_limit: Option<bool>,
+    pub fail_at_limit: Option<bool>,
     /// Whether the consumer requires exclusive access to the queue.
     #[n(10)]
     pub sole: Option<bool>,
@@ -46,7 +46,7 @@ pub struct Receive {
     pub credit: Option<u32>,
     /// Whether the rules of SQS apply to this receive.
     #[n(12)]
-    pub sqs: Option<bool>,
+    pub is_sqs: Option<bool>,
     /// The number of messages beyond `max` that may be leased if the queue has a deep backlog.
     #[n(14)]
     pub read_ahead: Option<u32>,

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::Routing;
 use crate::produce::{self, Acks, Data, PartitionRecords, RecordSet};
-use kontiki_shards::wire::{Request, Response, Select, SelectPart, SelectedPart};
+use kontiki_shards::wire::{Select, SelectPart, SelectedPart, call};
 use kontiki_shards::{ProposeOptions, batch};
 
 /// While a node rebuilds a corrupt copy of the catalog, existing topics and subscriptions are
@@ -83,11 +83,9 @@ async fn reading_a_partition_missing_from_the_catalog_fails() {
     }
     let partitions = vec![SelectPart { partition: partition.0, offset: 0 }];
     let select = Select { partitions, filter: None, max_bytes: 1 << 20, wait_ms: 60_000 };
-    let select = Request::Select(select);
+    let select = call::Select(select);
     let read = core.read_shard(shard, select, core.default_deadline());
-    let (Response::Selected(parts), payloads) = read.await.expect("a response") else {
-        panic!("unexpected response");
-    };
+    let (parts, payloads) = read.await.expect("a response");
     assert_eq!(payloads.len(), 0);
     let [SelectedPart::Failed { partition: 99_999, failed }] = &parts[..] else {
         panic!("{parts:?}");
@@ -207,10 +205,8 @@ async fn the_selection_from_a_compressed_batch_is_bounded() {
         let select = Select { partitions, filter, max_bytes: 64 << 10, wait_ms: 0 };
         let deadline = node.broker.node().default_deadline();
         let read =
-            node.broker.node().read_shard(location.shard, Request::Select(select), deadline).await;
-        let (Response::Selected(parts), payloads) = read.expect("a response") else {
-            panic!("unexpected response");
-        };
+            node.broker.node().read_shard(location.shard, call::Select(select), deadline).await;
+        let (parts, payloads) = read.expect("a response");
         let [SelectedPart::Done(selected)] = &parts[..] else { panic!("{parts:?}") };
         let bytes: usize = payloads.iter().map(Bytes::len).sum();
         found.push((selected.batches.concat(), selected.unmatched, bytes / KIB));

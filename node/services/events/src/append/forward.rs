@@ -2,9 +2,8 @@
 //! CBOR whose field numbers are only ever appended.
 
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
-use kontiki_shards::wire::{PartFailure, Request, Response};
-use kontiki_shards::{Error, Node, is_ready_leader};
-use kontiki_state::codec;
+use kontiki_shards::wire::{PartFailure, Request, Response, decode, encode};
+use kontiki_shards::{Error, Node, is_ready_leader, peer_requests};
 use kontiki_state::transaction::TransactionId;
 use kontiki_storage::id::{PartitionId, ShardId};
 use minicbor::{Decode, Encode};
@@ -16,7 +15,6 @@ use crate::Events;
 use crate::event::NewEvent;
 use crate::request::{Append, AppendOutcome};
 
-const VERSION: u8 = 1;
 /// The size from which a request to another node gets no further append.
 const MESSAGE_BYTES: usize = 8 << 20;
 
@@ -26,6 +24,12 @@ enum Answer {
     Done(#[n(0)] AppendOutcome),
     #[n(1)]
     Failed(#[n(0)] PartFailure),
+}
+
+peer_requests! {
+    into Request, from Response::Events(bytes) => decode::<Vec<Answer>>(&bytes)?;
+
+    AppendEvents(encoded: Vec<u8>) -> Vec<Answer> = Request::AppendEvents(encoded), all => all;
 }
 
 impl Events {
@@ -39,8 +43,7 @@ impl Events {
         request: &[u8],
     ) -> Result<ReadOutput, Error> {
         let _share = self.node.reserve_write(request.len())?;
-        let (partition, unit, list): (u64, Option<TransactionId>, Vec<Append>) =
-            codec::decode(VERSION, request)?;
+        let (partition, unit, list): (u64, Option<TransactionId>, Vec<Append>) = decode(request)?;
         if !is_ready_leader(reading.replica) {
             reading.read_confirmed(|_, _| Ok(())).await?;
         }
@@ -50,7 +53,7 @@ impl Events {
             result.map_or_else(|error| Answer::Failed(error.into()), Answer::Done)
         };
         let answers: Vec<Answer> = results.into_iter().map(answer).collect();
-        Ok(Response::Events(codec::encode(VERSION, &answers).into()).into())
+        Ok(Response::Events(encode(&answers)).into())
     }
 
     /// Makes one attempt, and returns a result for each append.
@@ -86,14 +89,10 @@ impl Events {
         deadline: Instant,
     ) -> Result<Results, Error> {
         let count = request.2.len();
-        let request = Request::AppendEvents(codec::encode(VERSION, &request).into());
-        let (response, _) = self.node.read_shard(shard, request, deadline).await?;
-        let Response::Events(bytes) = response else {
-            return Err(Node::unexpected_response(shard));
-        };
-        let answers: Vec<Answer> = codec::decode(VERSION, &bytes)?;
+        let request = AppendEvents(encode(&request));
+        let (answers, _) = self.node.read_shard(shard, request, deadline).await?;
         if answers.len() != count {
-            return Err(Node::unexpected_response(shard));
+            return Err(Node::wrong_part_count(shard));
         }
         let result = |answer| match answer {
             Answer::Done(outcome) => Ok(outcome),

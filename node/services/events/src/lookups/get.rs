@@ -13,9 +13,7 @@ use minicbor::bytes::ByteVec;
 use crate::lookups::Lookups;
 use crate::lookups::key::index_key;
 use crate::lookups::request::{Get, KeyedRecord};
-use crate::lookups::wire::{
-    Entry, Query, {self},
-};
+use crate::lookups::wire::{self, Entry, GetRecords};
 
 /// Maximum number of keys in a request.
 const KEYS_MAX: usize = 1_000;
@@ -62,8 +60,8 @@ impl Lookups {
         let mut reads = Vec::with_capacity(by_shard.len());
         for (shard, keys) in by_shard {
             reads.push(async move {
-                let query = Query::Records { keys, bytes_max };
-                let (_, payloads) = query.send(&self.node, shard, deadline).await?;
+                let read = self.node.read_shard(shard, GetRecords(keys, bytes_max), deadline);
+                let ((), payloads) = Box::pin(read).await?;
                 Ok::<_, Error>((shard, payloads.into_iter()))
             });
         }

@@ -11,7 +11,7 @@ use kontiki_storage::id::ShardId;
 use crate::lookups::Lookups;
 use crate::lookups::key::{HASHED_BYTES, WHOLE_BYTES_MAX};
 use crate::lookups::request::{List, Page};
-use crate::lookups::wire::{Entry, KeyScan, Query};
+use crate::lookups::wire::{Entry, KeyScan, ListKeys};
 
 const LIMIT_DEFAULT: u32 = 100;
 const LIMIT_MAX: u32 = 1_000;
@@ -43,7 +43,7 @@ impl Lookups {
         let deadline = self.node.default_deadline();
         let mut reads = Vec::with_capacity(by_shard.len());
         for (shard, scan) in by_shard {
-            reads.push(Query::Keys(scan).send(&self.node, shard, deadline));
+            reads.push(Box::pin(self.node.read_shard(shard, ListKeys(scan), deadline)));
         }
         let responses = try_join_all(reads).await?;
         let mut entries: Vec<Entry> = responses.into_iter().flat_map(|(keys, _)| keys).collect();

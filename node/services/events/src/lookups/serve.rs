@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kontiki_shards::leader_read::{RECHECK_INTERVAL, ReadContext, ReadOutput, StorageResult};
+use kontiki_shards::wire::decode;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::partition::{PartitionState, lookups, read};
 use kontiki_storage::View;
@@ -45,7 +46,7 @@ impl Lookups {
         reading: &ReadContext<'_>,
         request: &[u8],
     ) -> Result<ReadOutput, Error> {
-        match Query::from_bytes(request)? {
+        match decode::<Query>(request)? {
             Query::Records { keys, bytes_max } => {
                 Box::pin(self.serve_records(reading, &keys, bytes_max)).await
             }

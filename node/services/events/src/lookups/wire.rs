@@ -3,17 +3,13 @@
 
 use bytes::Bytes;
 use kontiki_records::{Header, RecordRef};
-use kontiki_shards::wire::{Request, Response};
-use kontiki_shards::{Error, Node};
+use kontiki_shards::wire::{Request, Response, VERSION, decode, encode};
+use kontiki_shards::{Error, peer_requests};
 use kontiki_state::codec;
-use kontiki_storage::id::ShardId;
 use minicbor::bytes::{ByteSlice, ByteVec};
 use minicbor::{Decode, Encode};
-use tokio::time::Instant;
 
 use crate::lookups::request::Record;
-
-const VERSION: u8 = 1;
 
 /// A key as the index stores it, and the number of its partition. Lists are in this order.
 pub(crate) type Entry = (ByteVec, u32);
@@ -58,29 +54,17 @@ pub(crate) struct KeyScan {
     pub(crate) limit: usize,
 }
 
-impl Query {
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
-        Ok(codec::decode(VERSION, bytes)?)
-    }
+peer_requests! {
+    into Request, from Response::Lookup(bytes) => decode::<Vec<Entry>>(&bytes)?;
 
-    /// Sends the query to a shard's leader, and returns the response's entries and payloads.
-    pub(crate) async fn send(
-        self,
-        node: &Node,
-        shard: ShardId,
-        deadline: Instant,
-    ) -> Result<(Vec<Entry>, Vec<Bytes>), Error> {
-        let request = Request::Lookup(codec::encode(VERSION, &self).into());
-        let (response, payloads) = Box::pin(node.read_shard(shard, request, deadline)).await?;
-        let Response::Lookup(entries) = response else {
-            return Err(Node::unexpected_response(shard));
-        };
-        Ok((codec::decode(VERSION, &entries)?, payloads))
-    }
+    pub(crate) GetRecords(keys: Vec<(u64, ByteVec)>, bytes_max: usize) -> () =
+        Request::Lookup(encode(&Query::Records { keys, bytes_max })), _ => ();
+    pub(crate) ListKeys(scan: KeyScan) -> Vec<Entry> =
+        Request::Lookup(encode(&Query::Keys(scan))), entries => entries;
 }
 
 pub(crate) fn response(entries: &[Entry]) -> Response {
-    Response::Lookup(codec::encode(VERSION, &entries).into())
+    Response::Lookup(encode(&entries))
 }
 
 /// Returns the payload of a record that has a key and a value.

@@ -3,17 +3,14 @@
 
 use bytes::Bytes;
 use kontiki_records::Batch;
-use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::ReadOutput;
-use kontiki_shards::wire::Response;
-use kontiki_state::codec;
+use kontiki_shards::wire::{Request, Response, decode, encode};
+use kontiki_shards::{Error, peer_requests};
 use minicbor::{Decode, Encode};
 
 use crate::event::Event;
 use crate::request::{Page, Read, StreamRow};
-
-const VERSION: u8 = 1;
 
 /// Maximum number of events in a page.
 pub(super) const LIMIT_MAX: u32 = 10_000;
@@ -29,14 +26,11 @@ pub(super) struct Query {
     pub(super) omits_events: bool,
 }
 
-impl Query {
-    pub(super) fn encode(&self) -> Vec<u8> {
-        codec::encode(VERSION, self).into()
-    }
+peer_requests! {
+    into Request, from Response::Events(bytes) => decode::<Summary>(&bytes)?;
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        Ok(codec::decode(VERSION, bytes)?)
-    }
+    pub(super) ReadEvents(query: Query, wait_ms: u32) -> Summary =
+        Request::ReadEvents { request: encode(&query), wait_ms }, summary => summary;
 }
 
 /// A [`Page`] without its records.
@@ -56,14 +50,14 @@ pub(super) struct Summary {
 impl Summary {
     /// Returns the response. A page without events has no batch.
     pub(super) fn with_batch(&self, batch: Option<Bytes>) -> ReadOutput {
-        let response = Response::Events(codec::encode(VERSION, self).into());
+        let response = Response::Events(encode(self));
         ReadOutput { response, payloads: batch.into_iter().collect() }
     }
 }
 
 /// Decodes the response of [`Summary::with_batch`].
-pub(super) fn decode_page(summary: &[u8], mut payloads: Vec<Bytes>) -> Result<Page, Error> {
-    let Summary { positions, next, head, stream } = codec::decode(VERSION, summary)?;
+pub(super) fn decode_page(summary: Summary, mut payloads: Vec<Bytes>) -> Result<Page, Error> {
+    let Summary { positions, next, head, stream } = summary;
     let mut events = Vec::with_capacity(positions.len());
     if let Some(bytes) = payloads.pop() {
         let records = Batch::from_verified(bytes, &STORED_LIMITS)?.records(&STORED_LIMITS)?;
@@ -93,11 +87,11 @@ mod tests {
         let source = Source::Stream("s".to_owned());
         let read = Read { source, start: Some(3), as_of_ms: Some(-1), ..Read::default() };
         let query = Query { partition: 7, read, omits_events: true };
-        assert_eq!(Query::decode(&query.encode()), Ok(query));
+        assert_eq!(decode::<Query>(&encode(&query)), Ok(query));
 
         let stream = Some(StreamRow { count: 4, ..StreamRow::default() });
         let mut summary = Summary { positions: Vec::new(), next: Some(2), head: 9, stream };
-        let decode = |summary: &Summary| decode_page(&codec::encode(VERSION, summary), Vec::new());
+        let decode = |summary: &Summary| decode_page(decode(&encode(summary)).unwrap(), Vec::new());
         assert_eq!(
             decode(&summary),
             Ok(Page { events: Vec::new(), next: Some(2), head: 9, stream })

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kontiki_shards::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
+use kontiki_shards::wire::decode;
 use kontiki_state::partition::events::watch_id;
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
@@ -27,7 +28,7 @@ impl Events {
         request: &[u8],
         wait_ms: u32,
     ) -> Result<ReadOutput, Error> {
-        let mut query = Query::decode(request)?;
+        let mut query: Query = decode(request)?;
         query.read.filter.include_system |= matches!(query.read.source, Source::Stream(_));
         let snapshot = wait_for_events(reading, &query, wait_ms).await?;
         if query.omits_events {

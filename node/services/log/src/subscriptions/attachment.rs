@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::wire::{Attach, AttachAction, AttachResponse, Request, Response};
+use kontiki_shards::wire::{Attach, AttachAction, AttachResponse, call};
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::{ShardId, SubscriptionId};
 use tokio::sync::watch;
@@ -134,12 +134,7 @@ async fn send_attach(
     attach: Attach,
     deadline: Instant,
 ) -> Result<AttachResponse, Error> {
-    let request = Request::Attach(attach);
-    let (response, _) = log.node.read_shard(ShardId::CATALOG, request, deadline).await?;
-    let Response::Attached(attached) = response else {
-        return Err(Error::internal("unexpected response to an attach request"));
-    };
-    Ok(attached)
+    Ok(log.node.read_shard(ShardId::CATALOG, call::Attach(attach), deadline).await?.0)
 }
 
 fn already_attached(name: &str, node: u32) -> Error {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kontiki_shards::Error;
-use kontiki_shards::wire::{Positions, Request, Response};
+use kontiki_shards::wire::{Positions, call};
 use kontiki_state::partition::{Command, CommitPosition, POSITIONS_MAX};
 use kontiki_storage::id::{Offset, PartitionId, ShardId, SubscriptionId};
 use tokio::time::Instant;
@@ -78,11 +78,8 @@ pub(super) async fn read_committed(
     });
     let requests = chunks.map(|(shard, chunk)| async move {
         let partitions: Vec<u64> = chunk.iter().map(|(id, ())| id.0).collect();
-        let request = Request::Positions(Positions { subscription: subscription.0, partitions });
-        let (response, _) = log.node.read_shard(shard, request, deadline).await?;
-        let Response::Positions(found) = response else {
-            return Err(Error::internal("unexpected response to a positions request"));
-        };
+        let request = call::Positions(Positions { subscription: subscription.0, partitions });
+        let (found, _) = log.node.read_shard(shard, request, deadline).await?;
         if found.len() != chunk.len() {
             return Err(Error::internal("positions response has the wrong number of entries"));
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_shards::wire::{Request, Response, Select, SelectPart, SelectedPart, SelectedRecords};
+use kontiki_shards::wire::{Select, SelectPart, SelectedPart, SelectedRecords, call};
 use kontiki_shards::{Error, Kind};
 use kontiki_state::catalog::{CatalogVersion, Subscription};
 use kontiki_state::filter::FilterText;
@@ -588,10 +588,6 @@ async fn send_select(log: Arc<Log>, shard: ShardId, select: Select, serial: u64)
     let wait = Duration::from_millis(select.wait_ms.into());
     let started = Instant::now();
     let deadline = started + wait + Duration::from_millis(log.node.options.route.timeout_ms);
-    let outcome = match log.node.read_shard(shard, Request::Select(select), deadline).await {
-        Ok((Response::Selected(selected), payloads)) => Ok((selected, payloads)),
-        Ok(_) => Err(Error::internal("unexpected response to a select request")),
-        Err(error) => Err(error),
-    };
+    let outcome = log.node.read_shard(shard, call::Select(select), deadline).await;
     SelectResult { serial, outcome, immediate: started.elapsed() < wait / 2 }
 }

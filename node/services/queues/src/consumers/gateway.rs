@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::wire::{
-    Consumer, ConsumerEvent, Request, Response, {self},
-};
+use kontiki_shards::wire::{self, Consumer, ConsumerEvent, call};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, Tasks};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{
@@ -152,8 +150,8 @@ impl Queues {
         let mut state = consumer.state();
         match response {
             _ if state.phase == Phase::Detached => return Err(detached_error()),
-            Ok(Response::ConsumerStored { .. }) => state.phase = Phase::Stored(sent_at),
-            Ok(_) => state.was_in_memory = true,
+            Ok(Some(_)) => state.phase = Phase::Stored(sent_at),
+            Ok(None) => state.was_in_memory = true,
             Err(error) => {
                 if error.code == Code::CONSUMER_DETACHED {
                     self.attachments.remove(location.shard, state.key);
@@ -244,7 +242,7 @@ impl Queues {
             self.attachments.remove(location.shard, state.key);
         }
         let response = response.map_err(|error| queue_error(&consumer.queue, error))?;
-        let (Response::ConsumerStored { released }, Some(action)) = (response, release) else {
+        let (Some(released), Some(action)) = (response, release) else {
             return Ok(false);
         };
         if let queue::Action::Release { failed, .. } = action {
@@ -285,15 +283,16 @@ impl Queues {
         }
     }
 
+    /// Returns the number of released messages, or `None` if the consumer is only in memory.
     async fn send_event(
         &self,
         location: PartitionLocation,
         consumer: &str,
         event: ConsumerEvent,
         attachment: Option<wire::Attachment>,
-    ) -> Result<Response, Error> {
+    ) -> Result<Option<u64>, Error> {
         let (queue, consumer) = (location.partition.0, consumer.to_owned());
-        let request = Request::Consumer(Consumer { queue, consumer, event, attachment });
+        let request = call::Consumer(Consumer { queue, consumer, event, attachment });
         Ok(self.node.read_shard(location.shard, request, self.node.default_deadline()).await?.0)
     }
 }
@@ -331,9 +330,9 @@ async fn send_heartbeat(
         return;
     }
     let digest = stored.iter().fold(0, |digest, (key, _)| digest ^ key);
-    let request = Request::GatewayHeartbeat { gateway: queues.attachments.gateway, digest };
+    let request = call::GatewayHeartbeat(queues.attachments.gateway, digest);
     let response = queues.node.read_shard(shard, request, sent_at + CONFIRMED_FOR).await;
-    let Ok((Response::GatewayConsumers(listed), _)) = response else { return };
+    let Ok((listed, _)) = response else { return };
     let keys: Option<BTreeSet<u64>> =
         listed.as_ref().map(|listed| listed.iter().map(|(_, key)| *key).collect());
     for (key, consumer) in stored {

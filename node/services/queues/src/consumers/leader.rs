@@ -100,7 +100,7 @@ pub(crate) async fn identify(
 ) -> Result<Identity, Error> {
     let (shard, queue) = (reading.replica.id(), PartitionId(receive.queue));
     let (id, priority) = (receive.consumer.as_deref().unwrap_or(""), receive.priority.unwrap_or(0));
-    if receive.anonymous == Some(true) {
+    if receive.unregistered == Some(true) {
         return Ok(Identity::default());
     }
     let plain = || match queues.index.with(shard, |all| all.any(queue).map(|it| it.is_exclusive)) {

@@ -8,8 +8,8 @@ use kontiki_events::filter::CompiledFilter;
 use kontiki_log::subscriptions::{Lag, NewSubscription, PatternSyntax, Start, topic_filter};
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::options::bounds;
-use kontiki_shards::wire::{Positions, Request, Response};
-use kontiki_shards::{Code, Error, Kind, NameFilter, Node, RetryPolicy};
+use kontiki_shards::wire::{Positions, Response, call};
+use kontiki_shards::{Code, Error, Kind, NameFilter, RetryPolicy};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{Command, FeatureLevel, Feed, FeedOwner};
 use kontiki_state::partition::PositionKey;
@@ -173,12 +173,7 @@ impl Feeds {
         request: Positions,
         deadline: Instant,
     ) -> Result<Vec<String>, Error> {
-        let request = Request::FeedPauses(request);
-        let (response, _) = self.node.read_shard(shard, request, deadline).await?;
-        let Response::FeedPauses(reasons) = response else {
-            return Err(Node::unexpected_response(shard));
-        };
-        Ok(reasons)
+        Ok(self.node.read_shard(shard, call::FeedPauses(request), deadline).await?.0)
     }
 
     /// Handles a request for the reasons why a feed is paused, on a shard's leader.

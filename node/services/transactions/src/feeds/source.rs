@@ -9,7 +9,9 @@ use kontiki_raft::Shard;
 use kontiki_records::{Batch, Record};
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
-use kontiki_shards::wire::{Response, Select, SelectPart, SelectedPart, SelectedRecords};
+use kontiki_shards::wire::{
+    PeerRequest as _, Select, SelectPart, SelectedPart, SelectedRecords, call,
+};
 use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, is_ready_leader};
 use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Feed, Subscription};
@@ -159,10 +161,7 @@ impl Source {
         let partitions = vec![SelectPart { partition: self.location.partition.0, offset }];
         let select = Select { partitions, filter: self.row.filter.clone(), max_bytes, wait_ms: 0 };
         let ReadOutput { response, payloads } = service.log.serve_select(reading, &select).await?;
-        let Response::Selected(mut parts) = response else {
-            return Err(Node::unexpected_response(self.location.shard));
-        };
-        match parts.pop() {
+        match call::Select::parse(response)?.pop() {
             Some(SelectedPart::Done(selected)) if selected.next_offset > offset => {
                 self.decode(selected, payloads)
             }
