@@ -11,6 +11,8 @@ pub use self::armed::{arm, is};
 
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "mutants", derive(strum::IntoStaticStr, strum::VariantArray))]
+#[cfg_attr(feature = "mutants", strum(serialize_all = "kebab-case"))]
 pub enum Mutant {
     /// Log entries and votes are acknowledged before they are synced to disk.
     AckBeforeSync,
@@ -57,56 +59,6 @@ pub enum Mutant {
     /// disk.
     #[cfg(feature = "mutants")]
     IgnoreReadErrors,
-}
-
-#[cfg(feature = "mutants")]
-impl Mutant {
-    /// All mutants.
-    pub const ALL: [Self; 18] = [
-        Self::AckBeforeSync,
-        Self::ForgetProducersInSnapshot,
-        Self::ServeOnExpiredLease,
-        Self::SkipTruncation,
-        Self::ApplyTwiceAfterCrash,
-        Self::LearnerInQuorum,
-        Self::WallClockInApply,
-        Self::TrustOwnClock,
-        Self::VoteAfterRestart,
-        Self::TransferWithinLease,
-        Self::TrustOlderDisk,
-        Self::PurgeDuringSnapshot,
-        Self::LeadWhileStalled,
-        Self::TicksFillChannel,
-        Self::ShortHeartbeatTimeout,
-        Self::KeepWrongConnection,
-        Self::NoQuorumProbe,
-        Self::IgnoreReadErrors,
-    ];
-
-    /// Returns the mutant's name on the command line.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::AckBeforeSync => "ack-before-sync",
-            Self::ForgetProducersInSnapshot => "forget-producers-in-snapshot",
-            Self::ServeOnExpiredLease => "serve-on-expired-lease",
-            Self::SkipTruncation => "skip-truncation",
-            Self::ApplyTwiceAfterCrash => "apply-twice-after-crash",
-            Self::LearnerInQuorum => "learner-in-quorum",
-            Self::WallClockInApply => "wall-clock-in-apply",
-            Self::VoteAfterRestart => "vote-after-restart",
-            Self::TransferWithinLease => "transfer-within-lease",
-            Self::TrustOwnClock => "trust-own-clock",
-            Self::TrustOlderDisk => "trust-older-disk",
-            Self::PurgeDuringSnapshot => "purge-during-snapshot",
-            Self::LeadWhileStalled => "lead-while-stalled",
-            Self::TicksFillChannel => "ticks-fill-channel",
-            Self::ShortHeartbeatTimeout => "short-heartbeat-timeout",
-            Self::KeepWrongConnection => "keep-wrong-connection",
-            Self::NoQuorumProbe => "no-quorum-probe",
-            Self::IgnoreReadErrors => "ignore-read-errors",
-        }
-    }
 }
 
 #[cfg(feature = "mutants")]

@@ -2,6 +2,7 @@
 
 use kontiki_raft::mutant::{self as raft_mutant, Mutant as RaftMutant};
 use kontiki_state::mutant::{self as state_mutant, Mutant as StateMutant};
+use strum::VariantArray as _;
 
 use crate::profile::Profile;
 
@@ -18,16 +19,16 @@ pub enum Bug {
 impl Bug {
     /// Returns all mutants.
     pub fn all() -> impl Iterator<Item = Self> {
-        let raft = RaftMutant::ALL.into_iter().map(Self::Raft);
-        raft.chain(StateMutant::ALL.into_iter().map(Self::Queues))
+        let raft = RaftMutant::VARIANTS.iter().copied().map(Self::Raft);
+        raft.chain(StateMutant::VARIANTS.iter().copied().map(Self::Queues))
     }
 
     /// Returns the bug's name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Self::Raft(bug) => bug.name(),
-            Self::Queues(bug) => bug.name(),
+            Self::Raft(bug) => bug.into(),
+            Self::Queues(bug) => bug.into(),
         }
     }
 
@@ -38,30 +39,29 @@ impl Bug {
         match self {
             // Only frequent power losses expose this bug.
             Self::Raft(RaftMutant::AckBeforeSync) => Profile::Disk,
-            Self::Raft(RaftMutant::TrustOlderDisk) | Self::Queues(StateMutant::FoundsAgain) => {
-                Profile::Identity
-            }
+            Self::Raft(RaftMutant::TrustOlderDisk)
+            | Self::Queues(StateMutant::EmptyDiskFoundsAgain) => Profile::Identity,
             Self::Queues(
-                StateMutant::LimitDropsTooMany
-                | StateMutant::DeleteDropsOutbox
+                StateMutant::QueueLimitDropsTooMany
+                | StateMutant::QueueDeleteDropsOutbox
                 | StateMutant::CatalogLeaseNeverEnds,
             ) => Profile::Conservation,
             Self::Queues(StateMutant::RestoreReusesIds) => Profile::Restore,
             Self::Queues(StateMutant::GrowthRehashesGroups) => Profile::Growth,
-            Self::Queues(StateMutant::CompactionDropsLatest | StateMutant::TombstoneGoesFirst) => {
-                Profile::Compaction
-            }
             Self::Queues(
-                StateMutant::CommitDropsWrite
-                | StateMutant::AbortPerformsWrites
-                | StateMutant::PinnedLeaseExpires
-                | StateMutant::KeyIgnored,
+                StateMutant::CompactionDropsLatest | StateMutant::CompactionTombstoneGoesFirst,
+            ) => Profile::Compaction,
+            Self::Queues(
+                StateMutant::TransactionCommitDropsWrite
+                | StateMutant::TransactionAbortPerformsWrites
+                | StateMutant::TransactionPinnedLeaseExpires
+                | StateMutant::TransactionKeyIgnored,
             ) => Profile::Transactions,
             Self::Queues(
-                StateMutant::AbortedRangeMissing
-                | StateMutant::StableOffsetIgnoresOpen
-                | StateMutant::PendingOffsetsIgnored
-                | StateMutant::TimeoutNeverAborts,
+                StateMutant::TransactionAbortedRangeMissing
+                | StateMutant::TransactionStableOffsetIgnoresOpen
+                | StateMutant::TransactionPendingOffsetsIgnored
+                | StateMutant::TransactionTimeoutNeverAborts,
             ) => Profile::KafkaTransactions,
             Self::Raft(
                 RaftMutant::PurgeDuringSnapshot
@@ -73,18 +73,13 @@ impl Bug {
                 | RaftMutant::IgnoreReadErrors,
             ) => Profile::Liveness,
             Self::Raft(bug) if lease_mutants.contains(&bug) => Profile::Leases,
-            Self::Queues(bug) if bug.name().starts_with("group-") => Profile::Groups,
-            Self::Queues(bug) if bug.name().starts_with("amqp-") => Profile::Amqp,
-            Self::Queues(bug) if bug.name().starts_with("events-") => Profile::Events,
-            Self::Queues(bug) if bug.name().starts_with("schemas-") => Profile::Schemas,
-            Self::Queues(bug)
-                if matches!(
-                    bug.name(),
-                    "queue-consumers-forgotten" | "queue-detach-keeps-leases"
-                ) =>
-            {
-                Profile::Consumers
-            }
+            Self::Queues(_) if self.name().starts_with("group-") => Profile::Groups,
+            Self::Queues(_) if self.name().starts_with("amqp-") => Profile::Amqp,
+            Self::Queues(_) if self.name().starts_with("events-") => Profile::Events,
+            Self::Queues(_) if self.name().starts_with("schemas-") => Profile::Schemas,
+            Self::Queues(
+                StateMutant::QueueConsumersForgotten | StateMutant::QueueDetachKeepsLeases,
+            ) => Profile::Consumers,
             Self::Raft(_) | Self::Queues(_) => Profile::Nemesis,
         }
     }

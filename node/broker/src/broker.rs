@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use kontiki_access::{Authenticator, Client};
 use kontiki_cluster::backup::Backups;
 use kontiki_cluster::{
-    Cluster, ClusterDescription, Identity, IdentityError, Severity, {self as cluster},
+    self as cluster, Cluster, ClusterDescription, Identity, IdentityError, Severity,
 };
 use kontiki_events::lookups::Lookups;
 use kontiki_groups::Groups;

@@ -6,9 +6,7 @@
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::SegmentId;
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View};

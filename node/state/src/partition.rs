@@ -24,9 +24,7 @@ mod sequence;
 mod state;
 pub mod transaction;
 
-pub use self::apply::append::{
-    AppendCheck, AppendSource, {self},
-};
+pub use self::apply::append::{self, AppendCheck, AppendSource};
 pub use self::command::{Append, Command, CommitPosition, OriginRow, POSITIONS_MAX, PositionKey};
 pub use self::compaction::{
     BatchChange, CHANGES_MAX, CompactionState, Replacement, SWEEPS_KEPT, SweepEnd,

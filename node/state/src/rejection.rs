@@ -26,9 +26,7 @@ pub use self::reasons::{BatchFault, Policy, StoreOperation, TopicNameFault};
 pub use self::schemas::SchemaRejection;
 pub use self::transactions::{TransactionLimit, TransactionRejection};
 pub use self::variants::Rejection;
-use crate::codec::{
-    Undecodable, {self},
-};
+use crate::codec::{self, Undecodable};
 
 const VERSION: u8 = 1;
 

@@ -2,9 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::names::{
-    NamedItem, {self},
-};
+use super::names::{self, NamedItem};
 
 /// Returns the list of profiles, fault kinds, checks and mutants as text.
 #[must_use]

@@ -14,9 +14,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 
 use super::child::{ChildArgs, ChildOutcome, Spawner};
-use super::names::{
-    mutant_parser, profile_parser, {self},
-};
+use super::names::{self, mutant_parser, profile_parser};
 use super::one::OneArgs;
 use super::parallel::{CancelFlag, JobEvent, in_parallel};
 use super::run_config::RunTemplate;

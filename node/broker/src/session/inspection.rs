@@ -1,7 +1,7 @@
 //! Searching, summarizing and deleting the messages of a queue.
 
 use kontiki_access::Kind;
-use kontiki_queues::inspection::{self as inspection, Deleted, QueueScan, ScanPage, SummaryPage};
+use kontiki_queues::inspection::{self, Deleted, QueueScan, ScanPage, SummaryPage};
 use kontiki_shards::Error;
 
 use crate::counters::Verb;

@@ -14,9 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::bind::{ClientListener, Listeners};
-use super::components::{
-    Storage, {self},
-};
+use super::components::{self, Storage};
 use super::data_dir::DataDir;
 use super::{listeners, preflight};
 use crate::config::{Config, ListenProtocol};

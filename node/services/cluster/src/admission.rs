@@ -23,7 +23,7 @@ impl Cluster {
         callers.retain(|caller| {
             indicates_other_cluster(caller, bootstrapping, &self.0.initial_members)
         });
-        if mutant::is(Mutant::FoundsAgain) {
+        if mutant::is(Mutant::EmptyDiskFoundsAgain) {
             callers.clear();
         }
         callers
@@ -85,7 +85,10 @@ impl Cluster {
         let node = self.0.node;
         let bootstrapped_alone =
             self.identity().membership.is_some_and(|it| it.bootstrap_nodes == [node.0]);
-        if !bootstrapped_alone || self.known_nodes().len() > 1 || mutant::is(Mutant::FoundsAgain) {
+        if !bootstrapped_alone
+            || self.known_nodes().len() > 1
+            || mutant::is(Mutant::EmptyDiskFoundsAgain)
+        {
             return Ok(());
         }
         let is_empty = self.with_catalog(|catalog| {

@@ -76,7 +76,7 @@ impl Events {
         }
         let next = next.unwrap_or_else(|| end_cursor(head, stream)).max(start.unwrap_or(0));
         let next =
-            next + u64::from(mutant::is(Mutant::EventSubscriptionSkips) && !events.is_empty());
+            next + u64::from(mutant::is(Mutant::EventsSubscriptionSkips) && !events.is_empty());
         Ok(Polled { events, next, is_caught_up, stream })
     }
 

@@ -80,7 +80,7 @@ fn read_stable(
     // The view shows the latest rows, so the order matters: a transaction that finishes between the
     // two reads must be reported as pending, or else have its offset returned.
     let mut pending = read::pending(view, space, group, wanted)?;
-    if mutant::is(Mutant::PendingOffsetsIgnored) {
+    if mutant::is(Mutant::TransactionPendingOffsetsIgnored) {
         pending.clear();
     }
     let committed = read_committed(view, space, group, wanted)?.into_iter().collect();

@@ -10,9 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::stream::{
-    StreamExt as _, {self},
-};
+use futures_util::stream::{self, StreamExt as _};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_state::catalog::{AlterTopic, Catalog, CatalogVersion, FeatureLevel};

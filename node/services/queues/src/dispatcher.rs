@@ -28,9 +28,7 @@ use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::{
     Acquire, Command, Grant, QueueSettings, QueueState, Reply, read as rows,
 };
-use kontiki_state::shard::{
-    decode_outcome, {self},
-};
+use kontiki_state::shard::{self, decode_outcome};
 use kontiki_storage::id::PartitionId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;

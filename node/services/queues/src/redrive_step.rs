@@ -9,9 +9,7 @@ use std::time::Duration;
 use kontiki_filter::{Evaluation, Filter, Meta};
 use kontiki_raft::Shard;
 use kontiki_records::Header;
-use kontiki_shards::filters::{
-    NamedHeaders, YieldBudget, {self},
-};
+use kontiki_shards::filters::{self, NamedHeaders, YieldBudget};
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::{Validation, without_index};
 use kontiki_shards::{Code, Error, Kind};

@@ -15,12 +15,8 @@ use kontiki_shards::wire::{
 };
 use kontiki_shards::{Code, Error, Kind, Node};
 use kontiki_state::partition::PartitionState;
-use kontiki_state::partition::read::{
-    Batch, {self as partitions},
-};
-use kontiki_state::queue::read::{
-    MessageState, {self as rows},
-};
+use kontiki_state::partition::read::{self as partitions, Batch};
+use kontiki_state::queue::read::{self as rows, MessageState};
 use kontiki_state::queue::{Acquire, Command, Grant, Reply, Totals};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};

@@ -7,9 +7,7 @@ use kontiki_proto::node::PassReplyRequest;
 use kontiki_raft::Shard;
 use kontiki_shards::{Error, Node, PartitionLocation, QueueEvents};
 use kontiki_state::catalog::{Routes, RoutingChange};
-use kontiki_state::queue::{
-    ConsumerWakeup, QueueSettings, {self},
-};
+use kontiki_state::queue::{self, ConsumerWakeup, QueueSettings};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_topics::Topics;
 

@@ -27,7 +27,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// deleted queue first finishes moving messages (such as dead letters) to other queues.
 pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
     let limit = node.options.timers.purge_rows;
-    if node.supports(FeatureLevel::DRAINING) && !mutant::is(Mutant::DeleteDropsOutbox) {
+    if node.supports(FeatureLevel::DRAINING) && !mutant::is(Mutant::QueueDeleteDropsOutbox) {
         Command::DrainPartition { partition, limit }
     } else {
         Command::DeletePartition { partition, limit }

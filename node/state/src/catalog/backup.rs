@@ -3,9 +3,7 @@
 use bytes::Bytes;
 use kontiki_storage::Error;
 use kontiki_storage::id::ShardId;
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 
 use super::access::User;
 use super::rows::VERSION;

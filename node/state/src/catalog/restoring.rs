@@ -8,9 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::id::{SubscriptionId, TopicId};
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View};
 use minicbor::Decode;
 

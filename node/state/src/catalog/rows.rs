@@ -6,9 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::id::{SubscriptionId, TopicId};
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 use minicbor::Decode;
 

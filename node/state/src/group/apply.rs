@@ -9,9 +9,7 @@ use super::{
     SaveGroup,
 };
 use crate::apply::Context;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::overlay;
 use crate::rejection::Rejection;
 

@@ -1,9 +1,7 @@
 //! Tests that reading with a pending write batch gives the same rows as reading after the batch is
 //! written.
 
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use proptest::prelude::*;
 
 use super::*;

@@ -3,9 +3,7 @@
 
 use std::sync::Arc;
 
-use minicbor::encode::{
-    Write, {self},
-};
+use minicbor::encode::{self, Write};
 use minicbor::{Decode, Decoder, Encode, Encoder, decode};
 
 use crate::codec;

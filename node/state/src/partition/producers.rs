@@ -9,9 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{PartitionId, ProducerId};
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::sequence::ProducerState;

@@ -8,9 +8,7 @@ mod timestamp;
 use bytes::Bytes;
 use kontiki_storage::engine::{Order, Row, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId, ProducerId, ShardId, SubscriptionId};
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 

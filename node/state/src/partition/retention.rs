@@ -2,9 +2,7 @@
 
 use kontiki_storage::engine::Row;
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};

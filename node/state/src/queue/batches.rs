@@ -4,9 +4,7 @@
 use bytes::{Buf, Bytes};
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
-use kontiki_storage::key::{
-    queue as keys, {self},
-};
+use kontiki_storage::key::{self, queue as keys};
 use kontiki_storage::payload::PayloadRef;
 
 use super::machine::QueueContext;

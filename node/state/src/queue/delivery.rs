@@ -8,9 +8,7 @@ use minicbor::{Decode, Encode};
 use super::Message;
 use super::state::QueueState;
 use crate::codec;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 
 const VERSION: u8 = 1;
 /// Maximum number of deliveries that a redelivery waits for, so that a backlog cannot starve it.
@@ -122,9 +120,9 @@ impl DeliveryRow {
     /// expires.
     pub(super) fn deadline_ms(&self) -> Option<i64> {
         match self.state {
-            DeliveryState::Leased { until_ms, .. } => {
-                (!self.is_pinned || mutant::is(Mutant::PinnedLeaseExpires)).then_some(until_ms)
-            }
+            DeliveryState::Leased { until_ms, .. } => (!self.is_pinned
+                || mutant::is(Mutant::TransactionPinnedLeaseExpires))
+            .then_some(until_ms),
             DeliveryState::Returned { due_ms } => match (due_ms, self.message.expires_ms) {
                 (Some(due), Some(expires)) => Some(due.min(expires)),
                 (due, expires) => due.or(expires),

@@ -15,9 +15,7 @@ use kontiki_storage::id::Offset;
 
 use super::fifo;
 use super::machine::{Queue, QueueContext};
-use super::search::{
-    Detached, MessageSearch, {self},
-};
+use super::search::{self, Detached, MessageSearch};
 
 /// Maximum number of messages that one command skips in search of a less busy message group.
 pub(super) const LOOKAHEAD_MAX: u32 = 1_024;

@@ -16,12 +16,8 @@ use kontiki_storage::key::queue as keys;
 use super::delivery::{DeliveryState, Turn};
 use super::machine::{Queue, QueueContext};
 use super::message::{Location, MessageRow};
-use super::search::{
-    Detached, MessageSearch, {self},
-};
-use crate::mutant::{
-    Mutant, {self},
-};
+use super::search::{self, Detached, MessageSearch};
+use crate::mutant::{self, Mutant};
 
 /// How many messages awaiting redelivery are searched for a deliverable one, when behaving like
 /// older releases.
@@ -127,7 +123,7 @@ impl MessageSearch {
         ctx: &mut QueueContext<'_>,
         group: u64,
     ) -> Result<bool, Error> {
-        if mutant::is(Mutant::GroupsOutOfOrder) {
+        if mutant::is(Mutant::QueueGroupsOutOfOrder) {
             return Ok(false);
         }
         if self.is_blocked(queue, ctx, group) || queue.resume_by_group.contains_key(&group) {

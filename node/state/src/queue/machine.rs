@@ -9,9 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::{
-    Space, queue as keys, {self},
-};
+use kontiki_storage::key::{self, Space, queue as keys};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::bounds::ScanBounds;

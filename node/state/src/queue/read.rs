@@ -3,9 +3,7 @@
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::{
-    Space, queue as keys, {self},
-};
+use kontiki_storage::key::{self, Space, queue as keys};
 use kontiki_storage::{Error, Family, View};
 
 use super::consumers::ConsumerRow;

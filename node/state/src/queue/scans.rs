@@ -7,9 +7,7 @@ use bytes::Bytes;
 use kontiki_storage::Error;
 use kontiki_storage::engine::{KeyRange, Row};
 use kontiki_storage::id::Offset;
-use kontiki_storage::key::{
-    queue as keys, {self},
-};
+use kontiki_storage::key::{self, queue as keys};
 
 use super::bounds::time_key;
 use super::gaps::Span;

@@ -3,9 +3,7 @@
 
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use crate::era::Era;

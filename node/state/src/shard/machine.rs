@@ -6,19 +6,13 @@ use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Error, View, WriteBatch};
 
-use super::restore::{
-    ShardRestore, {self},
-};
+use super::restore::{self, ShardRestore};
 use super::{Command, Outcome, Reply, encode_outcome, era};
 use crate::apply::Context;
-use crate::catalog::{
-    Catalog, FeatureLevel, {self},
-};
+use crate::catalog::{self, Catalog, FeatureLevel};
 use crate::effect::Effect;
 use crate::partition::Partitions;
-use crate::queue::{
-    Queues, {self},
-};
+use crate::queue::{self, Queues};
 use crate::rejection::Rejection;
 use crate::restore::RestoreCommand;
 use crate::stamp::Stamp;

@@ -6,9 +6,7 @@
 
 use bytes::Bytes;
 use kontiki_storage::id::Offset;
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
@@ -16,9 +14,7 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 use super::{ShardMachine, era};
 use crate::apply::Context;
 use crate::effect::Effect;
-use crate::group::{
-    CommittedOffset, {self},
-};
+use crate::group::{self, CommittedOffset};
 use crate::merged::MergedView;
 use crate::partition::{EpochStart, PartitionState, Partitions};
 use crate::queue::Queues;

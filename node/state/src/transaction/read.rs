@@ -6,9 +6,7 @@ use kontiki_storage::{Error, Family, View};
 use minicbor::Decode;
 
 use crate::transaction::part::{Part, Target};
-use crate::transaction::rows::{
-    bucket_of, {self},
-};
+use crate::transaction::rows::{self, bucket_of};
 use crate::transaction::{Decision, KeyRow, ProducerRow, Totals, Transaction, TransactionId};
 
 /// Number of index buckets that one scan reads.

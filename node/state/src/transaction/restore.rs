@@ -1,16 +1,12 @@
 //! Validates the transaction rows of a backup, and adapts them to the restored cluster.
 
 use kontiki_storage::key::Space;
-use kontiki_storage::key::transaction::{
-    Row, {self as keys},
-};
+use kontiki_storage::key::transaction::{self as keys, Row};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use crate::overlay;
 use crate::transaction::part::Part;
-use crate::transaction::rows::{
-    decode, {self},
-};
+use crate::transaction::rows::{self, decode};
 use crate::transaction::{KeyRow, ProducerRow, Totals, Transaction, TransactionId};
 
 /// Prepares a shard for the rows of a backup. Clients can create transactional ids and idempotency

@@ -5,9 +5,7 @@ use std::str::FromStr;
 use kontiki_checks::history::events::{
     AppendSpec, Conflict, EventId, Expected, JobWrite, Source, StoredEvent, StreamState,
 };
-use kontiki_client::events::{
-    Append, Selection, {self},
-};
+use kontiki_client::events::{self, Append, Selection};
 use kontiki_client::v1;
 
 /// The types of the events of units of work. Their metadata is the job's number.

@@ -9,9 +9,7 @@ use tokio::time::timeout;
 
 use crate::clients::kafka::actor::{Actor, Failure};
 use crate::clients::kafka::client::Client;
-use crate::clients::kafka::consumer::{
-    Positions, {self},
-};
+use crate::clients::kafka::consumer::{self, Positions};
 use crate::clients::kafka::producer::{Producer, Variant};
 
 /// Replaces workers while they keep running. They share a transactional id, which fences them.

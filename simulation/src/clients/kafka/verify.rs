@@ -14,9 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::clients::kafka::actor::{Actor, Failure};
 use crate::clients::kafka::client::Client;
-use crate::clients::kafka::consumer::{
-    Positions, {self},
-};
+use crate::clients::kafka::consumer::{self, Positions};
 use crate::clients::kafka::pipeline::{Progress, Worker};
 use crate::clients::kafka::producer::{Producer, Variant};
 use crate::clients::kafka::{reader, writer};

@@ -4,9 +4,7 @@ use futures_util::future::join;
 use kontiki_checks::history::schemas::{
     IMPORT_SUBJECT, QUEUE_SUBJECT, Schema, SchemasCall as Call, SchemasResponse as Response,
 };
-use kontiki_client::v1::{
-    ErrorKind, {self},
-};
+use kontiki_client::v1::{self, ErrorKind};
 
 use crate::clients::schemas::actor::{Actor, Registration};
 use crate::clients::schemas::wire;

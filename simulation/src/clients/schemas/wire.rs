@@ -1,9 +1,7 @@
 //! Converts between the history and the client's types. The field of bit 3 is named `3`.
 
 use kontiki_checks::history::schemas::{QUEUE_SUBJECT, Schema, Step, Track, Version};
-use kontiki_client::v1::{
-    StepKind, {self},
-};
+use kontiki_client::v1::{self, StepKind};
 use serde_json::{Map, Value, json};
 
 use crate::clients::schemas::topology::DEAD_LETTERS;

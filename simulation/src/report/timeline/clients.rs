@@ -6,9 +6,7 @@ use std::collections::BTreeMap;
 use kontiki_checks::history::{Call, ClientId, Ms, OpId, Outcome};
 
 use super::Canvas;
-use crate::report::describe::{
-    time, truncate, {self},
-};
+use crate::report::describe::{self, time, truncate};
 use crate::report::trace::{Event, TimedEvent};
 
 /// The timeline draws one bar per operation only up to this many operations.

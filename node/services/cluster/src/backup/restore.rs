@@ -12,9 +12,7 @@ use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::era::Era;
-use kontiki_state::mutant::{
-    Mutant, {self},
-};
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::restore::{
     BackupId, NewEra, QueueEnds, RestoreCommand, RestoreStatus, RestoredRow,
 };

@@ -81,7 +81,7 @@ impl Decider<'_> {
         append: &Append,
         ids: &[IdDigest],
     ) -> StorageResult<Option<Result<Appended, Error>>> {
-        if append.ids == IdCheck::None || mutant::is(Mutant::EventIdsIgnored) {
+        if append.ids == IdCheck::None || mutant::is(Mutant::EventsIdsIgnored) {
             return Ok(None);
         }
         let mut stored: Vec<(&NewEvent, IdRow)> = Vec::new();

@@ -74,7 +74,7 @@ impl Pending {
     pub(super) fn stream(&self, index: EventIndex<'_>, name: &str) -> StorageResult<StreamRow> {
         self.streams
             .get(name)
-            .filter(|_| !mutant::is(Mutant::PendingStreamsIgnored))
+            .filter(|_| !mutant::is(Mutant::EventsPendingStreamsIgnored))
             .map_or_else(|| index.stream(name), |pending| Ok(pending.row))
     }
 

@@ -42,7 +42,7 @@ impl TagScan<'_> {
             for event in self.pending.tagged.iter().rev().take_while(|it| it.offset >= after) {
                 let has_tags = item.tags.iter().all(|tag| event.tags.contains(tag));
                 if has_tags
-                    && !mutant::is(Mutant::PendingTagsIgnored)
+                    && !mutant::is(Mutant::EventsPendingTagsIgnored)
                     && self.counts(item, &event.row)?
                 {
                     return Ok(TagCheck::Matched(event.offset + 1));

@@ -11,12 +11,8 @@ use kontiki_raft::Shard;
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadContext, StorageResult};
 use kontiki_shards::{Backoff, Code, Error, Kind, Node, is_ready_leader};
-use kontiki_state::partition::lookups::{
-    IndexLookups, LookupRow, RowChange, Unindexed, {self},
-};
-use kontiki_state::partition::read::{
-    FetchLimit, {self},
-};
+use kontiki_state::partition::lookups::{self, IndexLookups, LookupRow, RowChange, Unindexed};
+use kontiki_state::partition::read::{self, FetchLimit};
 use kontiki_state::partition::{Command, LookupProgress, PartitionState, Reply};
 use kontiki_storage::View;
 use kontiki_storage::engine::ScanLimit;

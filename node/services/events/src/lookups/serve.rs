@@ -16,12 +16,8 @@ use minicbor::bytes::ByteVec;
 use tokio::time::Instant;
 
 use crate::lookups::Lookups;
-use crate::lookups::records::{
-    LogStarts, {self},
-};
-use crate::lookups::wire::{
-    Entry, KeyScan, Query, {self},
-};
+use crate::lookups::records::{self, LogStarts};
+use crate::lookups::wire::{self, Entry, KeyScan, Query};
 
 /// Maximum time that a read waits for an index. It then fails with the index's progress.
 const INDEX_WAIT: Duration = Duration::from_secs(2);

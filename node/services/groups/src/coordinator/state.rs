@@ -2,9 +2,7 @@
 
 use kontiki_state::codec::Undecodable;
 use kontiki_state::group::GroupKind;
-use kontiki_state::mutant::{
-    Mutant, {self},
-};
+use kontiki_state::mutant::{self, Mutant};
 
 use crate::coordinator::classic::ClassicGroup;
 use crate::coordinator::consumer::ConsumerGroup;

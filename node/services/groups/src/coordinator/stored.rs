@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_state::codec::{
-    Undecodable, {self},
-};
+use kontiki_state::codec::{self, Undecodable};
 use minicbor::{Decode, Encode};
 
 use crate::coordinator::messages::{MemberInfo, Protocol, Subscription};

@@ -61,7 +61,7 @@ impl Plan {
         if mutant::is(Mutant::CompactionDropsLatest) && offset.0 % 5 == 2 {
             return false;
         }
-        let is_expired = offset < self.horizon || mutant::is(Mutant::TombstoneGoesFirst);
+        let is_expired = offset < self.horizon || mutant::is(Mutant::CompactionTombstoneGoesFirst);
         !((record.value.is_none() && is_expired) || self.keys.has_newer(key, offset))
     }
 
@@ -152,7 +152,9 @@ impl Sweep<'_> {
         for record in batch.record_refs(&bytes, &STORED_LIMITS) {
             let record = record?;
             match record.key {
-                Some(_) if record.value.is_none() && mutant::is(Mutant::TombstoneGoesFirst) => {}
+                Some(_)
+                    if record.value.is_none()
+                        && mutant::is(Mutant::CompactionTombstoneGoesFirst) => {}
                 Some(key) => plan.keys.insert(key, offset_of(stored, batch, &record)),
                 None => plan.keyed_from = stored.next_offset(),
             }

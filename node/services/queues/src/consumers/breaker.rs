@@ -8,9 +8,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use kontiki_state::queue::{
-    Totals, {self},
-};
+use kontiki_state::queue::{self, Totals};
 use tokio::time::Instant;
 
 /// How often the circuit breaker samples the delivery counters during one failure-rate window. A

@@ -2,16 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::stream::{
-    StreamExt as _, {self},
-};
+use futures_util::stream::{self, StreamExt as _};
 use kontiki_raft::Shard;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Command, ConsumerChange, ConsumerOutcome, Detach, DetachCause, Reply};
-use kontiki_state::shard::{
-    decode_outcome, {self},
-};
+use kontiki_state::shard::{self, decode_outcome};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use tokio::time::{Instant, timeout_at};
 

@@ -7,9 +7,7 @@ use std::time::Duration;
 use kontiki_shards::wire::{self, Consumer, ConsumerEvent, call};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, Tasks};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::queue::{
-    DetachCause, QueueSettings, {self},
-};
+use kontiki_state::queue::{self, DetachCause, QueueSettings};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 

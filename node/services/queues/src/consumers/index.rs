@@ -6,9 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use kontiki_state::mutant::{
-    Mutant, {self},
-};
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::{ConsumerRow, Queues};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
@@ -146,7 +144,8 @@ impl ShardConsumers {
 
     /// Restarts all timers, because consumers could not have reached this replica.
     pub fn restart_timers(&mut self) {
-        let rounds = if mutant::is(Mutant::ConsumersForgotten) { SILENT_ROUNDS_MAX } else { 0 };
+        let rounds =
+            if mutant::is(Mutant::QueueConsumersForgotten) { SILENT_ROUNDS_MAX } else { 0 };
         self.gateways.values_mut().for_each(|gateway| gateway.silent_rounds = rounds);
         self.polling.values_mut().for_each(|timer| *timer = None);
     }

@@ -5,14 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{
-    StreamExt as _, {self},
-};
+use futures_util::stream::{self, StreamExt as _};
 use kontiki_raft::Shard;
 use kontiki_shards::Tasks;
-use kontiki_state::mutant::{
-    Mutant, {self},
-};
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::DetachCause;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::task::AbortHandle;
@@ -131,8 +127,11 @@ async fn detach(
         queues.metrics.consumers_lost.inc_by(consumers as u64);
     }
     let changed: Vec<PartitionId> = lost.iter().chain(&idle).map(|(queue, _)| *queue).collect();
-    let cause =
-        if mutant::is(Mutant::ConsumersForgotten) { DetachCause::Left } else { DetachCause::Lost };
+    let cause = if mutant::is(Mutant::QueueConsumersForgotten) {
+        DetachCause::Left
+    } else {
+        DetachCause::Lost
+    };
     detach_all(&queues, shard, at, lost, cause).await;
     let closed = detach_all(&queues, shard, at, idle, DetachCause::TimedOut).await;
     queues.index.with(shard, |all| closed.into_iter().for_each(|queue| all.delete_soon(queue)));

@@ -12,9 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::mutant::{
-    Mutant, {self},
-};
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::{
     ConsumerChange, ConsumerRow, ConsumerSummary, Grant, QueueSettings, QueueState,
 };
@@ -52,7 +50,7 @@ pub(crate) struct ConsumerRules {
 impl ConsumerRules {
     fn of(settings: &QueueSettings) -> Self {
         Self {
-            single_active: settings.single_active_consumer && !mutant::is(Mutant::ManyActive),
+            single_active: settings.single_active_consumer && !mutant::is(Mutant::QueueManyActive),
             exclusive: settings.exclusive,
             auto_delete: settings.auto_delete,
             timeout: millis(settings.consumer_timeout_ms()),

@@ -309,7 +309,7 @@ impl Routing {
     }
 
     fn unbind(&mut self, binding: &catalog::Binding) {
-        if mutant::is(Mutant::KeepsUnbound) || is_suspended(binding) {
+        if mutant::is(Mutant::ExchangeKeepsUnbound) || is_suspended(binding) {
             return;
         }
         with_binding(&binding.route, filter_of(binding), |one| self.table.unbind(one));

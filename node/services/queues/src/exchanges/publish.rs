@@ -386,7 +386,7 @@ impl Queues {
         all: &mut BTreeMap<TopicId, Delivery>,
     ) -> Vec<TopicId> {
         let mut validated = Vec::new();
-        let most = if mutant::is(Mutant::PublishToOne) { 1 } else { usize::MAX };
+        let most = if mutant::is(Mutant::ExchangePublishToOne) { 1 } else { usize::MAX };
         for queue in queues.into_iter().take(most) {
             if let Some(delivery) = all.get_mut(&queue) {
                 validated.extend(delivery.to.has_schema.then_some(queue));

@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_filter::{Evaluation, Filter};
-use kontiki_shards::filters::{
-    YieldBudget, {self},
-};
+use kontiki_shards::filters::{self, YieldBudget};
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::filter::FilterText;
 use tokio::time::Instant;

@@ -11,9 +11,7 @@
 use kontiki_records::Header;
 use kontiki_state::catalog::host::local;
 
-use crate::messages::keys::{
-    EXCHANGE, ROUTING_KEY, {self},
-};
+use crate::messages::keys::{self, EXCHANGE, ROUTING_KEY};
 use crate::messages::path::{PATH, Path, Step, escape, unescape};
 
 const ROUTES: &str = "kontiki.dlq.routes";

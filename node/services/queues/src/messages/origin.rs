@@ -8,7 +8,7 @@ use kontiki_records::Header;
 use crate::messages::deaths::{deaths, text};
 use crate::messages::envelope::ORIGINAL_QUEUE;
 use crate::messages::keys::{
-    CC, EXCHANGE, ORIGINAL_CC, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY, ROUTING_KEY, {self},
+    self, CC, EXCHANGE, ORIGINAL_CC, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY, ROUTING_KEY,
 };
 use crate::messages::path::{CONSUMER_REASONS, Path};
 

@@ -5,15 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use futures_util::stream::{
-    StreamExt as _, {self},
-};
+use futures_util::stream::{self, StreamExt as _};
 use kontiki_shards::trace::{MessageSpan, Operation};
 use kontiki_shards::{Error, Kind, PartitionLocation, batch};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::queue::tracking::{
-    Aliases, Bucket, {self},
-};
+use kontiki_state::queue::tracking::{self, Aliases, Bucket};
 use kontiki_state::queue::{
     Attributes, Command, DropReason, Enqueue, Origin, ParkedRange, Reply, Shared, SparseRange,
 };

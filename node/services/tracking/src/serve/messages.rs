@@ -7,9 +7,7 @@ use kontiki_records::RecordRef;
 use kontiki_shards::Error;
 use kontiki_shards::leader_read::StorageResult;
 use kontiki_state::partition::read::Batch;
-use kontiki_state::queue::tracking::{
-    Alias, Bucket, Step, StepKind, Track, {self},
-};
+use kontiki_state::queue::tracking::{self, Alias, Bucket, Step, StepKind, Track};
 use kontiki_state::queue::{FailureHistory, FailureKind, Message, read as rows};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};

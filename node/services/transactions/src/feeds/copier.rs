@@ -18,12 +18,8 @@ use kontiki_state::rejection::TransactionRejection;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::feeds::Feeds;
-use crate::feeds::pacing::{
-    Pacing, {self},
-};
-use crate::feeds::source::{
-    Selection, Source, {self},
-};
+use crate::feeds::pacing::{self, Pacing};
+use crate::feeds::source::{self, Selection, Source};
 use crate::unit::{Unit, UnitWrite};
 
 /// The size at which a unit of work takes no further message.

@@ -95,7 +95,7 @@ fn page(shard: &Shard, after: Option<TransactionId>) -> StorageResult<Vec<Transa
 /// Whether a transaction is overdue, or was decided and then abandoned.
 fn is_due(row: &Transaction, now_ms: i64) -> bool {
     match row.state {
-        State::Open => row.is_overdue(now_ms) && !mutant::is(Mutant::TimeoutNeverAborts),
+        State::Open => row.is_overdue(now_ms) && !mutant::is(Mutant::TransactionTimeoutNeverAborts),
         State::Decided(_) => now_ms.saturating_sub(row.changed_ms) >= ABANDONED_MS,
         State::Prepared | State::Complete(_) => false,
     }

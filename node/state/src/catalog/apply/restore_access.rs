@@ -1,9 +1,7 @@
 //! Merges the users, roles and rules of a backup into those of the new cluster.
 
 use kontiki_storage::batch::WriteBatch;
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 
 use crate::catalog::Catalog;
 use crate::catalog::access::{Role, RuleRow, User};

@@ -9,9 +9,7 @@ use crate::catalog::schemas::{
 };
 use crate::catalog::{Catalog, CatalogVersion, FeatureLevel, Reply};
 use crate::era::Era;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::rejection::{Rejection, SchemaRejection};
 use crate::stamp::Stamp;
 
@@ -50,7 +48,7 @@ fn check(catalog: &Catalog, command: &SchemaCommand) -> Result<(), Rejection> {
     }
     let mut basis = vec![name, ""];
     if let Change::Register(new) = &command.change {
-        if mutant::is(Mutant::RegistrationUnconditional) {
+        if mutant::is(Mutant::SchemasRegistrationUnconditional) {
             return Ok(());
         }
         basis.extend(new.definition.references.iter().map(|reference| reference.subject.as_str()));

@@ -9,9 +9,7 @@ use super::limits::ID_MAX;
 use super::registry::Registry;
 use super::rows::{Guid, Ids};
 use crate::era::Era;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::rejection::{Rejection, SchemaRejection};
 
 /// The start of 2020, in seconds since the Unix epoch.
@@ -59,7 +57,7 @@ impl Registry {
     /// Returns the next id that no schema has had. `era` matters if the restored backup had no
     /// counters.
     pub(crate) fn next_id(&self, era: Era) -> Result<u32, Rejection> {
-        if mutant::is(Mutant::SchemaIdsReused)
+        if mutant::is(Mutant::SchemasIdsReused)
             && let Some(id) = self.retired.keys().next()
         {
             return Ok(*id);

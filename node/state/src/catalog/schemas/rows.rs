@@ -1,9 +1,7 @@
 //! The rows of the schema registry.
 
 use bytes::Bytes;
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use minicbor::{Decode, Encode};
 
 use super::config::Config;

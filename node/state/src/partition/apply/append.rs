@@ -10,9 +10,7 @@ use super::{ApplyError, Context};
 use crate::effect::Effect;
 use crate::level::FeatureLevel;
 use crate::partition::machine::live;
-use crate::partition::sequence::{
-    ProducerBatch, ProducerState, SequenceCheck, {self},
-};
+use crate::partition::sequence::{self, ProducerBatch, ProducerState, SequenceCheck};
 use crate::partition::{
     Append, BatchAppendReply, BatchHeader, PartitionState, Partitions, ProducerStamp, Reply,
     transaction,

@@ -3,21 +3,15 @@
 use std::collections::BTreeSet;
 
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::{ApplyError, Context, append};
 use crate::merged::MergedView;
-use crate::partition::read::{
-    Batch, {self},
-};
-use crate::partition::retention::{
-    payload_len, {self},
-};
+use crate::partition::read::{self, Batch};
+use crate::partition::retention::{self, payload_len};
 use crate::partition::transaction::marker;
 use crate::partition::{BatchChange, CHANGES_MAX, PartitionState, Partitions, Reply, SweepEnd};
 

@@ -4,9 +4,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 
 use super::{ApplyError, Context, check_limit};
 use crate::effect::Effect;
-use crate::partition::retention::{
-    RemovalTotals, {self},
-};
+use crate::partition::retention::{self, RemovalTotals};
 use crate::partition::{Partitions, Reply, TrimReply};
 use crate::rejection::{Rejection, StoreOperation};
 

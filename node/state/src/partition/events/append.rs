@@ -8,14 +8,10 @@ use kontiki_storage::key::index::IndexKeys;
 use kontiki_storage::{Family, WriteBatch};
 use minicbor::{Decode, Encode};
 
-use super::rows::{
-    EventRow, IdDigest, IdRow, StreamRow, TagRow, {self},
-};
+use super::rows::{self, EventRow, IdDigest, IdRow, StreamRow, TagRow};
 use crate::apply::{ApplyError, Context};
 use crate::effect::Effect;
-use crate::partition::append::{
-    AppendCheck, AppendSource, ValidAppend, {self},
-};
+use crate::partition::append::{self, AppendCheck, AppendSource, ValidAppend};
 use crate::partition::{Append, BatchAppendReply, Partitions};
 use crate::rejection::Rejection;
 

@@ -12,9 +12,7 @@ use minicbor::{Decode, Encode};
 
 use super::append::cleanup_time;
 use super::read::EventIndex;
-use super::rows::{
-    EventRow, IdDigest, StreamRow, {self},
-};
+use super::rows::{self, EventRow, IdDigest, StreamRow};
 use crate::apply::{ApplyError, Context};
 use crate::merged::MergedView;
 use crate::partition::apply::compact;

@@ -9,9 +9,7 @@ use kontiki_storage::key::index::{IndexKeys, cleanup_of, id_expiry_of, last_numb
 use kontiki_storage::{Error, Family, View, key};
 use minicbor::Decode;
 
-use super::rows::{
-    EventRow, IdDigest, IdRow, StreamRow, TagRow, {self},
-};
+use super::rows::{self, EventRow, IdDigest, IdRow, StreamRow, TagRow};
 use crate::partition::read::Batch;
 use crate::partition::retention;
 

@@ -4,12 +4,8 @@
 use bytes::Bytes;
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
-use kontiki_storage::key::index::{
-    EventRowKind, IndexKeys, {self},
-};
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::index::{self, EventRowKind, IndexKeys};
+use kontiki_storage::key::{self, Space};
 use minicbor::{Decode, Encode};
 
 use crate::codec;

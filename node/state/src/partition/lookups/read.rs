@@ -3,17 +3,13 @@
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::id::Offset;
-use kontiki_storage::key::index::{
-    IndexKeys, {self},
-};
+use kontiki_storage::key::index::{self, IndexKeys};
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, key};
 
 use super::rows::LookupRow;
 use crate::partition::LookupProgress;
-use crate::partition::read::{
-    AbortedRange, Batch, BatchReadPlan, FetchLimit, {self},
-};
+use crate::partition::read::{self, AbortedRange, Batch, BatchReadPlan, FetchLimit};
 
 /// The next part of a log to index.
 #[derive(Debug, Clone, PartialEq, Eq)]

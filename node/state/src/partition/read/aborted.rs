@@ -3,9 +3,7 @@
 use bytes::Bytes;
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId, ProducerId, ShardId};
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View};
 use minicbor::{Decode, Encode};
 

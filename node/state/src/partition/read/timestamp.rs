@@ -6,9 +6,7 @@
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View};
 
 use super::{Batch, base_offset_of, batch_before, first_batch};

@@ -7,12 +7,8 @@ use kontiki_storage::{Error, Family, key};
 use super::{OPEN_MAX, OpenTransaction, marker};
 use crate::apply::{ApplyError, Context};
 use crate::level::FeatureLevel;
-use crate::mutant::{
-    Mutant, {self},
-};
-use crate::partition::append::{
-    ValidAppend, {self},
-};
+use crate::mutant::{self, Mutant};
+use crate::partition::append::{self, ValidAppend};
 use crate::partition::read::AbortedRow;
 use crate::partition::{PartitionState, Partitions, ProducerStamp, Sequence};
 use crate::rejection::{
@@ -102,7 +98,7 @@ pub fn close(
     state.remove_open(id);
     if let Some(first_offset) = open.first_offset
         && decision == Decision::Abort
-        && !mutant::is(Mutant::AbortedRangeMissing)
+        && !mutant::is(Mutant::TransactionAbortedRangeMissing)
     {
         let stable_offset = state.first_unstable_offset();
         let row = AbortedRow { producer: open.producer.id, first_offset, stable_offset };

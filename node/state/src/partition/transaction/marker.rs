@@ -5,9 +5,7 @@
 
 use bytes::{BufMut as _, Bytes};
 use kontiki_storage::id::PartitionId;
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Family, WriteBatch};
 

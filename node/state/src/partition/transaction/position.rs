@@ -4,9 +4,7 @@
 //! from the same position, at most one can therefore commit.
 
 use kontiki_storage::id::Offset;
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family};
 use minicbor::{Decode, Encode};
 

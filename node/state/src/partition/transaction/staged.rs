@@ -4,18 +4,14 @@
 //! snapshots, backups and segment compaction treat it like any other batch.
 
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::{
-    Space, {self},
-};
+use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::{BatchRow, Sizes};
 use kontiki_storage::{Error, Family};
 
 use crate::apply::{ApplyError, Context};
 use crate::overlay;
-use crate::partition::append::{
-    ValidAppend, {self},
-};
+use crate::partition::append::{self, ValidAppend};
 use crate::partition::{Append, AppendSource, BatchAppendReply, BatchHeader, Partitions};
 use crate::rejection::Rejection;
 

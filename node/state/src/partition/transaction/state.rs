@@ -3,9 +3,7 @@
 use kontiki_storage::id::{Offset, ProducerId};
 use minicbor::{Decode, Encode};
 
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::partition::PartitionState;
 use crate::transaction_id::{ProducerIdentity, TransactionId};
 
@@ -71,7 +69,7 @@ impl PartitionState {
     /// Returns the offset below which no record belongs to an open transaction. It is at least the
     /// log start, at most the log end, and never decreases.
     pub fn last_stable_offset(&self) -> Offset {
-        if mutant::is(Mutant::StableOffsetIgnoresOpen) {
+        if mutant::is(Mutant::TransactionStableOffsetIgnoresOpen) {
             return self.log_end_offset;
         }
         self.first_unstable_offset().max(self.log_start_offset)

@@ -6,9 +6,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use super::{QueueUpdate, limits};
 use crate::apply::{ApplyError, Context};
 use crate::level::FeatureLevel;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::queue::delivery::{DeliveryRow, DeliveryState, Turn};
 use crate::queue::machine::Machine;
 use crate::queue::search::{Detached, MessageSearch};
@@ -247,7 +245,7 @@ fn grant(
     let lease_ms = if lease_ms > 0 { lease_ms } else { update.settings.lease_ms };
     let until_ms = update.ctx.stamp.time_ms.saturating_add(lease_ms);
     let stored_ms =
-        if mutant::is(Mutant::LeaseEndsEarly) { until_ms - lease_ms / 2 } else { until_ms };
+        if mutant::is(Mutant::QueueLeaseEndsEarly) { until_ms - lease_ms / 2 } else { until_ms };
     let delivery = delivery(DeliveryState::Leased { lease, until_ms: stored_ms });
     update.queue.add_delivery(&mut update.ctx, offset, delivery);
     let Message { acquired, failed, first_acquired_ms: first_ms, .. } = delivery.message;

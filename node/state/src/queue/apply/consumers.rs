@@ -6,14 +6,10 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::queue as keys;
 
 use super::QueueUpdate;
-use super::settle::{
-    SettleSource, {self},
-};
+use super::settle::{self, SettleSource};
 use crate::apply::{ApplyError, Context};
 use crate::effect::Effect;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::queue::consumers::{ConsumerChange, ConsumerOutcome, ConsumerRow, Detach, DetachCause};
 use crate::queue::delivery::{DeliveryRow, DeliveryState};
 use crate::queue::machine::Machine;
@@ -158,7 +154,7 @@ fn detach(mut update: QueueUpdate<'_>, request: &Detach) -> Result<ConsumerOutco
         }
     }
     if let Some(former) = active.filter(|key| removed.contains(key) && update.holds_lease(*key))
-        && !mutant::is(Mutant::DetachKeepsLeases)
+        && !mutant::is(Mutant::QueueDetachKeepsLeases)
     {
         // After a release only pinned leases remain, whose transactions may still abort.
         let until_ms = request.release.map_or(now_ms.saturating_add(HANDOVER_MS), |_| i64::MAX);
@@ -177,7 +173,7 @@ fn detach(mut update: QueueUpdate<'_>, request: &Detach) -> Result<ConsumerOutco
             && summary.count == 0
             && summary.reconnect_until_ms.is_none_or(|until_ms| until_ms <= now_ms);
     }
-    let mut action = request.release.filter(|_| !mutant::is(Mutant::DetachKeepsLeases));
+    let mut action = request.release.filter(|_| !mutant::is(Mutant::QueueDetachKeepsLeases));
     if let Some(Action::Release { delay_ms, .. }) = &mut action
         && settings.single_active_consumer
     {
@@ -279,7 +275,7 @@ impl QueueUpdate<'_> {
     fn has_single_active(&self) -> bool {
         self.settings.single_active_consumer
             && self.queue.state.consumers.is_stored
-            && !mutant::is(Mutant::ManyActive)
+            && !mutant::is(Mutant::QueueManyActive)
     }
 
     /// Chooses the single active consumer, and returns it if it may lease more messages. A polling

@@ -10,9 +10,7 @@ use crate::name::validate_queue_name;
 use crate::queue::delivery::DeliveryState;
 use crate::queue::machine::Machine;
 use crate::queue::message::{Location, MessageRow};
-use crate::queue::search::{
-    Detached, {self},
-};
+use crate::queue::search::{self, Detached};
 use crate::queue::{Message, Reply, Transfer};
 
 pub(super) fn apply(

@@ -8,18 +8,12 @@ use kontiki_storage::id::Offset;
 use kontiki_storage::key::queue as keys;
 
 use super::expiry::lifetime_ms;
-use super::limits::{
-    Admission, {self},
-};
-use super::overflow::{
-    SendSize, {self},
-};
+use super::limits::{self, Admission};
+use super::overflow::{self, SendSize};
 use super::{QueueUpdate, deduplication, sizes, transferred};
 use crate::apply::{ApplyError, Context};
 use crate::level::FeatureLevel;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::partition::{Append, AppendCheck, AppendSource, append};
 use crate::queue::machine::Machine;
 use crate::queue::message::{LAST_CLASS, Location, MessageRow};
@@ -304,7 +298,7 @@ pub(super) fn find_duplicates(
 ) -> Result<BTreeMap<u32, Offset>, ApplyError> {
     let mut found = BTreeMap::new();
     let has_ids = enqueue.attributes.iter().any(|attributes| attributes.deduplication.is_some());
-    if !has_ids || mutant::is(Mutant::ForgetDeduplication) {
+    if !has_ids || mutant::is(Mutant::QueueForgetDeduplication) {
         return Ok(found);
     }
     let mut update = QueueUpdate::of(machine, context.reborrow(), enqueue.queue)?;
@@ -416,7 +410,7 @@ pub(super) fn due_ms(update: &QueueUpdate<'_>, own: &Attributes) -> Option<i64> 
     let now_ms = update.ctx.stamp.time_ms;
     let delay_ms = own.delay_ms.unwrap_or(update.settings.delay_ms);
     let due_ms = own.deliver_at_ms.unwrap_or_else(|| now_ms.saturating_add(delay_ms));
-    (due_ms > now_ms && !mutant::is(Mutant::DeliverEarly)).then_some(due_ms)
+    (due_ms > now_ms && !mutant::is(Mutant::QueueDeliverEarly)).then_some(due_ms)
 }
 
 fn message_row(update: &QueueUpdate<'_>, own: &Attributes) -> Option<MessageRow> {

@@ -16,9 +16,7 @@ use super::QueueUpdate;
 use super::purge::{RemovalCause, sweep};
 use crate::queue::batches;
 use crate::queue::message::MessageRow;
-use crate::queue::search::{
-    Detached, {self},
-};
+use crate::queue::search::{self, Detached};
 use crate::settings::UNLIMITED;
 
 /// Batches per scan when checking ages.

@@ -21,9 +21,7 @@ use super::enqueue::{IncomingMessage, due_ms};
 use super::overflow::{EvictionFinder, exceeds};
 use crate::apply::{ApplyError, Context};
 use crate::level::FeatureLevel;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::queue::machine::Machine;
 use crate::queue::search::Detached;
 use crate::queue::{Demand, LengthCounted, LimitScope, QueueState, Reply};
@@ -122,7 +120,7 @@ pub(super) fn check(
     arrivals: impl Iterator<Item = IncomingMessage> + Clone,
     is_moved_alone: bool,
 ) -> Result<(), Rejection> {
-    if mutant::is(Mutant::IgnoreLength) {
+    if mutant::is(Mutant::QueueIgnoreLength) {
         return Ok(());
     }
     let (state, settings, queue) = (&update.queue.state, &update.settings, update.ctx.id);
@@ -238,7 +236,7 @@ impl Admission {
         }
         // Dropping cannot free enough space for a message that exceeds the limit by itself.
         let can_fit = !exceeds(incoming.size, update.settings.bytes_max);
-        let size = incoming.size * if mutant::is(Mutant::LimitDropsTooMany) { 2 } else { 1 };
+        let size = incoming.size * if mutant::is(Mutant::QueueLimitDropsTooMany) { 2 } else { 1 };
         self.drop_while(update, |update| {
             let usage = Usage::of(update).plus(size);
             usage.is_too_long(update) || can_fit && usage.is_too_large(update)

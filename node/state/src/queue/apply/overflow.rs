@@ -17,14 +17,10 @@ use kontiki_storage::key::queue as keys;
 use super::{QueueUpdate, divert, legacy_bytes};
 use crate::apply::{ApplyError, Context};
 use crate::level::FeatureLevel;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::queue::machine::Machine;
 use crate::queue::message::{LAST_CLASS, Location, MessageRow};
-use crate::queue::search::{
-    Detached, MessageSearch, {self},
-};
+use crate::queue::search::{self, Detached, MessageSearch};
 use crate::queue::{LengthCounted, Overflow, QueueSettings, QueueState, Transfer};
 use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 
@@ -81,7 +77,7 @@ pub(super) fn check(
     let SendSize { messages: more, bytes: more_bytes, .. } = send;
     // If all messages are duplicates, the send stores nothing and must succeed even on a full
     // queue.
-    if more == 0 || mutant::is(Mutant::IgnoreLength) {
+    if more == 0 || mutant::is(Mutant::QueueIgnoreLength) {
         return Ok(());
     }
     let queue = machine.queues.get(id).expect("every queue partition has queue state");
@@ -149,7 +145,7 @@ pub(super) fn free_capacity(
             Err(_)
                 if is_self_transfer
                     || send.never_fits(&update.settings)
-                    || mutant::is(Mutant::IgnoreLength) => {}
+                    || mutant::is(Mutant::QueueIgnoreLength) => {}
             Err(rejection) => return Err(rejection.into()),
         }
         drop_while(&mut update, left, |update| exceeds_length(update, send.messages))?;

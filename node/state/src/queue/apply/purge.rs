@@ -10,9 +10,7 @@ use crate::apply::{ApplyError, Context};
 use crate::queue::delivery::DeliveryState;
 use crate::queue::machine::Machine;
 use crate::queue::message::{Location, MessageRow};
-use crate::queue::search::{
-    Detached, MessageSearch, {self},
-};
+use crate::queue::search::{self, Detached, MessageSearch};
 use crate::queue::tracking::StepKind;
 use crate::queue::tracking::page::NewStep;
 use crate::queue::{Message, PurgeScope, Reply};

@@ -3,17 +3,13 @@
 
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::{
-    queue as keys, {self},
-};
+use kontiki_storage::key::{self, queue as keys};
 
 use super::{LIST_MAX, QueueUpdate, divert};
 use crate::apply::{ApplyError, Context};
 use crate::era::Era;
 use crate::level::FeatureLevel;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::name::validate_queue_name;
 use crate::overlay;
 use crate::queue::machine::Machine;
@@ -137,7 +133,7 @@ pub(super) fn step(
         for group in moves {
             for offset in &group.offsets {
                 let Some(next) = divert::detach_unleased(&mut update, *offset)? else { continue };
-                if mutant::is(Mutant::RedriveDrops) && offset.0 % 5 == 2 {
+                if mutant::is(Mutant::QueueRedriveDrops) && offset.0 % 5 == 2 {
                     update.discard(next, "")?;
                     continue;
                 }

@@ -7,9 +7,7 @@ use super::delivery_end::{DeliveryEnd, Failure};
 use super::{QueueUpdate, divert, limits};
 use crate::apply::{ApplyError, Context};
 use crate::level::FeatureLevel;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::queue::delivery::{DeliveryRow, DeliveryState};
 use crate::queue::machine::Machine;
 use crate::queue::search::Detached;
@@ -162,7 +160,9 @@ fn settle(
         return Ok(SettleOutcome::Pinned);
     }
     match action {
-        Action::Acknowledge if mutant::is(Mutant::AcknowledgedComesBack) && offset.0 % 5 == 2 => {
+        Action::Acknowledge
+            if mutant::is(Mutant::QueueAcknowledgedComesBack) && offset.0 % 5 == 2 =>
+        {
             let next = update.detach_delivery(offset)?;
             update.requeue_or_dispose(next, DeliveryEnd::Released, None)?;
         }
@@ -232,7 +232,7 @@ fn reject(
 
 fn return_undelivered(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<(), Error> {
     let mut next = update.detach_delivery(offset)?;
-    if !mutant::is(Mutant::ReturnCounts) {
+    if !mutant::is(Mutant::QueueReturnCounts) {
         next.message.acquired = next.message.acquired.saturating_sub(1);
     }
     limits::restore_demand(update, &next)?;
@@ -251,10 +251,10 @@ fn release(
     delay_ms: Option<i64>,
 ) -> Result<(), Error> {
     let mut next = update.detach_delivery(offset)?;
-    if mutant::is(Mutant::RequeueDrops) && offset.0 % 5 == 2 {
+    if mutant::is(Mutant::AmqpRequeueDrops) && offset.0 % 5 == 2 {
         return update.discard(next, "");
     }
-    if mutant::is(Mutant::RequeueLooksNew) {
+    if mutant::is(Mutant::AmqpRequeueLooksNew) {
         next.message.acquired = 0;
     }
     update.requeue_or_dispose(next, end, delay_ms)
@@ -274,7 +274,7 @@ fn acknowledge(
         totals.processing_ms = totals.processing_ms.saturating_add(elapsed_ms.unwrap_or(0));
         totals.timed += 1;
     }
-    if !mutant::is(Mutant::Miscount) || next.offset.0 % 5 != 2 {
+    if !mutant::is(Mutant::QueueMiscount) || next.offset.0 % 5 != 2 {
         update.queue.state.totals.acknowledged += 1;
     }
     update.unblock(next.message.group)

@@ -22,9 +22,7 @@ use super::enqueue::{admit, append_of, check, enqueued_reply, find_duplicates, i
 use super::{QueueUpdate, limits, sizes};
 use crate::apply::{ApplyError, Context, outcome};
 use crate::partition::Partitions;
-use crate::partition::append::{
-    ValidAppend, {self},
-};
+use crate::partition::append::{self, ValidAppend};
 use crate::queue::machine::{Machine, Queues};
 use crate::queue::{Enqueue, EnqueueReply, Reservation};
 use crate::rejection::Rejection;

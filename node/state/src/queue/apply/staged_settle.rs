@@ -8,9 +8,7 @@ use std::collections::BTreeSet;
 
 use kontiki_storage::Error;
 
-use super::settle::{
-    SettleSource, {self},
-};
+use super::settle::{self, SettleSource};
 use super::{QueueUpdate, check_list_len};
 use crate::apply::{ApplyError, Context};
 use crate::partition::Partitions;

@@ -3,9 +3,7 @@
 
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::{
-    queue as keys, {self},
-};
+use kontiki_storage::key::{self, queue as keys};
 
 use super::delivery_end::{DeliveryEnd, Failure};
 use super::{
@@ -15,9 +13,7 @@ use crate::apply::{ApplyError, Context};
 use crate::queue::delivery::{DeliveryRow, DeliveryState};
 use crate::queue::machine::Machine;
 use crate::queue::message::{LAST_CLASS, Location, MessageRow};
-use crate::queue::search::{
-    MessageSearch, {self},
-};
+use crate::queue::search::{self, MessageSearch};
 use crate::queue::{FailureKind, Message, Reply, fifo};
 use crate::rejection::Rejection;
 use crate::settings::UNLIMITED;

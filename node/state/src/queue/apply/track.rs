@@ -10,14 +10,10 @@ use kontiki_storage::{Error, Family};
 
 use super::QueueUpdate;
 use super::delivery_end::{DeliveryEnd, Failure};
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::queue::search::Detached;
 use crate::queue::state::TrackingState;
-use crate::queue::tracking::page::{
-    NewStep, PAGES_MAX, Page, {self},
-};
+use crate::queue::tracking::page::{self, NewStep, PAGES_MAX, Page};
 use crate::queue::tracking::{Step, StepKind, native_alias, sqs_alias};
 use crate::queue::{Enqueue, FailureKind, Transfer};
 
@@ -105,7 +101,7 @@ impl QueueUpdate<'_> {
             DeliveryEnd::Undelivered => NewStep { reason: "undelivered", ..released },
             DeliveryEnd::Failed(Failure { kind, reason: report }) => {
                 let kind = match kind {
-                    FailureKind::Released if mutant::is(Mutant::FailureUntracked) => return,
+                    FailureKind::Released if mutant::is(Mutant::SchemasFailureUntracked) => return,
                     FailureKind::Released => StepKind::Failed,
                     FailureKind::LeaseExpired => StepKind::LeaseExpired,
                     FailureKind::Rejected => StepKind::Rejected,

@@ -8,9 +8,7 @@ use super::{LIST_MAX, QueueUpdate, park, redrive};
 use crate::apply::{ApplyError, Context};
 use crate::queue::machine::Machine;
 use crate::queue::message::OutboxRow;
-use crate::queue::search::{
-    Detached, {self},
-};
+use crate::queue::search::{self, Detached};
 use crate::queue::tracking::StepKind;
 use crate::queue::tracking::page::NewStep;
 use crate::queue::{DropReason, ParkedRange, Reply, Transfer};

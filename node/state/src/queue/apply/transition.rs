@@ -9,15 +9,11 @@ use kontiki_storage::key::queue as keys;
 use super::QueueUpdate;
 use super::delivery_end::{DeliveryEnd, Failure};
 use super::expiry::ExpiryCause;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::queue::delivery::{DeliveryRow, DeliveryState, Turn};
 use crate::queue::history::FailureHistory;
 use crate::queue::message::{Location, MessageRow, OutboxRow};
-use crate::queue::search::{
-    Detached, {self},
-};
+use crate::queue::search::{self, Detached};
 use crate::queue::tracking::page::NewStep;
 use crate::queue::{AttemptCounter, Message, Retry, Transfer, batches, fair, fifo};
 use crate::settings::UNLIMITED;
@@ -59,7 +55,8 @@ impl QueueUpdate<'_> {
     pub(super) fn dispose(&mut self, next: Detached, transfer: Transfer) -> Result<(), Error> {
         let exhausted = matches!(transfer, Transfer::AttemptsExhausted);
         let moves = transfer.explicit_target().is_some()
-            || self.settings.has_dead_letter() && !(exhausted && mutant::is(Mutant::DropExhausted));
+            || self.settings.has_dead_letter()
+                && !(exhausted && mutant::is(Mutant::QueueDropExhausted));
         if moves {
             self.release_bytes(&next)?;
             self.track_move(next.offset, &transfer);

@@ -6,9 +6,7 @@ use minicbor::{Decode, Encode};
 
 use super::{enqueue, spill};
 use crate::apply::{ApplyError, Context, outcome};
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::partition::{AppendSource, append};
 use crate::queue::machine::Machine;
 use crate::queue::{EnqueueReply, Reply, Write, WriteOnce, WriteResult};
@@ -50,7 +48,7 @@ pub(super) fn apply(
     let last = machine.queues.pending.0.get(context.view, context.batch, &row_key)?;
     let rank = match last.map(|row| decode(space, &row)).transpose()? {
         None => admit_process(machine, &mut context, command)?,
-        Some(last) if last.sequence < sequence || mutant::is(Mutant::RepeatStoredAgain) => {
+        Some(last) if last.sequence < sequence || mutant::is(Mutant::AmqpRepeatStoredAgain) => {
             last.rank
         }
         Some(last) if last.sequence == sequence => return Ok(Reply::Written(last.results)),

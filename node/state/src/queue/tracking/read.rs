@@ -8,9 +8,7 @@ use kontiki_storage::key::{Space, queue as keys};
 use kontiki_storage::{Error, Family, View};
 
 use super::alias::Alias;
-use super::page::{
-    Entry, PAGES_MAX, Page, {self},
-};
+use super::page::{self, Entry, PAGES_MAX, Page};
 use super::step::Track;
 use crate::partition::read as partitions;
 

@@ -9,8 +9,8 @@ use kontiki_storage::{Family, View as _};
 use super::{PARTITION, commit, committed, ok, save};
 use crate::apply::{Context, outcome};
 use crate::group::{
-    Command, Expected, PENDING_MAX, PartitionCommit, Reply, StageOffsets, TopicPartition, read,
-    {self},
+    self, Command, Expected, PENDING_MAX, PartitionCommit, Reply, StageOffsets, TopicPartition,
+    read,
 };
 use crate::rejection::{Rejection, TransactionRejection};
 use crate::shard;

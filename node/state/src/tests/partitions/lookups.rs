@@ -6,9 +6,7 @@ use kontiki_storage::key::index::IndexKeys;
 
 use super::compaction::ID;
 use super::transactions::{close, create, open};
-use crate::partition::lookups::{
-    IndexLookups, LookupRow, ROWS_MAX, RowChange, {self},
-};
+use crate::partition::lookups::{self, IndexLookups, LookupRow, ROWS_MAX, RowChange};
 use crate::partition::read::FetchLimit;
 use crate::partition::{BatchChange, Command, Reply};
 use crate::shard;

@@ -11,9 +11,7 @@ use super::compaction::ID;
 use crate::apply::{Context, outcome};
 use crate::catalog::FeatureLevel;
 use crate::effect::Effect;
-use crate::partition::transaction::{
-    OPEN_MAX, {self},
-};
+use crate::partition::transaction::{self, OPEN_MAX};
 use crate::partition::{BatchChange, Command, PartitionState, Partitions, ProducerEpoch, read};
 use crate::queue::QueueSettings;
 use crate::rejection::{Rejection, TransactionLimit, TransactionRejection};

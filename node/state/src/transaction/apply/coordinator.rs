@@ -5,9 +5,7 @@ use kontiki_storage::key::transaction as keys;
 
 use super::{Machine, decrease};
 use crate::apply::ApplyError;
-use crate::partition::events::{
-    AppendEvents, {self},
-};
+use crate::partition::events::{self, AppendEvents};
 use crate::rejection::{Rejection, TransactionLimit, TransactionRejection};
 use crate::transaction::rows::bucket_of;
 use crate::transaction::{

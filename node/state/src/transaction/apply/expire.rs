@@ -5,9 +5,7 @@
 //! itself determines whether it has expired.
 
 use bytes::Bytes;
-use kontiki_storage::key::transaction::{
-    Row, {self as keys},
-};
+use kontiki_storage::key::transaction::{self as keys, Row};
 use kontiki_storage::{Error, Family};
 
 use super::{Machine, decrease};

@@ -5,9 +5,7 @@ use kontiki_storage::key::transaction as keys;
 
 use super::{Machine, check_name, decrease};
 use crate::apply::ApplyError;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::rejection::{TransactionLimit, TransactionRejection};
 use crate::transaction::{Decision, KeyClaim, KeyRow, KeyState, TransactionId};
 
@@ -25,7 +23,8 @@ impl Machine<'_> {
                 let subject = format!("idempotency key {name:?}");
                 return Err(TransactionRejection::Contended(subject).into());
             }
-            Some(row) if row.is_expired(self.now_ms()) || mutant::is(Mutant::KeyIgnored) => {}
+            Some(row)
+                if row.is_expired(self.now_ms()) || mutant::is(Mutant::TransactionKeyIgnored) => {}
             Some(row) if row.fingerprint == *fingerprint => {
                 return Err(TransactionRejection::KeyCommitted(name.clone()).into());
             }

@@ -9,9 +9,7 @@ use kontiki_storage::key::transaction as keys;
 use super::write::Payloads;
 use super::{Machine, StepError, check_count};
 use crate::apply::ApplyError;
-use crate::mutant::{
-    Mutant, {self},
-};
+use crate::mutant::{self, Mutant};
 use crate::partition::transaction as partition;
 use crate::rejection::{Rejection, TransactionLimit, TransactionRejection};
 use crate::transaction::part::{Part, StagedWrite};
@@ -228,14 +226,14 @@ impl Machine<'_> {
         }
         for (write, payload) in outputs {
             let payload = payload.as_ref();
-            let is_lost = mutant::is(Mutant::CommitDropsWrite)
+            let is_lost = mutant::is(Mutant::TransactionCommitDropsWrite)
                 && decision == Decision::Commit
                 && part.results.is_empty()
                 && self.context.stamp.index.0.is_multiple_of(5);
             if is_lost {
                 self.finish_taken(id, write, payload, Decision::Abort)?;
                 part.results.push(WriteResult::Dropped);
-            } else if mutant::is(Mutant::AbortPerformsWrites) {
+            } else if mutant::is(Mutant::TransactionAbortPerformsWrites) {
                 part.results.extend(self.finish_taken(id, write, payload, Decision::Commit)?);
             } else {
                 part.results.extend(self.finish_taken(id, write, payload, decision)?);

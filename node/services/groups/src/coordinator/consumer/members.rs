@@ -4,9 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use kontiki_state::group::TopicPartition;
-use kontiki_state::mutant::{
-    Mutant, {self},
-};
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::TopicId;
 
 use super::ConsumerGroup;

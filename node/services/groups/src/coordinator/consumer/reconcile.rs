@@ -1,9 +1,7 @@
 //! Reconciliation: moves a member's assignment toward its target, one step per heartbeat.
 
 use kontiki_state::group::TopicPartition;
-use kontiki_state::mutant::{
-    Mutant, {self},
-};
+use kontiki_state::mutant::{self, Mutant};
 
 use super::ConsumerGroup;
 use crate::coordinator::context::Context;
