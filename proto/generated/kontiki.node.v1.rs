@@ -1134,7 +1134,6 @@ pub mod raft_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RaftServer.
-    #[async_trait]
     pub trait Raft: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Link method.
         type LinkStream: tonic::codegen::tokio_stream::Stream<
@@ -1142,15 +1141,15 @@ pub mod raft_server {
             >
             + std::marker::Send
             + 'static;
-        async fn link(
+        fn link(
             &self,
             request: tonic::Request<tonic::Streaming<super::Frames>>,
-        ) -> std::result::Result<tonic::Response<Self::LinkStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::LinkStream>, tonic::Status>> + std::marker::Send;
         /// Transfers a snapshot of one shard: the header first, then chunks of rows.
-        async fn snapshot(
+        fn snapshot(
             &self,
             request: tonic::Request<tonic::Streaming<super::SnapshotPart>>,
-        ) -> std::result::Result<tonic::Response<super::SnapshotDone>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::SnapshotDone>, tonic::Status>> + std::marker::Send;
     }
     /// Raft transport between two nodes. All shards share one stream in each direction.
     #[derive(Debug)]
@@ -1984,36 +1983,35 @@ pub mod peer_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
-    #[async_trait]
     pub trait Peer: std::marker::Send + std::marker::Sync + 'static {
         /// Returns a node's identity and cluster membership. The first request during bootstrap.
-        async fn identify(
+        fn identify(
             &self,
             request: tonic::Request<super::IdentifyRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::IdentifyResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Enrolls the receiving node as an initial member of a new cluster.
-        async fn found(
+        fn found(
             &self,
             request: tonic::Request<super::FoundRequest>,
-        ) -> std::result::Result<tonic::Response<super::FoundResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::FoundResponse>, tonic::Status>> + std::marker::Send;
         /// Requests that a node without data be admitted or readmitted to the cluster.
-        async fn join(
+        fn join(
             &self,
             request: tonic::Request<super::JoinRequest>,
-        ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status>> + std::marker::Send;
         /// Instructs a node without data to join a cluster.
-        async fn invite(
+        fn invite(
             &self,
             request: tonic::Request<super::InviteRequest>,
-        ) -> std::result::Result<tonic::Response<super::InviteResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::InviteResponse>, tonic::Status>> + std::marker::Send;
         /// Proposes a command on the shard's leader.
-        async fn propose(
+        fn propose(
             &self,
             request: tonic::Request<super::ProposeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the ProposeStream method.
         type ProposeStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ProposeResponse, tonic::Status>,
@@ -2021,105 +2019,105 @@ pub mod peer_server {
             + std::marker::Send
             + 'static;
         /// Proposes commands over one stream. Responses are sent in completion order.
-        async fn propose_stream(
+        fn propose_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProposeRequest>>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::ProposeStreamStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Reads from the shard's leader.
-        async fn read(
+        fn read(
             &self,
             request: tonic::Request<super::ReadRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ReadResponse>, tonic::Status>> + std::marker::Send;
         /// Confirms a shard's leadership and returns the leader's applied index. A replica that has
         /// reached this index can serve an up-to-date read.
-        async fn barrier(
+        fn barrier(
             &self,
             request: tonic::Request<super::BarrierRequest>,
-        ) -> std::result::Result<tonic::Response<super::BarrierResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::BarrierResponse>, tonic::Status>> + std::marker::Send;
         /// Transfers a shard's leadership, or adds a non-voting replica to the catalog. Sent to the
         /// leader.
-        async fn control_shard(
+        fn control_shard(
             &self,
             request: tonic::Request<super::ControlShardRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ControlShardResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns the state of a node's replicas and disk.
-        async fn status(
+        fn status(
             &self,
             request: tonic::Request<super::StatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status>> + std::marker::Send;
         /// Lists the active subscriptions of a node's clients.
-        async fn subscriptions(
+        fn subscriptions(
             &self,
             request: tonic::Request<super::SubscriptionsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::SubscriptionsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Forwards a reply (request/reply messaging) to a caller that is connected to the receiver.
-        async fn pass_reply(
+        fn pass_reply(
             &self,
             request: tonic::Request<super::PassReplyRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::PassReplyResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Asks another node about its client connections, on behalf of the RabbitMQ management API.
-        async fn ask_gateway(
+        fn ask_gateway(
             &self,
             request: tonic::Request<super::GatewayMessage>,
-        ) -> std::result::Result<tonic::Response<super::GatewayMessage>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::GatewayMessage>, tonic::Status>> + std::marker::Send;
         /// Lists the receiver's client connections of all protocols.
-        async fn list_connections(
+        fn list_connections(
             &self,
             request: tonic::Request<super::ConnectionQuery>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ConnectionReport>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Closes one of the receiver's client connections.
-        async fn close_connection(
+        fn close_connection(
             &self,
             request: tonic::Request<super::CloseConnectionRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CloseConnectionResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Reports the sender's disk state, such as low free space, and returns that of the receiver.
-        async fn exchange_disk_state(
+        fn exchange_disk_state(
             &self,
             request: tonic::Request<super::DiskState>,
-        ) -> std::result::Result<tonic::Response<super::DiskState>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::DiskState>, tonic::Status>> + std::marker::Send;
         /// Pauses commands on shards that the receiver leads, and takes a copy of each for a backup.
-        async fn hold_shards(
+        fn hold_shards(
             &self,
             request: tonic::Request<super::HoldShardsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::HoldShardsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Resumes the shards that were paused for a backup. The backup is consistent if no node reports a
         /// failure.
-        async fn release_shards(
+        fn release_shards(
             &self,
             request: tonic::Request<super::ReleaseShardsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ReleaseShardsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Renews or deletes the shard copies of a backup.
-        async fn keep_copies(
+        fn keep_copies(
             &self,
             request: tonic::Request<super::KeepCopiesRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::KeepCopiesResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Server streaming response type for the ReadCopy method.
         type ReadCopyStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::CopyPart, tonic::Status>,
@@ -2127,10 +2125,10 @@ pub mod peer_server {
             + std::marker::Send
             + 'static;
         /// Streams the backup copy of one shard.
-        async fn read_copy(
+        fn read_copy(
             &self,
             request: tonic::Request<super::ReadCopyRequest>,
-        ) -> std::result::Result<tonic::Response<Self::ReadCopyStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::ReadCopyStream>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the Activity method.
         type ActivityStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ActivityPart, tonic::Status>,
@@ -2138,15 +2136,15 @@ pub mod peer_server {
             + std::marker::Send
             + 'static;
         /// Streams a node's traffic counters and the statistics of the shards it leads, for the console.
-        async fn activity(
+        fn activity(
             &self,
             request: tonic::Request<super::ActivityRequest>,
-        ) -> std::result::Result<tonic::Response<Self::ActivityStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::ActivityStream>, tonic::Status>> + std::marker::Send;
         /// Returns a page of the statistics that a node has recorded for the console's charts.
-        async fn history(
+        fn history(
             &self,
             request: tonic::Request<super::HistoryRequest>,
-        ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>> + std::marker::Send;
     }
     /// Requests between nodes, for cluster management or on behalf of a client.
     #[derive(Debug)]

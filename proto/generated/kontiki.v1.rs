@@ -1110,6 +1110,1559 @@ impl ErrorKind {
         }
     }
 }
+/// A header of a record. Names may repeat; order is kept.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Header {
+    /// At most 32,767 bytes. Names that begin with "kontiki." are reserved.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Absent means null, which differs from empty.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Record {
+    /// Absent means null. The client chooses the partition, and sends records with the same key to the
+    /// same partition.
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Absent means null (a tombstone for compacted topics).
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, repeated, tag = "3")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// Milliseconds since 1970-01-01T00:00:00Z. In a produce request, 0 means the node's current time.
+    /// With the topic setting timestamp_type=log-append-time, it is replaced by the append time.
+    #[prost(int64, tag = "4")]
+    pub timestamp_ms: i64,
+    /// The record's offset. Set in fetch responses; ignored in produce requests.
+    #[prost(uint64, tag = "5")]
+    pub offset: u64,
+}
+/// Identifies a batch of an idempotent producer, so that a retry is stored once.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProducerSequence {
+    /// The producer id returned by InitProducer.
+    #[prost(uint64, tag = "1")]
+    pub producer_id: u64,
+    /// The producer epoch returned by InitProducer, 0..=32767.
+    #[prost(uint32, tag = "2")]
+    pub producer_epoch: u32,
+    /// Sequence number of the first record of the batch; the sequence counts the records that this
+    /// producer has sent to this partition in this epoch, from 0 to 2,147,483,647, then from 0 again.
+    #[prost(uint32, tag = "3")]
+    pub base_sequence: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecordSet {
+    /// At least one record.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<Record>,
+    /// Codec with which the node compresses the records for storage.
+    #[prost(enumeration = "Compression", tag = "2")]
+    pub compression: i32,
+    /// Absent: not idempotent; a retry after an unknown outcome may store the records twice.
+    #[prost(message, optional, tag = "3")]
+    pub producer: ::core::option::Option<ProducerSequence>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartitionRecords {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(oneof = "partition_records::Data", tags = "3, 4")]
+    pub data: ::core::option::Option<partition_records::Data>,
+}
+/// Nested message and enum types in `PartitionRecords`.
+pub mod partition_records {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Data {
+        /// Plain records, encoded by the node.
+        #[prost(message, tag = "3")]
+        Records(super::RecordSet),
+        /// One encoded record batch: Kafka's RecordBatch, magic 2, with its CRC. Stored unchanged,
+        /// except for the base offset and leader epoch. Its producer id, epoch and sequence are used for
+        /// idempotence.
+        #[prost(bytes, tag = "4")]
+        Batch(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProduceRequest {
+    /// Used only with ProduceStream: echoed in the response to this request.
+    #[prost(uint64, tag = "1")]
+    pub correlation_id: u64,
+    #[prost(enumeration = "Acks", tag = "2")]
+    pub acks: i32,
+    /// Request timeout, 1 to 300,000 ms; 0 means 30,000. An earlier gRPC deadline takes precedence.
+    #[prost(uint32, tag = "3")]
+    pub timeout_ms: u32,
+    #[prost(enumeration = "Routing", tag = "4")]
+    pub routing: i32,
+    /// 1 to 1,024 partitions.
+    #[prost(message, repeated, tag = "5")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionRecords>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProduceResult {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Absent on success.
+    #[prost(message, optional, tag = "3")]
+    pub error: ::core::option::Option<Error>,
+    /// Offset of the first record; the others follow consecutively.
+    #[prost(uint64, tag = "4")]
+    pub base_offset: u64,
+    #[prost(bool, tag = "5")]
+    pub offset_known: bool,
+    /// Append time by the cluster's clock, in milliseconds since 1970.
+    #[prost(int64, tag = "6")]
+    pub append_time_ms: i64,
+    #[prost(uint64, tag = "7")]
+    pub log_start_offset: u64,
+    /// Whether the batch is a retry of one already stored. `base_offset` is then the original offset.
+    #[prost(bool, tag = "8")]
+    pub duplicate: bool,
+    #[prost(enumeration = "Durability", tag = "9")]
+    pub durability: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProduceResponse {
+    #[prost(uint64, tag = "1")]
+    pub correlation_id: u64,
+    /// In the order of the request's partitions.
+    #[prost(message, repeated, tag = "2")]
+    pub results: ::prost::alloc::vec::Vec<ProduceResult>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchPartition {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// First offset to fetch. An offset below the log start or above the high watermark fails with
+    /// NOT_FOUND, with the valid range in the error message.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// Maximum bytes from this partition; 0 means 1 MiB. At least one batch is always returned.
+    #[prost(uint32, tag = "4")]
+    pub max_bytes: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchRequest {
+    /// 1 to 1,024 partitions.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<FetchPartition>,
+    /// Wait until this many bytes are available; 0 means 1.
+    #[prost(uint32, tag = "2")]
+    pub min_bytes: u32,
+    /// Maximum total bytes, as stored; 0 means 8 MiB, at most 64 MiB. The response size limit
+    /// described at `Fetch` also applies.
+    #[prost(uint32, tag = "3")]
+    pub max_bytes: u32,
+    /// Time to wait for min_bytes, at most 60,000 ms; 0 means no wait.
+    #[prost(uint32, tag = "4")]
+    pub max_wait_ms: u32,
+    #[prost(enumeration = "RecordFormat", tag = "5")]
+    pub format: i32,
+    #[prost(enumeration = "Routing", tag = "6")]
+    pub routing: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchedPartition {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(message, optional, tag = "3")]
+    pub error: ::core::option::Option<Error>,
+    /// Every record below this offset is durable on a quorum.
+    #[prost(uint64, tag = "4")]
+    pub high_watermark: u64,
+    #[prost(uint64, tag = "5")]
+    pub log_start_offset: u64,
+    /// Raft term of the shard that holds the partition.
+    #[prost(uint64, tag = "6")]
+    pub leader_epoch: u64,
+    /// The decoded records. Set if the requested format is RECORD_FORMAT_RECORDS.
+    #[prost(message, repeated, tag = "7")]
+    pub records: ::prost::alloc::vec::Vec<Record>,
+    /// Whole encoded batches, in order. Set if the requested format is RECORD_FORMAT_BATCHES.
+    #[prost(bytes = "bytes", repeated, tag = "8")]
+    pub batches: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Offset for the next fetch.
+    #[prost(uint64, tag = "9")]
+    pub next_offset: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<FetchedPartition>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchStreamRequest {
+    /// Format of the fetched records. Set it only in the stream's first message.
+    #[prost(enumeration = "RecordFormat", tag = "4")]
+    pub format: i32,
+    #[prost(oneof = "fetch_stream_request::Request", tags = "1, 2, 3")]
+    pub request: ::core::option::Option<fetch_stream_request::Request>,
+}
+/// Nested message and enum types in `FetchStreamRequest`.
+pub mod fetch_stream_request {
+    /// Starts reading a partition, or seeks in a partition that is already open.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Open {
+        #[prost(message, optional, tag = "1")]
+        pub partition: ::core::option::Option<super::FetchPartition>,
+    }
+    /// Stops reading a partition. Records that are already in flight may still arrive.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Close {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(uint32, tag = "2")]
+        pub partition: u32,
+    }
+    /// Allows the server to send this many more bytes of records. Outstanding credit is limited to 64
+    /// MiB.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Credit {
+        #[prost(uint32, tag = "1")]
+        pub bytes: u32,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Request {
+        #[prost(message, tag = "1")]
+        Open(Open),
+        #[prost(message, tag = "2")]
+        Close(Close),
+        #[prost(message, tag = "3")]
+        Credit(Credit),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchStreamResponse {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<FetchedPartition>,
+    /// Credit consumed by this response: the stored size of its records, in bytes.
+    #[prost(uint32, tag = "2")]
+    pub credit_used: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOffsetsRequest {
+    /// 1 to 1,024 queries.
+    #[prost(message, repeated, tag = "1")]
+    pub queries: ::prost::alloc::vec::Vec<list_offsets_request::Query>,
+    #[prost(enumeration = "Routing", tag = "2")]
+    pub routing: i32,
+}
+/// Nested message and enum types in `ListOffsetsRequest`.
+pub mod list_offsets_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Query {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(uint32, tag = "2")]
+        pub partition: u32,
+        #[prost(oneof = "query::At", tags = "3, 4, 5")]
+        pub at: ::core::option::Option<query::At>,
+    }
+    /// Nested message and enum types in `Query`.
+    pub mod query {
+        #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+        pub enum At {
+            /// The log start offset.
+            #[prost(bool, tag = "3")]
+            Earliest(bool),
+            /// The high watermark: the offset that the next visible record will get at the earliest.
+            #[prost(bool, tag = "4")]
+            Latest(bool),
+            /// The first record with this timestamp or a later one, in milliseconds since 1970. If there
+            /// is none, `found` is false.
+            #[prost(int64, tag = "5")]
+            TimestampMs(i64),
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOffsetsResponse {
+    /// In the order of the queries.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<list_offsets_response::Result>,
+}
+/// Nested message and enum types in `ListOffsetsResponse`.
+pub mod list_offsets_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Result {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(uint32, tag = "2")]
+        pub partition: u32,
+        #[prost(message, optional, tag = "3")]
+        pub error: ::core::option::Option<super::Error>,
+        #[prost(bool, tag = "4")]
+        pub found: bool,
+        #[prost(uint64, tag = "5")]
+        pub offset: u64,
+        /// For a timestamp query: the timestamp of the record found.
+        #[prost(int64, tag = "6")]
+        pub timestamp_ms: i64,
+        #[prost(uint64, tag = "7")]
+        pub leader_epoch: u64,
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InitProducerRequest {
+    /// Absent: a new producer id with epoch 0. Present: the same id with the next epoch.
+    #[prost(message, optional, tag = "1")]
+    pub current: ::core::option::Option<ProducerSequence>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InitProducerResponse {
+    #[prost(uint64, tag = "1")]
+    pub producer_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub producer_epoch: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeleteRecordsRequest {
+    /// 1 to 1,024 targets.
+    #[prost(message, repeated, tag = "1")]
+    pub targets: ::prost::alloc::vec::Vec<delete_records_request::Target>,
+}
+/// Nested message and enum types in `DeleteRecordsRequest`.
+pub mod delete_records_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Target {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(uint32, tag = "2")]
+        pub partition: u32,
+        /// Records below this offset are deleted. An offset above the high watermark fails with INVALID.
+        #[prost(uint64, tag = "3")]
+        pub before_offset: u64,
+        /// Delete up to the high watermark; before_offset is ignored.
+        #[prost(bool, tag = "4")]
+        pub all: bool,
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeleteRecordsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<delete_records_response::Result>,
+}
+/// Nested message and enum types in `DeleteRecordsResponse`.
+pub mod delete_records_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Result {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(uint32, tag = "2")]
+        pub partition: u32,
+        #[prost(message, optional, tag = "3")]
+        pub error: ::core::option::Option<super::Error>,
+        #[prost(uint64, tag = "4")]
+        pub log_start_offset: u64,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MetadataRequest {
+    /// Topics to describe, at most 10,000. If empty and `all_topics` is false, only nodes are
+    /// returned.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub all_topics: bool,
+    /// Return only as many topics as fit in 4 MiB, and set `more` if some remain. Otherwise the
+    /// response has no size limit, and takes several MiB for a cluster with 100,000 partitions.
+    #[prost(bool, tag = "3")]
+    pub pages: bool,
+    /// With `all_topics` and `pages`: return only topics that sort after this one, in byte order.
+    #[prost(string, tag = "4")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeInfo {
+    #[prost(uint32, tag = "1")]
+    pub node_id: u32,
+    /// Client address of the node, "host:port".
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionInfo {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The shard (Raft group) that holds the partition.
+    #[prost(uint32, tag = "2")]
+    pub shard: u32,
+    /// Node id of the leader; 0 while there is none.
+    #[prost(uint32, tag = "3")]
+    pub leader: u32,
+    #[prost(uint64, tag = "4")]
+    pub leader_epoch: u64,
+    /// Node ids of the replicas.
+    #[prost(uint32, repeated, tag = "5")]
+    pub replicas: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicMetadata {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+    #[prost(uint64, tag = "3")]
+    pub topic_id: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionInfo>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MetadataResponse {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub nodes: ::prost::alloc::vec::Vec<NodeInfo>,
+    #[prost(message, repeated, tag = "3")]
+    pub topics: ::prost::alloc::vec::Vec<TopicMetadata>,
+    /// Metadata version. It increases with every change, so that clients can detect stale responses.
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+    /// With `pages`: whether topics remain. Repeat the request with `after` set to the last topic, or
+    /// with the names that are missing.
+    #[prost(bool, tag = "5")]
+    pub more: bool,
+}
+/// Asks a read for converted or decoded values; see `Schemas`. If present, even if empty, it takes
+/// precedence over all three metadata keys. Nodes that predate it return the stored values, so also
+/// send the metadata unless all nodes know it.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Conversion {
+    /// The subject whose converters apply. Empty: values are not converted.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version to convert to, 1 to 64 bytes. Set it together with `subject`.
+    #[prost(string, tag = "2")]
+    pub version: ::prost::alloc::string::String,
+    /// Whether to return values and keys in Confluent's wire format as plain JSON.
+    #[prost(bool, tag = "3")]
+    pub decode_json: bool,
+}
+/// Handling of a request for a partition that another node leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Routing {
+    /// Forward the request to the leader (the default).
+    Forward = 0,
+    /// Return NOT_LEADER with a leader hint.
+    LeaderOnly = 1,
+}
+impl Routing {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Forward => "ROUTING_FORWARD",
+            Self::LeaderOnly => "ROUTING_LEADER_ONLY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ROUTING_FORWARD" => Some(Self::Forward),
+            "ROUTING_LEADER_ONLY" => Some(Self::LeaderOnly),
+            _ => None,
+        }
+    }
+}
+/// Acknowledgement level of a write. Every result reports the durability that was reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Acks {
+    /// Same as QUORUM (the default).
+    Unspecified = 0,
+    /// Respond immediately, before anything is stored. Failures are not reported.
+    None = 1,
+    /// Respond once the leader has the records and can no longer reject them. No offset is returned:
+    /// `offset_known` is false.
+    Leader = 2,
+    /// Respond when a quorum has the records on disk (fsync) and they are visible to consumers.
+    Quorum = 3,
+}
+impl Acks {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ACKS_UNSPECIFIED",
+            Self::None => "ACKS_NONE",
+            Self::Leader => "ACKS_LEADER",
+            Self::Quorum => "ACKS_QUORUM",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ACKS_UNSPECIFIED" => Some(Self::Unspecified),
+            "ACKS_NONE" => Some(Self::None),
+            "ACKS_LEADER" => Some(Self::Leader),
+            "ACKS_QUORUM" => Some(Self::Quorum),
+            _ => None,
+        }
+    }
+}
+/// The durability that a write had reached when it was acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Durability {
+    Unspecified = 0,
+    /// The records may not be stored at all.
+    None = 1,
+    /// The records are at least in the leader's log.
+    Leader = 2,
+    /// The records are in the memory of a quorum (topics with durability=quorum-memory).
+    QuorumMemory = 3,
+    /// The records are on the disks of a quorum.
+    QuorumFsync = 4,
+}
+impl Durability {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DURABILITY_UNSPECIFIED",
+            Self::None => "DURABILITY_NONE",
+            Self::Leader => "DURABILITY_LEADER",
+            Self::QuorumMemory => "DURABILITY_QUORUM_MEMORY",
+            Self::QuorumFsync => "DURABILITY_QUORUM_FSYNC",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DURABILITY_UNSPECIFIED" => Some(Self::Unspecified),
+            "DURABILITY_NONE" => Some(Self::None),
+            "DURABILITY_LEADER" => Some(Self::Leader),
+            "DURABILITY_QUORUM_MEMORY" => Some(Self::QuorumMemory),
+            "DURABILITY_QUORUM_FSYNC" => Some(Self::QuorumFsync),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Compression {
+    None = 0,
+    Gzip = 1,
+    Snappy = 2,
+    Lz4 = 3,
+    Zstd = 4,
+}
+impl Compression {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "COMPRESSION_NONE",
+            Self::Gzip => "COMPRESSION_GZIP",
+            Self::Snappy => "COMPRESSION_SNAPPY",
+            Self::Lz4 => "COMPRESSION_LZ4",
+            Self::Zstd => "COMPRESSION_ZSTD",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "COMPRESSION_NONE" => Some(Self::None),
+            "COMPRESSION_GZIP" => Some(Self::Gzip),
+            "COMPRESSION_SNAPPY" => Some(Self::Snappy),
+            "COMPRESSION_LZ4" => Some(Self::Lz4),
+            "COMPRESSION_ZSTD" => Some(Self::Zstd),
+            _ => None,
+        }
+    }
+}
+/// Format of fetched records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RecordFormat {
+    /// Decoded records.
+    Records = 0,
+    /// Encoded record batches (Kafka's RecordBatch, magic 2), as stored. The first batch may start
+    /// before the requested offset; the client must skip those records.
+    Batches = 1,
+}
+impl RecordFormat {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Records => "RECORD_FORMAT_RECORDS",
+            Self::Batches => "RECORD_FORMAT_BATCHES",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RECORD_FORMAT_RECORDS" => Some(Self::Records),
+            "RECORD_FORMAT_BATCHES" => Some(Self::Batches),
+            _ => None,
+        }
+    }
+}
+/// Determines which records of Kafka transactions a read returns; see `Log`.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum IsolationLevel {
+    /// The level in the metadata `kontiki-isolation`, or else read uncommitted.
+    Unspecified = 0,
+    ReadUncommitted = 1,
+    ReadCommitted = 2,
+}
+impl IsolationLevel {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ISOLATION_LEVEL_UNSPECIFIED",
+            Self::ReadUncommitted => "ISOLATION_LEVEL_READ_UNCOMMITTED",
+            Self::ReadCommitted => "ISOLATION_LEVEL_READ_COMMITTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ISOLATION_LEVEL_UNSPECIFIED" => Some(Self::Unspecified),
+            "ISOLATION_LEVEL_READ_UNCOMMITTED" => Some(Self::ReadUncommitted),
+            "ISOLATION_LEVEL_READ_COMMITTED" => Some(Self::ReadCommitted),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod log_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Produces and fetches records, and looks up offsets.
+    ///
+    /// A topic has partitions 0..n-1. A partition is an ordered log of records with consecutive offsets,
+    /// starting at 0; compaction leaves gaps.
+    ///
+    /// Any node can handle any call: it forwards the request to the partition's leader,
+    /// unless the request sets `routing = ROUTING_LEADER_ONLY`, in which case it returns NOT_LEADER with
+    /// the leader's address.
+    ///
+    /// Kafka transactions store their records before they commit or abort, and end with a marker (a
+    /// control batch), which takes one offset. The last stable offset is the first offset of the oldest
+    /// open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
+    /// `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
+    ///
+    /// `read_uncommitted` (the default) returns the log as stored, including open and aborted
+    /// transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    ///
+    /// `read_committed` stops at the last stable offset, and omits aborted records and markers.
+    /// `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
+    /// the last stable offset, and `timestamp_ms` finds only records below it.
+    ///
+    /// Any other value fails with INVALID. Releases without transactions ignore the metadata.
+    ///
+    /// The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
+    /// that predate the field ignore it, so also send the metadata unless all nodes know the field.
+    #[derive(Debug, Clone)]
+    pub struct LogClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> LogClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LogClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LogClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns nodes, topics, partitions and their leaders, so that a client can connect to leaders
+        /// directly. See `pages` for pagination.
+        pub async fn metadata(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MetadataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MetadataResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Metadata");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Metadata"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
+        /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
+        pub async fn produce(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ProduceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ProduceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Produce");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Produce"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
+        /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
+        /// are appended in that order. The node stops reading while 1,024 requests are in flight.
+        pub async fn produce_stream(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ProduceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ProduceResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Log/ProduceStream",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Log", "ProduceStream"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Reads records from one or more partitions, waiting up to `max_wait_ms` for `min_bytes`.
+        /// Only records below the high watermark (stored durably by a quorum) are returned.
+        ///
+        /// A response is at most 4 MiB when encoded (the node's `grpc.answer_bytes_max`), which is the
+        /// default limit of gRPC clients. This also applies if `max_bytes` is larger, and if compressed
+        /// records are returned decoded. Continue at each partition's `next_offset` to fetch the rest. A
+        /// single record (or batch) above the limit is returned alone: to receive it, raise the limit of
+        /// the gRPC library (`max_receive_message_length`, `maxInboundMessageSize`, `MaxCallRecvMsgSize`
+        /// ...); to skip it, continue at the next offset.
+        pub async fn fetch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchRequest>,
+        ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Fetch");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Fetch"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Streams records. The client opens partitions and grants credit in bytes; the server sends
+        /// records as they arrive, within the credit (but always at least one batch while any credit is
+        /// left). Closing the request side ends the stream. Responses have the same size limit as in
+        /// `Fetch`, so one read may be split into several responses, of which the last reports the credit
+        /// used.
+        pub async fn fetch_stream(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::FetchStreamRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::FetchStreamResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Log/FetchStream",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Log", "FetchStream"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Finds offsets: the earliest, the latest (the high watermark), or by timestamp.
+        pub async fn list_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Log/ListOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Log", "ListOffsets"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Allocates a producer id and epoch for idempotent producing. Given an existing id, increments
+        /// its epoch, which fences the previous producer.
+        pub async fn init_producer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InitProducerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::InitProducerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Log/InitProducer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Log", "InitProducer"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes all records of a partition below an offset.
+        pub async fn delete_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Log/DeleteRecords",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Log", "DeleteRecords"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod log_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LogServer.
+    #[async_trait]
+    pub trait Log: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns nodes, topics, partitions and their leaders, so that a client can connect to leaders
+        /// directly. See `pages` for pagination.
+        async fn metadata(
+            &self,
+            request: tonic::Request<super::MetadataRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MetadataResponse>,
+            tonic::Status,
+        >;
+        /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
+        /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
+        async fn produce(
+            &self,
+            request: tonic::Request<super::ProduceRequest>,
+        ) -> std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status>;
+        /// Server streaming response type for the ProduceStream method.
+        type ProduceStreamStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ProduceResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
+        /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
+        /// are appended in that order. The node stops reading while 1,024 requests are in flight.
+        async fn produce_stream(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ProduceStreamStream>,
+            tonic::Status,
+        >;
+        /// Reads records from one or more partitions, waiting up to `max_wait_ms` for `min_bytes`.
+        /// Only records below the high watermark (stored durably by a quorum) are returned.
+        ///
+        /// A response is at most 4 MiB when encoded (the node's `grpc.answer_bytes_max`), which is the
+        /// default limit of gRPC clients. This also applies if `max_bytes` is larger, and if compressed
+        /// records are returned decoded. Continue at each partition's `next_offset` to fetch the rest. A
+        /// single record (or batch) above the limit is returned alone: to receive it, raise the limit of
+        /// the gRPC library (`max_receive_message_length`, `maxInboundMessageSize`, `MaxCallRecvMsgSize`
+        /// ...); to skip it, continue at the next offset.
+        async fn fetch(
+            &self,
+            request: tonic::Request<super::FetchRequest>,
+        ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status>;
+        /// Server streaming response type for the FetchStream method.
+        type FetchStreamStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::FetchStreamResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams records. The client opens partitions and grants credit in bytes; the server sends
+        /// records as they arrive, within the credit (but always at least one batch while any credit is
+        /// left). Closing the request side ends the stream. Responses have the same size limit as in
+        /// `Fetch`, so one read may be split into several responses, of which the last reports the credit
+        /// used.
+        async fn fetch_stream(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::FetchStreamRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::FetchStreamStream>,
+            tonic::Status,
+        >;
+        /// Finds offsets: the earliest, the latest (the high watermark), or by timestamp.
+        async fn list_offsets(
+            &self,
+            request: tonic::Request<super::ListOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Allocates a producer id and epoch for idempotent producing. Given an existing id, increments
+        /// its epoch, which fences the previous producer.
+        async fn init_producer(
+            &self,
+            request: tonic::Request<super::InitProducerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::InitProducerResponse>,
+            tonic::Status,
+        >;
+        /// Deletes all records of a partition below an offset.
+        async fn delete_records(
+            &self,
+            request: tonic::Request<super::DeleteRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRecordsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Produces and fetches records, and looks up offsets.
+    ///
+    /// A topic has partitions 0..n-1. A partition is an ordered log of records with consecutive offsets,
+    /// starting at 0; compaction leaves gaps.
+    ///
+    /// Any node can handle any call: it forwards the request to the partition's leader,
+    /// unless the request sets `routing = ROUTING_LEADER_ONLY`, in which case it returns NOT_LEADER with
+    /// the leader's address.
+    ///
+    /// Kafka transactions store their records before they commit or abort, and end with a marker (a
+    /// control batch), which takes one offset. The last stable offset is the first offset of the oldest
+    /// open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
+    /// `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
+    ///
+    /// `read_uncommitted` (the default) returns the log as stored, including open and aborted
+    /// transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    ///
+    /// `read_committed` stops at the last stable offset, and omits aborted records and markers.
+    /// `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
+    /// the last stable offset, and `timestamp_ms` finds only records below it.
+    ///
+    /// Any other value fails with INVALID. Releases without transactions ignore the metadata.
+    ///
+    /// The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
+    /// that predate the field ignore it, so also send the metadata unless all nodes know the field.
+    #[derive(Debug)]
+    pub struct LogServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LogServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LogServer<T>
+    where
+        T: Log,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/kontiki.v1.Log/Metadata" => {
+                    #[allow(non_camel_case_types)]
+                    struct MetadataSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::UnaryService<super::MetadataRequest>
+                    for MetadataSvc<T> {
+                        type Response = super::MetadataResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MetadataRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::metadata(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MetadataSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Log/Produce" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProduceSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::UnaryService<super::ProduceRequest>
+                    for ProduceSvc<T> {
+                        type Response = super::ProduceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProduceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::produce(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProduceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Log/ProduceStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProduceStreamSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::StreamingService<super::ProduceRequest>
+                    for ProduceStreamSvc<T> {
+                        type Response = super::ProduceResponse;
+                        type ResponseStream = T::ProduceStreamStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ProduceRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::produce_stream(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProduceStreamSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Log/Fetch" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::UnaryService<super::FetchRequest>
+                    for FetchSvc<T> {
+                        type Response = super::FetchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::fetch(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Log/FetchStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchStreamSvc<T: Log>(pub Arc<T>);
+                    impl<
+                        T: Log,
+                    > tonic::server::StreamingService<super::FetchStreamRequest>
+                    for FetchStreamSvc<T> {
+                        type Response = super::FetchStreamResponse;
+                        type ResponseStream = T::FetchStreamStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::FetchStreamRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::fetch_stream(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchStreamSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Log/ListOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListOffsetsSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::UnaryService<super::ListOffsetsRequest>
+                    for ListOffsetsSvc<T> {
+                        type Response = super::ListOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::list_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Log/InitProducer" => {
+                    #[allow(non_camel_case_types)]
+                    struct InitProducerSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::UnaryService<super::InitProducerRequest>
+                    for InitProducerSvc<T> {
+                        type Response = super::InitProducerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::InitProducerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::init_producer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = InitProducerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Log/DeleteRecords" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteRecordsSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::UnaryService<super::DeleteRecordsRequest>
+                    for DeleteRecordsSvc<T> {
+                        type Response = super::DeleteRecordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteRecordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::delete_records(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteRecordsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LogServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Log";
+    impl<T> tonic::server::NamedService for LogServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateStoreRequest {
@@ -1416,6 +2969,9 @@ pub struct ReadEventsRequest {
     /// Maximum number of events, at most 10,000; 0 means 1,000. A page may have fewer, even none.
     #[prost(uint32, tag = "7")]
     pub limit: u32,
+    /// Converts or decodes the returned values.
+    #[prost(message, optional, tag = "8")]
+    pub conversion: ::core::option::Option<Conversion>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1442,6 +2998,9 @@ pub struct SubscribeEventsRequest {
     /// The first cursor to receive, inclusive; 0 starts at the oldest event. Absent: only new events.
     #[prost(uint64, optional, tag = "2")]
     pub start: ::core::option::Option<u64>,
+    /// Converts or decodes the returned values.
+    #[prost(message, optional, tag = "3")]
+    pub conversion: ::core::option::Option<Conversion>,
 }
 /// The first response is sent at once. Later ones are sent when `next` advances, and at least every
 /// 10 seconds.
@@ -2423,1505 +3982,6 @@ pub mod events_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "kontiki.v1.Events";
     impl<T> tonic::server::NamedService for EventsServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// A header of a record. Names may repeat; order is kept.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Header {
-    /// At most 32,767 bytes. Names that begin with "kontiki." are reserved.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Absent means null, which differs from empty.
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub value: ::core::option::Option<::prost::bytes::Bytes>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Record {
-    /// Absent means null. The client chooses the partition, and sends records with the same key to the
-    /// same partition.
-    #[prost(bytes = "bytes", optional, tag = "1")]
-    pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Absent means null (a tombstone for compacted topics).
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub value: ::core::option::Option<::prost::bytes::Bytes>,
-    #[prost(message, repeated, tag = "3")]
-    pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// Milliseconds since 1970-01-01T00:00:00Z. In a produce request, 0 means the node's current time.
-    /// With the topic setting timestamp_type=log-append-time, it is replaced by the append time.
-    #[prost(int64, tag = "4")]
-    pub timestamp_ms: i64,
-    /// The record's offset. Set in fetch responses; ignored in produce requests.
-    #[prost(uint64, tag = "5")]
-    pub offset: u64,
-}
-/// Identifies a batch of an idempotent producer, so that a retry is stored once.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ProducerSequence {
-    /// The producer id returned by InitProducer.
-    #[prost(uint64, tag = "1")]
-    pub producer_id: u64,
-    /// The producer epoch returned by InitProducer, 0..=32767.
-    #[prost(uint32, tag = "2")]
-    pub producer_epoch: u32,
-    /// Sequence number of the first record of the batch; the sequence counts the records that this
-    /// producer has sent to this partition in this epoch, from 0 to 2,147,483,647, then from 0 again.
-    #[prost(uint32, tag = "3")]
-    pub base_sequence: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RecordSet {
-    /// At least one record.
-    #[prost(message, repeated, tag = "1")]
-    pub records: ::prost::alloc::vec::Vec<Record>,
-    /// Codec with which the node compresses the records for storage.
-    #[prost(enumeration = "Compression", tag = "2")]
-    pub compression: i32,
-    /// Absent: not idempotent; a retry after an unknown outcome may store the records twice.
-    #[prost(message, optional, tag = "3")]
-    pub producer: ::core::option::Option<ProducerSequence>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PartitionRecords {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    #[prost(oneof = "partition_records::Data", tags = "3, 4")]
-    pub data: ::core::option::Option<partition_records::Data>,
-}
-/// Nested message and enum types in `PartitionRecords`.
-pub mod partition_records {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Data {
-        /// Plain records, encoded by the node.
-        #[prost(message, tag = "3")]
-        Records(super::RecordSet),
-        /// One encoded record batch: Kafka's RecordBatch, magic 2, with its CRC. Stored unchanged,
-        /// except for the base offset and leader epoch. Its producer id, epoch and sequence are used for
-        /// idempotence.
-        #[prost(bytes, tag = "4")]
-        Batch(::prost::bytes::Bytes),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ProduceRequest {
-    /// Used only with ProduceStream: echoed in the response to this request.
-    #[prost(uint64, tag = "1")]
-    pub correlation_id: u64,
-    #[prost(enumeration = "Acks", tag = "2")]
-    pub acks: i32,
-    /// Request timeout, 1 to 300,000 ms; 0 means 30,000. An earlier gRPC deadline takes precedence.
-    #[prost(uint32, tag = "3")]
-    pub timeout_ms: u32,
-    #[prost(enumeration = "Routing", tag = "4")]
-    pub routing: i32,
-    /// 1 to 1,024 partitions.
-    #[prost(message, repeated, tag = "5")]
-    pub partitions: ::prost::alloc::vec::Vec<PartitionRecords>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ProduceResult {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// Absent on success.
-    #[prost(message, optional, tag = "3")]
-    pub error: ::core::option::Option<Error>,
-    /// Offset of the first record; the others follow consecutively.
-    #[prost(uint64, tag = "4")]
-    pub base_offset: u64,
-    #[prost(bool, tag = "5")]
-    pub offset_known: bool,
-    /// Append time by the cluster's clock, in milliseconds since 1970.
-    #[prost(int64, tag = "6")]
-    pub append_time_ms: i64,
-    #[prost(uint64, tag = "7")]
-    pub log_start_offset: u64,
-    /// Whether the batch is a retry of one already stored. `base_offset` is then the original offset.
-    #[prost(bool, tag = "8")]
-    pub duplicate: bool,
-    #[prost(enumeration = "Durability", tag = "9")]
-    pub durability: i32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ProduceResponse {
-    #[prost(uint64, tag = "1")]
-    pub correlation_id: u64,
-    /// In the order of the request's partitions.
-    #[prost(message, repeated, tag = "2")]
-    pub results: ::prost::alloc::vec::Vec<ProduceResult>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FetchPartition {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// First offset to fetch. An offset below the log start or above the high watermark fails with
-    /// NOT_FOUND, with the valid range in the error message.
-    #[prost(uint64, tag = "3")]
-    pub offset: u64,
-    /// Maximum bytes from this partition; 0 means 1 MiB. At least one batch is always returned.
-    #[prost(uint32, tag = "4")]
-    pub max_bytes: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchRequest {
-    /// 1 to 1,024 partitions.
-    #[prost(message, repeated, tag = "1")]
-    pub partitions: ::prost::alloc::vec::Vec<FetchPartition>,
-    /// Wait until this many bytes are available; 0 means 1.
-    #[prost(uint32, tag = "2")]
-    pub min_bytes: u32,
-    /// Maximum total bytes, as stored; 0 means 8 MiB, at most 64 MiB. The response size limit
-    /// described at `Fetch` also applies.
-    #[prost(uint32, tag = "3")]
-    pub max_bytes: u32,
-    /// Time to wait for min_bytes, at most 60,000 ms; 0 means no wait.
-    #[prost(uint32, tag = "4")]
-    pub max_wait_ms: u32,
-    #[prost(enumeration = "RecordFormat", tag = "5")]
-    pub format: i32,
-    #[prost(enumeration = "Routing", tag = "6")]
-    pub routing: i32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchedPartition {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    #[prost(message, optional, tag = "3")]
-    pub error: ::core::option::Option<Error>,
-    /// Every record below this offset is durable on a quorum.
-    #[prost(uint64, tag = "4")]
-    pub high_watermark: u64,
-    #[prost(uint64, tag = "5")]
-    pub log_start_offset: u64,
-    /// Raft term of the shard that holds the partition.
-    #[prost(uint64, tag = "6")]
-    pub leader_epoch: u64,
-    /// The decoded records. Set if the requested format is RECORD_FORMAT_RECORDS.
-    #[prost(message, repeated, tag = "7")]
-    pub records: ::prost::alloc::vec::Vec<Record>,
-    /// Whole encoded batches, in order. Set if the requested format is RECORD_FORMAT_BATCHES.
-    #[prost(bytes = "bytes", repeated, tag = "8")]
-    pub batches: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Offset for the next fetch.
-    #[prost(uint64, tag = "9")]
-    pub next_offset: u64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub partitions: ::prost::alloc::vec::Vec<FetchedPartition>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FetchStreamRequest {
-    /// Format of the fetched records. Set it only in the stream's first message.
-    #[prost(enumeration = "RecordFormat", tag = "4")]
-    pub format: i32,
-    #[prost(oneof = "fetch_stream_request::Request", tags = "1, 2, 3")]
-    pub request: ::core::option::Option<fetch_stream_request::Request>,
-}
-/// Nested message and enum types in `FetchStreamRequest`.
-pub mod fetch_stream_request {
-    /// Starts reading a partition, or seeks in a partition that is already open.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Open {
-        #[prost(message, optional, tag = "1")]
-        pub partition: ::core::option::Option<super::FetchPartition>,
-    }
-    /// Stops reading a partition. Records that are already in flight may still arrive.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Close {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(uint32, tag = "2")]
-        pub partition: u32,
-    }
-    /// Allows the server to send this many more bytes of records. Outstanding credit is limited to 64
-    /// MiB.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Credit {
-        #[prost(uint32, tag = "1")]
-        pub bytes: u32,
-    }
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Request {
-        #[prost(message, tag = "1")]
-        Open(Open),
-        #[prost(message, tag = "2")]
-        Close(Close),
-        #[prost(message, tag = "3")]
-        Credit(Credit),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchStreamResponse {
-    #[prost(message, optional, tag = "1")]
-    pub partition: ::core::option::Option<FetchedPartition>,
-    /// Credit consumed by this response: the stored size of its records, in bytes.
-    #[prost(uint32, tag = "2")]
-    pub credit_used: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListOffsetsRequest {
-    /// 1 to 1,024 queries.
-    #[prost(message, repeated, tag = "1")]
-    pub queries: ::prost::alloc::vec::Vec<list_offsets_request::Query>,
-    #[prost(enumeration = "Routing", tag = "2")]
-    pub routing: i32,
-}
-/// Nested message and enum types in `ListOffsetsRequest`.
-pub mod list_offsets_request {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Query {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(uint32, tag = "2")]
-        pub partition: u32,
-        #[prost(oneof = "query::At", tags = "3, 4, 5")]
-        pub at: ::core::option::Option<query::At>,
-    }
-    /// Nested message and enum types in `Query`.
-    pub mod query {
-        #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
-        pub enum At {
-            /// The log start offset.
-            #[prost(bool, tag = "3")]
-            Earliest(bool),
-            /// The high watermark: the offset that the next visible record will get at the earliest.
-            #[prost(bool, tag = "4")]
-            Latest(bool),
-            /// The first record with this timestamp or a later one, in milliseconds since 1970. If there
-            /// is none, `found` is false.
-            #[prost(int64, tag = "5")]
-            TimestampMs(i64),
-        }
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListOffsetsResponse {
-    /// In the order of the queries.
-    #[prost(message, repeated, tag = "1")]
-    pub results: ::prost::alloc::vec::Vec<list_offsets_response::Result>,
-}
-/// Nested message and enum types in `ListOffsetsResponse`.
-pub mod list_offsets_response {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Result {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(uint32, tag = "2")]
-        pub partition: u32,
-        #[prost(message, optional, tag = "3")]
-        pub error: ::core::option::Option<super::Error>,
-        #[prost(bool, tag = "4")]
-        pub found: bool,
-        #[prost(uint64, tag = "5")]
-        pub offset: u64,
-        /// For a timestamp query: the timestamp of the record found.
-        #[prost(int64, tag = "6")]
-        pub timestamp_ms: i64,
-        #[prost(uint64, tag = "7")]
-        pub leader_epoch: u64,
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct InitProducerRequest {
-    /// Absent: a new producer id with epoch 0. Present: the same id with the next epoch.
-    #[prost(message, optional, tag = "1")]
-    pub current: ::core::option::Option<ProducerSequence>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct InitProducerResponse {
-    #[prost(uint64, tag = "1")]
-    pub producer_id: u64,
-    #[prost(uint32, tag = "2")]
-    pub producer_epoch: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeleteRecordsRequest {
-    /// 1 to 1,024 targets.
-    #[prost(message, repeated, tag = "1")]
-    pub targets: ::prost::alloc::vec::Vec<delete_records_request::Target>,
-}
-/// Nested message and enum types in `DeleteRecordsRequest`.
-pub mod delete_records_request {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Target {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(uint32, tag = "2")]
-        pub partition: u32,
-        /// Records below this offset are deleted. An offset above the high watermark fails with INVALID.
-        #[prost(uint64, tag = "3")]
-        pub before_offset: u64,
-        /// Delete up to the high watermark; before_offset is ignored.
-        #[prost(bool, tag = "4")]
-        pub all: bool,
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeleteRecordsResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub results: ::prost::alloc::vec::Vec<delete_records_response::Result>,
-}
-/// Nested message and enum types in `DeleteRecordsResponse`.
-pub mod delete_records_response {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Result {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(uint32, tag = "2")]
-        pub partition: u32,
-        #[prost(message, optional, tag = "3")]
-        pub error: ::core::option::Option<super::Error>,
-        #[prost(uint64, tag = "4")]
-        pub log_start_offset: u64,
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MetadataRequest {
-    /// Topics to describe, at most 10,000. If empty and `all_topics` is false, only nodes are
-    /// returned.
-    #[prost(string, repeated, tag = "1")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(bool, tag = "2")]
-    pub all_topics: bool,
-    /// Return only as many topics as fit in 4 MiB, and set `more` if some remain. Otherwise the
-    /// response has no size limit, and takes several MiB for a cluster with 100,000 partitions.
-    #[prost(bool, tag = "3")]
-    pub pages: bool,
-    /// With `all_topics` and `pages`: return only topics that sort after this one, in byte order.
-    #[prost(string, tag = "4")]
-    pub after: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct NodeInfo {
-    #[prost(uint32, tag = "1")]
-    pub node_id: u32,
-    /// Client address of the node, "host:port".
-    #[prost(string, tag = "2")]
-    pub address: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PartitionInfo {
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    /// The shard (Raft group) that holds the partition.
-    #[prost(uint32, tag = "2")]
-    pub shard: u32,
-    /// Node id of the leader; 0 while there is none.
-    #[prost(uint32, tag = "3")]
-    pub leader: u32,
-    #[prost(uint64, tag = "4")]
-    pub leader_epoch: u64,
-    /// Node ids of the replicas.
-    #[prost(uint32, repeated, tag = "5")]
-    pub replicas: ::prost::alloc::vec::Vec<u32>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TopicMetadata {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "2")]
-    pub error: ::core::option::Option<Error>,
-    #[prost(uint64, tag = "3")]
-    pub topic_id: u64,
-    #[prost(message, repeated, tag = "4")]
-    pub partitions: ::prost::alloc::vec::Vec<PartitionInfo>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct MetadataResponse {
-    #[prost(string, tag = "1")]
-    pub cluster_id: ::prost::alloc::string::String,
-    #[prost(message, repeated, tag = "2")]
-    pub nodes: ::prost::alloc::vec::Vec<NodeInfo>,
-    #[prost(message, repeated, tag = "3")]
-    pub topics: ::prost::alloc::vec::Vec<TopicMetadata>,
-    /// Metadata version. It increases with every change, so that clients can detect stale responses.
-    #[prost(uint64, tag = "4")]
-    pub version: u64,
-    /// With `pages`: whether topics remain. Repeat the request with `after` set to the last topic, or
-    /// with the names that are missing.
-    #[prost(bool, tag = "5")]
-    pub more: bool,
-}
-/// Handling of a request for a partition that another node leads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Routing {
-    /// Forward the request to the leader (the default).
-    Forward = 0,
-    /// Return NOT_LEADER with a leader hint.
-    LeaderOnly = 1,
-}
-impl Routing {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Forward => "ROUTING_FORWARD",
-            Self::LeaderOnly => "ROUTING_LEADER_ONLY",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "ROUTING_FORWARD" => Some(Self::Forward),
-            "ROUTING_LEADER_ONLY" => Some(Self::LeaderOnly),
-            _ => None,
-        }
-    }
-}
-/// Acknowledgement level of a write. Every result reports the durability that was reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Acks {
-    /// Same as QUORUM (the default).
-    Unspecified = 0,
-    /// Respond immediately, before anything is stored. Failures are not reported.
-    None = 1,
-    /// Respond once the leader has the records and can no longer reject them. No offset is returned:
-    /// `offset_known` is false.
-    Leader = 2,
-    /// Respond when a quorum has the records on disk (fsync) and they are visible to consumers.
-    Quorum = 3,
-}
-impl Acks {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "ACKS_UNSPECIFIED",
-            Self::None => "ACKS_NONE",
-            Self::Leader => "ACKS_LEADER",
-            Self::Quorum => "ACKS_QUORUM",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "ACKS_UNSPECIFIED" => Some(Self::Unspecified),
-            "ACKS_NONE" => Some(Self::None),
-            "ACKS_LEADER" => Some(Self::Leader),
-            "ACKS_QUORUM" => Some(Self::Quorum),
-            _ => None,
-        }
-    }
-}
-/// The durability that a write had reached when it was acknowledged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Durability {
-    Unspecified = 0,
-    /// The records may not be stored at all.
-    None = 1,
-    /// The records are at least in the leader's log.
-    Leader = 2,
-    /// The records are in the memory of a quorum (topics with durability=quorum-memory).
-    QuorumMemory = 3,
-    /// The records are on the disks of a quorum.
-    QuorumFsync = 4,
-}
-impl Durability {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "DURABILITY_UNSPECIFIED",
-            Self::None => "DURABILITY_NONE",
-            Self::Leader => "DURABILITY_LEADER",
-            Self::QuorumMemory => "DURABILITY_QUORUM_MEMORY",
-            Self::QuorumFsync => "DURABILITY_QUORUM_FSYNC",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "DURABILITY_UNSPECIFIED" => Some(Self::Unspecified),
-            "DURABILITY_NONE" => Some(Self::None),
-            "DURABILITY_LEADER" => Some(Self::Leader),
-            "DURABILITY_QUORUM_MEMORY" => Some(Self::QuorumMemory),
-            "DURABILITY_QUORUM_FSYNC" => Some(Self::QuorumFsync),
-            _ => None,
-        }
-    }
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Compression {
-    None = 0,
-    Gzip = 1,
-    Snappy = 2,
-    Lz4 = 3,
-    Zstd = 4,
-}
-impl Compression {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::None => "COMPRESSION_NONE",
-            Self::Gzip => "COMPRESSION_GZIP",
-            Self::Snappy => "COMPRESSION_SNAPPY",
-            Self::Lz4 => "COMPRESSION_LZ4",
-            Self::Zstd => "COMPRESSION_ZSTD",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "COMPRESSION_NONE" => Some(Self::None),
-            "COMPRESSION_GZIP" => Some(Self::Gzip),
-            "COMPRESSION_SNAPPY" => Some(Self::Snappy),
-            "COMPRESSION_LZ4" => Some(Self::Lz4),
-            "COMPRESSION_ZSTD" => Some(Self::Zstd),
-            _ => None,
-        }
-    }
-}
-/// Format of fetched records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum RecordFormat {
-    /// Decoded records.
-    Records = 0,
-    /// Encoded record batches (Kafka's RecordBatch, magic 2), as stored. The first batch may start
-    /// before the requested offset; the client must skip those records.
-    Batches = 1,
-}
-impl RecordFormat {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Records => "RECORD_FORMAT_RECORDS",
-            Self::Batches => "RECORD_FORMAT_BATCHES",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "RECORD_FORMAT_RECORDS" => Some(Self::Records),
-            "RECORD_FORMAT_BATCHES" => Some(Self::Batches),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod log_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Produces and fetches records, and looks up offsets.
-    ///
-    /// A topic has partitions 0..n-1. A partition is an ordered log of records with consecutive offsets,
-    /// starting at 0; compaction leaves gaps.
-    ///
-    /// Any node can handle any call: it forwards the request to the partition's leader,
-    /// unless the request sets `routing = ROUTING_LEADER_ONLY`, in which case it returns NOT_LEADER with
-    /// the leader's address.
-    ///
-    /// Kafka transactions store their records before they commit or abort, and end with a marker (a
-    /// control batch), which takes one offset. The last stable offset is the first offset of the oldest
-    /// open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
-    /// `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
-    ///
-    /// `read_uncommitted` (the default) returns the log as stored, including open and aborted
-    /// transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
-    ///
-    /// `read_committed` stops at the last stable offset, and omits aborted records and markers.
-    /// `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
-    /// the last stable offset, and `timestamp_ms` finds only records below it.
-    ///
-    /// Any other value fails with INVALID. Releases without transactions ignore the metadata.
-    #[derive(Debug, Clone)]
-    pub struct LogClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl<T> LogClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> LogClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            LogClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Returns nodes, topics, partitions and their leaders, so that a client can connect to leaders
-        /// directly. See `pages` for pagination.
-        pub async fn metadata(
-            &mut self,
-            request: impl tonic::IntoRequest<super::MetadataRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MetadataResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Metadata");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Metadata"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
-        /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
-        pub async fn produce(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ProduceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ProduceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Produce");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Produce"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
-        /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
-        /// are appended in that order. The node stops reading while 1,024 requests are in flight.
-        pub async fn produce_stream(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::ProduceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ProduceResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/ProduceStream",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "ProduceStream"));
-            self.inner.streaming(req, path, codec).await
-        }
-        /// Reads records from one or more partitions, waiting up to `max_wait_ms` for `min_bytes`.
-        /// Only records below the high watermark (stored durably by a quorum) are returned.
-        ///
-        /// A response is at most 4 MiB when encoded (the node's `grpc.answer_bytes_max`), which is the
-        /// default limit of gRPC clients. This also applies if `max_bytes` is larger, and if compressed
-        /// records are returned decoded. Continue at each partition's `next_offset` to fetch the rest. A
-        /// single record (or batch) above the limit is returned alone: to receive it, raise the limit of
-        /// the gRPC library (`max_receive_message_length`, `maxInboundMessageSize`, `MaxCallRecvMsgSize`
-        /// ...); to skip it, continue at the next offset.
-        pub async fn fetch(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FetchRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Fetch");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Fetch"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Streams records. The client opens partitions and grants credit in bytes; the server sends
-        /// records as they arrive, within the credit (but always at least one batch while any credit is
-        /// left). Closing the request side ends the stream. Responses have the same size limit as in
-        /// `Fetch`, so one read may be split into several responses, of which the last reports the credit
-        /// used.
-        pub async fn fetch_stream(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<
-                Message = super::FetchStreamRequest,
-            >,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::FetchStreamResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/FetchStream",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "FetchStream"));
-            self.inner.streaming(req, path, codec).await
-        }
-        /// Finds offsets: the earliest, the latest (the high watermark), or by timestamp.
-        pub async fn list_offsets(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListOffsetsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/ListOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "ListOffsets"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Allocates a producer id and epoch for idempotent producing. Given an existing id, increments
-        /// its epoch, which fences the previous producer.
-        pub async fn init_producer(
-            &mut self,
-            request: impl tonic::IntoRequest<super::InitProducerRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::InitProducerResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/InitProducer",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "InitProducer"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes all records of a partition below an offset.
-        pub async fn delete_records(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteRecordsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteRecordsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/DeleteRecords",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "DeleteRecords"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod log_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with LogServer.
-    #[async_trait]
-    pub trait Log: std::marker::Send + std::marker::Sync + 'static {
-        /// Returns nodes, topics, partitions and their leaders, so that a client can connect to leaders
-        /// directly. See `pages` for pagination.
-        async fn metadata(
-            &self,
-            request: tonic::Request<super::MetadataRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MetadataResponse>,
-            tonic::Status,
-        >;
-        /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
-        /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
-        async fn produce(
-            &self,
-            request: tonic::Request<super::ProduceRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status>;
-        /// Server streaming response type for the ProduceStream method.
-        type ProduceStreamStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ProduceResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
-        /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
-        /// are appended in that order. The node stops reading while 1,024 requests are in flight.
-        async fn produce_stream(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<Self::ProduceStreamStream>,
-            tonic::Status,
-        >;
-        /// Reads records from one or more partitions, waiting up to `max_wait_ms` for `min_bytes`.
-        /// Only records below the high watermark (stored durably by a quorum) are returned.
-        ///
-        /// A response is at most 4 MiB when encoded (the node's `grpc.answer_bytes_max`), which is the
-        /// default limit of gRPC clients. This also applies if `max_bytes` is larger, and if compressed
-        /// records are returned decoded. Continue at each partition's `next_offset` to fetch the rest. A
-        /// single record (or batch) above the limit is returned alone: to receive it, raise the limit of
-        /// the gRPC library (`max_receive_message_length`, `maxInboundMessageSize`, `MaxCallRecvMsgSize`
-        /// ...); to skip it, continue at the next offset.
-        async fn fetch(
-            &self,
-            request: tonic::Request<super::FetchRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status>;
-        /// Server streaming response type for the FetchStream method.
-        type FetchStreamStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::FetchStreamResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Streams records. The client opens partitions and grants credit in bytes; the server sends
-        /// records as they arrive, within the credit (but always at least one batch while any credit is
-        /// left). Closing the request side ends the stream. Responses have the same size limit as in
-        /// `Fetch`, so one read may be split into several responses, of which the last reports the credit
-        /// used.
-        async fn fetch_stream(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::FetchStreamRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<Self::FetchStreamStream>,
-            tonic::Status,
-        >;
-        /// Finds offsets: the earliest, the latest (the high watermark), or by timestamp.
-        async fn list_offsets(
-            &self,
-            request: tonic::Request<super::ListOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListOffsetsResponse>,
-            tonic::Status,
-        >;
-        /// Allocates a producer id and epoch for idempotent producing. Given an existing id, increments
-        /// its epoch, which fences the previous producer.
-        async fn init_producer(
-            &self,
-            request: tonic::Request<super::InitProducerRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::InitProducerResponse>,
-            tonic::Status,
-        >;
-        /// Deletes all records of a partition below an offset.
-        async fn delete_records(
-            &self,
-            request: tonic::Request<super::DeleteRecordsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteRecordsResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Produces and fetches records, and looks up offsets.
-    ///
-    /// A topic has partitions 0..n-1. A partition is an ordered log of records with consecutive offsets,
-    /// starting at 0; compaction leaves gaps.
-    ///
-    /// Any node can handle any call: it forwards the request to the partition's leader,
-    /// unless the request sets `routing = ROUTING_LEADER_ONLY`, in which case it returns NOT_LEADER with
-    /// the leader's address.
-    ///
-    /// Kafka transactions store their records before they commit or abort, and end with a marker (a
-    /// control batch), which takes one offset. The last stable offset is the first offset of the oldest
-    /// open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
-    /// `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
-    ///
-    /// `read_uncommitted` (the default) returns the log as stored, including open and aborted
-    /// transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
-    ///
-    /// `read_committed` stops at the last stable offset, and omits aborted records and markers.
-    /// `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
-    /// the last stable offset, and `timestamp_ms` finds only records below it.
-    ///
-    /// Any other value fails with INVALID. Releases without transactions ignore the metadata.
-    #[derive(Debug)]
-    pub struct LogServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> LogServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for LogServer<T>
-    where
-        T: Log,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/kontiki.v1.Log/Metadata" => {
-                    #[allow(non_camel_case_types)]
-                    struct MetadataSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::MetadataRequest>
-                    for MetadataSvc<T> {
-                        type Response = super::MetadataResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MetadataRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::metadata(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MetadataSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/kontiki.v1.Log/Produce" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProduceSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::ProduceRequest>
-                    for ProduceSvc<T> {
-                        type Response = super::ProduceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProduceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::produce(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProduceSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/kontiki.v1.Log/ProduceStream" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProduceStreamSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::StreamingService<super::ProduceRequest>
-                    for ProduceStreamSvc<T> {
-                        type Response = super::ProduceResponse;
-                        type ResponseStream = T::ProduceStreamStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ProduceRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::produce_stream(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProduceStreamSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/kontiki.v1.Log/Fetch" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::FetchRequest>
-                    for FetchSvc<T> {
-                        type Response = super::FetchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::fetch(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/kontiki.v1.Log/FetchStream" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchStreamSvc<T: Log>(pub Arc<T>);
-                    impl<
-                        T: Log,
-                    > tonic::server::StreamingService<super::FetchStreamRequest>
-                    for FetchStreamSvc<T> {
-                        type Response = super::FetchStreamResponse;
-                        type ResponseStream = T::FetchStreamStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::FetchStreamRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::fetch_stream(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchStreamSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/kontiki.v1.Log/ListOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListOffsetsSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::ListOffsetsRequest>
-                    for ListOffsetsSvc<T> {
-                        type Response = super::ListOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::list_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/kontiki.v1.Log/InitProducer" => {
-                    #[allow(non_camel_case_types)]
-                    struct InitProducerSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::InitProducerRequest>
-                    for InitProducerSvc<T> {
-                        type Response = super::InitProducerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::InitProducerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::init_producer(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = InitProducerSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/kontiki.v1.Log/DeleteRecords" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteRecordsSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::DeleteRecordsRequest>
-                    for DeleteRecordsSvc<T> {
-                        type Response = super::DeleteRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::delete_records(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteRecordsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for LogServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "kontiki.v1.Log";
-    impl<T> tonic::server::NamedService for LogServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -9326,6 +9386,9 @@ pub struct ScanQueueRequest {
     /// `ReceiveRequest` also applies.
     #[prost(uint32, tag = "5")]
     pub max_messages: u32,
+    /// Converts or decodes the returned values.
+    #[prost(message, optional, tag = "6")]
+    pub conversion: ::core::option::Option<Conversion>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9504,7 +9567,7 @@ pub mod inspection_client {
             self
         }
         /// Returns the messages that match a filter, oldest first. Like `Queue.Peek`, it converts or
-        /// decodes bodies if the call's metadata asks for that. The filter sees the stored bodies.
+        /// decodes bodies if the call asks for that. The filter sees the stored bodies.
         pub async fn scan_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::ScanQueueRequest>,
@@ -9596,7 +9659,7 @@ pub mod inspection_server {
     #[async_trait]
     pub trait Inspection: std::marker::Send + std::marker::Sync + 'static {
         /// Returns the messages that match a filter, oldest first. Like `Queue.Peek`, it converts or
-        /// decodes bodies if the call's metadata asks for that. The filter sees the stored bodies.
+        /// decodes bodies if the call asks for that. The filter sees the stored bodies.
         async fn scan_queue(
             &self,
             request: tonic::Request<super::ScanQueueRequest>,
@@ -9912,6 +9975,9 @@ pub struct GetRecordsRequest {
     /// Wait for a projector first.
     #[prost(message, optional, tag = "4")]
     pub after: ::core::option::Option<AfterPosition>,
+    /// Converts or decodes the returned values.
+    #[prost(message, optional, tag = "5")]
+    pub conversion: ::core::option::Option<Conversion>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9956,6 +10022,9 @@ pub struct ListRecordsRequest {
     /// Wait for a projector first.
     #[prost(message, optional, tag = "7")]
     pub after: ::core::option::Option<AfterPosition>,
+    /// Converts or decodes the returned values.
+    #[prost(message, optional, tag = "8")]
+    pub conversion: ::core::option::Option<Conversion>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -12097,8 +12166,8 @@ pub mod schemas_client {
     use tonic::codegen::http::Uri;
     /// The schema registry, which Confluent's REST API also serves. Any node can handle any call.
     ///
-    /// A call that reads records, messages or events accepts this request metadata. It changes what the
-    /// call returns, never what is stored:
+    /// A call that reads records, messages or events accepts a `Conversion` in its request, or this
+    /// request metadata. Both change what the call returns, never what is stored:
     ///
     /// * "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
     ///  JSON value to that version with the subject's converters. The result is plain JSON.
@@ -12579,8 +12648,8 @@ pub mod schemas_server {
     }
     /// The schema registry, which Confluent's REST API also serves. Any node can handle any call.
     ///
-    /// A call that reads records, messages or events accepts this request metadata. It changes what the
-    /// call returns, never what is stored:
+    /// A call that reads records, messages or events accepts a `Conversion` in its request, or this
+    /// request metadata. Both change what the call returns, never what is stored:
     ///
     /// * "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
     ///  JSON value to that version with the subject's converters. The result is plain JSON.
@@ -16074,6 +16143,7 @@ pub struct Rule {
     pub rights: ::prost::alloc::vec::Vec<i32>,
     /// Holds the number of any `ResourceKind`. Read it as one: a client that maps numbers outside
     /// `ThingKind` to 0 would mistake a rule of a newer type for a rule on all types.
+    /// `resource_kind` in AddRuleRequest and ListRulesResponse is declared with that enum.
     #[prost(enumeration = "ThingKind", tag = "5")]
     pub kind: i32,
     /// Resource name, or a name prefix if `prefix` is set.

@@ -1,6 +1,7 @@
 //! Generated code for Kontiki's gRPC APIs (written by `tests/generated.rs`).
 //!
-//! [`v1`] is the public API; the `.proto` files in `proto/kontiki/v1` document every field.
+//! [`latest`] is the public API; the `.proto` files in `proto/kontiki/v1` document every field.
+//! [`v1`] is the subset that keeps Rust programs compiling across releases.
 //! [`node`] is used only between the nodes of a cluster. The only hand-written code is [`details`],
 //! which carries a typed error in a gRPC status, [`codec`], which encodes messages, and the
 //! [`isolation`] metadata.
@@ -8,11 +9,24 @@
 #![allow(missing_docs, clippy::all, clippy::pedantic)]
 
 pub mod codec;
+#[doc(hidden)]
+pub mod codegen;
 pub mod conversion;
 pub mod details;
 pub mod isolation;
 
-/// The public API, `kontiki.v1`.
+/// The public API, `kontiki.v1`, with all fields, enum values and methods.
+///
+/// Any type here can be extended, so end struct literals with `..Default::default()` and struct
+/// patterns with `..`, and give matches a wildcard arm. A type is the same as in [`v1`] only until
+/// it is extended. Server traits can get methods, and are implemented without `#[async_trait]`.
+pub mod latest {
+    pub use crate::v1::*;
+    include!("../generated/kontiki.v1.latest.rs");
+}
+
+/// The public API, `kontiki.v1`, without the additions that would break Rust programs: only
+/// `#[non_exhaustive]` types are extended. [`latest`] has the rest.
 pub mod v1 {
     include!("../generated/kontiki.v1.rs");
 }

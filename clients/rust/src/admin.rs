@@ -1,6 +1,8 @@
 //! The admin client: one method for each call of the gRPC API.
 
-use kontiki_proto::v1;
+use kontiki_proto::{latest, v1};
+use latest::access_client::AccessClient as LatestAccessClient;
+use latest::cluster_client::ClusterClient as LatestClusterClient;
 use v1::access_client::AccessClient;
 use v1::backup_client::BackupClient;
 use v1::cluster_client::ClusterClient;
@@ -57,15 +59,16 @@ macro_rules! queue_calls {
 }
 
 macro_rules! calls {
-    ($($(#[$doc:meta])* $service:ident $retry:ident
+    (impl $admin:ident using $api:ident;
+     $($(#[$doc:meta])* $service:ident $retry:ident
        $name:ident($request:ident) -> $response:ident;)*) => {
-        impl Admin {$(
+        impl $admin {$(
             $(#[$doc])*
             ///
             /// # Errors
             /// Returns the node's error if the request is rejected, UNAVAILABLE if no node can
             /// serve it within `retry_timeout_ms`, or UNKNOWN if it may have taken effect.
-            pub async fn $name(&self, request: v1::$request) -> Result<v1::$response, Error> {
+            pub async fn $name(&self, request: $api::$request) -> Result<$api::$response, Error> {
                 let bytes_max = self.client.options().message_bytes_max;
                 self.client
                     .call(RetryPolicy::$retry, request, |channel, request| async move {
@@ -83,7 +86,31 @@ macro_rules! calls {
 
 use v1::log_client::LogClient;
 
+/// The calls of [`Admin`] whose responses have more fields in [`latest`]. Created by
+/// [`Admin::latest`].
+#[derive(Debug, Clone)]
+pub struct LatestAdmin {
+    client: Client,
+}
+
+impl Admin {
+    /// Returns the calls that use the types of [`latest`].
+    #[must_use]
+    pub fn latest(&self) -> LatestAdmin {
+        LatestAdmin { client: self.client.clone() }
+    }
+}
+
 calls! {
+    impl LatestAdmin using latest;
+    /// Like [`Admin::describe_cluster`], and reports which replicas have halted.
+    LatestClusterClient Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
+    /// Like [`Admin::list_rules`], and reports each rule's resource type as a `ResourceKind`.
+    LatestAccessClient Always list_rules(ListRulesRequest) -> ListRulesResponse;
+}
+
+calls! {
+    impl Admin using v1;
     /// Creates a topic.
     TopicsClient IfNoEffect create_topic(CreateTopicRequest) -> CreateTopicResponse;
     /// Changes settings of a topic.
@@ -372,6 +399,7 @@ impl BackupParts {
 }
 
 calls! {
+    impl Admin using v1;
     /// Returns the principal that this client is authenticated as.
     AccessClient Always who_am_i(WhoAmIRequest) -> WhoAmIResponse;
     /// Creates a user.

@@ -34,7 +34,6 @@ impl PeerService {
     }
 }
 
-#[tonic::async_trait]
 impl Peer for PeerService {
     async fn identify(
         &self,

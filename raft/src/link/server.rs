@@ -113,7 +113,6 @@ impl RaftService {
     }
 }
 
-#[tonic::async_trait]
 impl RaftRpc for RaftService {
     type LinkStream = BoxStream<'static, Result<Frames, Status>>;
 

@@ -5,8 +5,8 @@ use kontiki_broker::access::{
     Kind, NewUser, Quota, QuotaChange, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject,
     User, UserChange,
 };
-use kontiki_proto::v1;
-use kontiki_proto::v1::access_server::Access;
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::access_server::Access;
 use kontiki_state::catalog::access::ROLES;
 
 use super::Service;
@@ -134,8 +134,7 @@ async fn add_rule(
     service: &Service,
     request: v1::AddRuleRequest,
 ) -> Result<v1::AddRuleResponse, Error> {
-    let rule = request.rule.unwrap_or_default();
-    let rule = rule_from_wire(rule)?;
+    let rule = requested_rule(request)?;
     let (rule_id, existed) = service.session.add_rule(rule).await?;
     Ok(v1::AddRuleResponse { rule_id, existed })
 }
@@ -205,6 +204,18 @@ const KINDS: [(v1::ResourceKind, Kind); 9] = [
     (v1::ResourceKind::Subject, Kind::Subject),
 ];
 
+/// Refuses two different resource kinds, because older nodes would choose the other one.
+fn requested_rule(request: v1::AddRuleRequest) -> Result<Rule, Error> {
+    let v1::AddRuleRequest { rule, resource_kind } = request;
+    let mut rule = rule.unwrap_or_default();
+    if rule.kind == 0 {
+        rule.kind = resource_kind;
+    } else if resource_kind != 0 && resource_kind != rule.kind {
+        return Err(Error::invalid("resource_kind", resource_kind, "the same as rule.kind"));
+    }
+    rule_from_wire(rule)
+}
+
 fn rule_from_wire(rule: v1::Rule) -> Result<Rule, Error> {
     let (requested, kind) = (rule.rights().collect::<Vec<_>>(), rule.kind);
     let v1::Rule { who, deny, name, prefix, .. } = rule;
@@ -261,7 +272,8 @@ fn rule_to_wire(row: &RuleRow) -> v1::list_rules_response::Numbered {
         prefix,
     };
     let (rule_id, created_ms) = (row.number, row.created_ms);
-    v1::list_rules_response::Numbered { rule_id, rule: Some(rule), created_ms }
+    let resource_kind = Some(rule.kind);
+    v1::list_rules_response::Numbered { rule_id, rule: Some(rule), created_ms, resource_kind }
 }
 
 #[cfg(test)]
@@ -315,5 +327,20 @@ mod tests {
         let rule = |right, kind| v1::Rule { rights: vec![right], kind, ..Default::default() };
         assert!(rule_from_wire(rule(0, 0)).is_err());
         assert!(rule_from_wire(rule(1, 99)).is_err());
+    }
+
+    #[test]
+    fn either_field_sets_the_resource_kind_and_they_must_agree() {
+        let add = |kind: i32, resource_kind: i32| {
+            let rule = Some(v1::Rule { kind, ..Default::default() });
+            requested_rule(v1::AddRuleRequest { rule, resource_kind })
+        };
+        let subject = i32::from(v1::ResourceKind::Subject);
+        for rule in [add(subject, 0), add(0, subject), add(subject, subject)] {
+            let row = RuleRow { number: 7, rule: rule.unwrap(), created_ms: 5, acl: None };
+            assert_eq!(rule_to_wire(&row).resource_kind(), v1::ResourceKind::Subject);
+        }
+        assert!(add(v1::ThingKind::Queue.into(), subject).is_err());
+        assert!(add(0, 99).is_err());
     }
 }

@@ -7,8 +7,8 @@ use kontiki_broker::Error;
 use kontiki_broker::backup::{
     BackupContents, BackupId, BackupInfo, BackupPart, RestoreStatus, Row,
 };
-use kontiki_proto::v1;
-use kontiki_proto::v1::backup_server::Backup;
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::backup_server::Backup;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;

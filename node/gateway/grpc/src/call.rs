@@ -17,7 +17,7 @@ use crate::deadline::Deadline;
 /// The responses of a streaming method.
 pub(crate) type Responses<T> = ReceiverStream<Result<T, Status>>;
 
-/// The return type of the methods of tonic's service traits.
+/// The future of a call. It is boxed, so that tonic's generic code does not contain the handler.
 pub(crate) type ResponseFuture<'a, T> = BoxFuture<'a, Result<Response<T>, Status>>;
 
 /// The parts of a request other than its message.
@@ -86,7 +86,7 @@ macro_rules! calls {
         impl $service for $crate::Service {
             $($crate::call::calls! {
                 @method $wrapper $module $method,
-                kontiki_proto::v1::$request, kontiki_proto::v1::$response
+                kontiki_proto::latest::$request, kontiki_proto::latest::$response
             })*
             $($(
                 type $name = $output;
@@ -94,16 +94,11 @@ macro_rules! calls {
             )*)?
         }
     };
-    // The signature that `async_trait` generates. Using the attribute would add a second box.
     (@method $wrapper:ident $module:ident $method:ident, $request:ty, $response:ty) => {
-        fn $method<'service, 'future>(
-            &'service self,
+        fn $method(
+            &self,
             request: tonic::Request<$request>,
-        ) -> $crate::call::ResponseFuture<'future, $response>
-        where
-            'service: 'future,
-            Self: 'future,
-        {
+        ) -> impl Future<Output = Result<tonic::Response<$response>, tonic::Status>> + Send {
             $crate::call::$wrapper(self, stringify!($method), request, $module::$method)
         }
     };

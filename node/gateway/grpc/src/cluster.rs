@@ -5,9 +5,9 @@ use kontiki_broker::cluster::{
     AddShards, ClusterDescription, NodeDescription, Problem, Rebalance, ReplicaDescription,
     ReplicaState, Severity, ShardDescription,
 };
-use kontiki_proto::v1;
-use kontiki_proto::v1::cluster_server::Cluster;
-use kontiki_proto::v1::rebalance_response::{Move, Transfer};
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::cluster_server::Cluster;
+use kontiki_proto::latest::rebalance_response::{Move, Transfer};
 use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::{NodeId, ShardId};
 
@@ -193,10 +193,15 @@ fn shard_health_to_wire(shard: &ShardDescription) -> v1::ShardHealth {
             ReplicaState::Behind(entries) => (v1::ReplicaState::Behind, entries),
             ReplicaState::Unreachable => (v1::ReplicaState::Unreachable, 0),
             ReplicaState::Rebuilding => (v1::ReplicaState::Rebuilding, 0),
-            // The released enum cannot get a variant. The list of problems reports the halt.
+            // Released clients would take a new state for a healthy replica.
             ReplicaState::Halted => (v1::ReplicaState::Behind, u64::MAX),
         };
-        v1::ReplicaDescription { node_id: replica.node.0, state: state.into(), behind_entries }
+        v1::ReplicaDescription {
+            node_id: replica.node.0,
+            state: state.into(),
+            behind_entries,
+            halted: matches!(replica.state, ReplicaState::Halted),
+        }
     };
     v1::ShardHealth {
         has_quorum: shard.has_quorum,
@@ -253,9 +258,8 @@ mod tests {
         assert!(twice.detail.starts_with("nodes is 2 (listed twice)"), "{twice}");
     }
 
-    #[test]
-    fn a_shard_without_a_leader_reports_leader_0() {
-        let shard = |leader| ShardDescription {
+    fn shard(leader: Option<NodeId>) -> ShardDescription {
+        ShardDescription {
             shard: ShardId(4),
             leader,
             term: 6,
@@ -270,7 +274,11 @@ mod tests {
             has_quorum: true,
             at_risk: false,
             under_replicated: true,
-        };
+        }
+    }
+
+    #[test]
+    fn a_shard_without_a_leader_reports_leader_0() {
         let node = NodeDescription {
             node: NodeId(1),
             client_address: "a:1".to_owned(),
@@ -312,5 +320,15 @@ mod tests {
         let of_shard = response.shards[0].health.as_ref().expect("health is set");
         assert_eq!(of_shard.replicas[0].state(), v1::ReplicaState::Behind);
         assert_eq!(of_shard.replicas[0].behind_entries, 5_000);
+        assert!(!of_shard.replicas[0].halted);
+    }
+
+    #[test]
+    fn a_halted_replica_is_marked_and_also_reported_as_behind() {
+        let mut shard = shard(None);
+        shard.replicas[0].state = ReplicaState::Halted;
+        let replica = shard_health_to_wire(&shard).replicas[0];
+        assert!(replica.halted);
+        assert_eq!((replica.state(), replica.behind_entries), (v1::ReplicaState::Behind, u64::MAX));
     }
 }

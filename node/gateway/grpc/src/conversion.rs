@@ -1,4 +1,4 @@
-//! Converts and decodes the values in responses, if the call's metadata asks for that.
+//! Converts and decodes the values in responses, if the request or its metadata asks for that.
 //!
 //! Values can grow, so a response may no longer fit into its size limit. A stream then sends the
 //! rest in further responses, and a unary call ends its page earlier.
@@ -6,14 +6,17 @@
 //! * `barriers`: retries of values with unknown schemas
 //! * `items`: records, messages and events
 //! * `pages`: the responses that carry them
+//! * `streams`: conversions that the first request of a stream asks for
 
 mod barriers;
 mod items;
 mod pages;
+mod streams;
 
 use kontiki_broker::Error;
 use kontiki_broker::schemas::reading::{Target, ValueReader};
 use kontiki_proto::conversion::{DECODE_JSON, DECODE_KEY, SUBJECT_KEY, VERSION_KEY};
+use kontiki_proto::latest as v1;
 use percent_encoding::percent_decode;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -21,6 +24,7 @@ use tonic::metadata::MetadataMap;
 
 use self::items::ItemConverter;
 use self::pages::Page;
+pub(crate) use self::streams::{DeferredResponses, Requests, prepend};
 use crate::Service;
 use crate::call::Responses;
 
@@ -38,9 +42,23 @@ struct Active {
 }
 
 impl Service {
-    /// Returns the conversion that a call's metadata asks for.
-    pub(crate) async fn conversion(&self, metadata: &MetadataMap) -> Result<Conversion, Error> {
-        let (target, decodes_keys) = parse(metadata)?;
+    /// Returns the conversion that a request's field asks for, or else the call's metadata.
+    pub(crate) async fn conversion(
+        &self,
+        field: Option<&v1::Conversion>,
+        metadata: &MetadataMap,
+    ) -> Result<Conversion, Error> {
+        let requested = match field {
+            Some(field) => parse_field(field)?,
+            None => parse(metadata)?,
+        };
+        self.start_conversion(requested).await
+    }
+
+    async fn start_conversion(
+        &self,
+        (target, decodes_keys): (Option<Target>, bool),
+    ) -> Result<Conversion, Error> {
         if target.is_none() && !decodes_keys {
             return Ok(Conversion(None));
         }
@@ -140,11 +158,7 @@ impl Conversion {
 
 /// Returns the version to convert to, and whether the call asks for decoding.
 fn parse(metadata: &MetadataMap) -> Result<(Option<Target>, bool), Error> {
-    let invalid = |key: &str, value: Option<&str>, expected: &str| {
-        let shown = value.map(|text| format!("{:?}", text.chars().take(80).collect::<String>()));
-        let shown = shown.unwrap_or_else(|| "absent".to_owned());
-        Error::invalid(&format!("the metadata {key}"), shown, expected)
-    };
+    const PREFIX: &str = "the metadata ";
     let text = |key: &str| {
         let value = metadata.get(key)?.as_encoded_bytes();
         Some(percent_decode(value).decode_utf8_lossy().into_owned())
@@ -152,20 +166,40 @@ fn parse(metadata: &MetadataMap) -> Result<(Option<Target>, bool), Error> {
     let decodes = match text(DECODE_KEY).as_deref() {
         None => false,
         Some(DECODE_JSON) => true,
-        other @ Some(_) => return Err(invalid(DECODE_KEY, other, DECODE_JSON)),
+        other @ Some(_) => return Err(invalid(PREFIX, DECODE_KEY, other, DECODE_JSON)),
     };
-    let target = match (text(SUBJECT_KEY), text(VERSION_KEY)) {
-        (None, None) => None,
-        (None, Some(_)) => return Err(invalid(SUBJECT_KEY, None, "the converters' subject")),
+    let names = [PREFIX, SUBJECT_KEY, VERSION_KEY];
+    Ok((parse_target(text(SUBJECT_KEY), text(VERSION_KEY), names)?, decodes))
+}
+
+/// Like [`parse`], for the field of a request.
+fn parse_field(field: &v1::Conversion) -> Result<(Option<Target>, bool), Error> {
+    let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let names = ["conversion.", "subject", "version"];
+    Ok((parse_target(text(&field.subject), text(&field.version), names)?, field.decode_json))
+}
+
+fn parse_target(
+    subject: Option<String>,
+    version: Option<String>,
+    [prefix, subject_name, version_name]: [&str; 3],
+) -> Result<Option<Target>, Error> {
+    match (subject, version) {
+        (None, None) => Ok(None),
+        (None, Some(_)) => Err(invalid(prefix, subject_name, None, "the converters' subject")),
         (Some(subject), Some(version)) if (1..=VERSION_BYTES_MAX).contains(&version.len()) => {
-            Some(Target { subject, version })
+            Ok(Some(Target { subject, version }))
         }
         (Some(_), version) => {
             let expected = format!("a version such as 2.0, of 1 to {VERSION_BYTES_MAX} bytes");
-            return Err(invalid(VERSION_KEY, version.as_deref(), &expected));
+            Err(invalid(prefix, version_name, version.as_deref(), &expected))
         }
-    };
-    Ok((target, decodes))
+    }
+}
+
+fn invalid(prefix: &str, name: &str, value: Option<&str>, expected: &str) -> Error {
+    let shown = value.map(|text| format!("{:?}", text.chars().take(80).collect::<String>()));
+    Error::invalid(&format!("{prefix}{name}"), shown.as_deref().unwrap_or("absent"), expected)
 }
 
 #[cfg(test)]

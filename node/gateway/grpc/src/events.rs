@@ -11,8 +11,8 @@ mod streams;
 mod wire;
 
 use kontiki_broker::Error;
-use kontiki_proto::v1;
-use kontiki_proto::v1::events_server::Events;
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::events_server::Events;
 
 pub(crate) use self::wire::{append_from_wire, appended_to_wire, filter_from_wire};
 use super::Service;
@@ -48,7 +48,7 @@ async fn read(
     request: v1::ReadEventsRequest,
     call: Call,
 ) -> Result<v1::ReadEventsResponse, Error> {
-    let conversion = service.conversion(&call.metadata).await?;
+    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
     let page = call.deadline.within("Read", service.handle_read_events(request)).await?;
     conversion.of_stream(page.stream.is_some()).truncated(page).await
 }

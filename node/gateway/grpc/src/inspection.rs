@@ -3,8 +3,8 @@
 use kontiki_broker::Error;
 use kontiki_broker::inspection::{MessageGroup, QueueScan, ScanPage};
 use kontiki_broker::queues::PeekPage;
-use kontiki_proto::v1;
-use kontiki_proto::v1::inspection_server::Inspection;
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::inspection_server::Inspection;
 
 use crate::call::{Call, calls};
 use crate::queue::{parse_filter_kind, parse_peek_count, peeked_to_wire};
@@ -23,7 +23,7 @@ async fn scan_queue(
     request: v1::ScanQueueRequest,
     call: Call,
 ) -> Result<v1::ScanQueueResponse, Error> {
-    let conversion = service.conversion(&call.metadata).await?;
+    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
     let scan = parse_scan(request)?;
     let ScanPage { messages, scanned, filter_errors, next } =
         call.deadline.within("ScanQueue", service.session.scan_queue(scan)).await?;

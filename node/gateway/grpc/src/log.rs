@@ -15,13 +15,14 @@ mod produce;
 mod produce_stream;
 mod split;
 
-use kontiki_proto::v1;
-use kontiki_proto::v1::log_server::Log;
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::log_server::Log;
 use tonic::Streaming;
 
 pub(super) use self::metadata::partition_info;
 pub(super) use self::produce::records_from_wire;
 use crate::call::{Responses, calls};
+use crate::conversion::DeferredResponses;
 
 calls! {
     impl Log {
@@ -35,7 +36,7 @@ calls! {
     streams {
         type ProduceStreamStream = Responses<v1::ProduceResponse>;
         produce_stream::produce_stream(Streaming<v1::ProduceRequest>);
-        type FetchStreamStream = Responses<v1::FetchStreamResponse>;
+        type FetchStreamStream = DeferredResponses<v1::FetchStreamResponse>;
         fetch_stream::fetch_stream(Streaming<v1::FetchStreamRequest>);
     }
 }

@@ -2,8 +2,8 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::lookups::{After, Get, KeyedRecord, List, Record};
-use kontiki_proto::v1;
-use kontiki_proto::v1::lookups_server::Lookups;
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::lookups_server::Lookups;
 use kontiki_records::Header;
 
 use crate::call::{Call, calls};
@@ -24,7 +24,7 @@ async fn get(
     request: v1::GetRecordsRequest,
     call: Call,
 ) -> Result<v1::GetRecordsResponse, Error> {
-    let conversion = service.conversion(&call.metadata).await?;
+    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
     let found = call.deadline.within("Get", service.handle_get(request)).await?;
     conversion.truncated(found).await
 }
@@ -34,7 +34,7 @@ async fn list(
     mut request: v1::ListRecordsRequest,
     call: Call,
 ) -> Result<v1::ListRecordsResponse, Error> {
-    let mut conversion = service.conversion(&call.metadata).await?;
+    let mut conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
     loop {
         let mut page =
             call.deadline.within("List", service.handle_list_records(request.clone())).await?;

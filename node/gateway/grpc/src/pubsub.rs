@@ -11,12 +11,13 @@ mod feeds;
 mod stream;
 
 use kontiki_broker::Error;
-use kontiki_proto::v1;
-use kontiki_proto::v1::pub_sub_server::PubSub;
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::pub_sub_server::PubSub;
 use tonic::Streaming;
 
 use super::Service;
-use super::call::{Call, Responses, calls};
+use super::call::{Call, calls};
+use super::conversion::{DeferredResponses, prepend};
 
 calls! {
     impl PubSub {
@@ -25,7 +26,7 @@ calls! {
         timed admin::list_subscriptions(ListSubscriptionsRequest) -> ListSubscriptionsResponse;
     }
     streams {
-        type SubscribeStream = Responses<v1::SubscribeResponse>;
+        type SubscribeStream = DeferredResponses<v1::SubscribeResponse>;
         self::subscribe(Streaming<v1::SubscribeRequest>);
     }
 }
@@ -34,9 +35,12 @@ async fn subscribe(
     service: &Service,
     requests: Streaming<v1::SubscribeRequest>,
     call: Call,
-) -> Result<Responses<v1::SubscribeResponse>, Error> {
-    let conversion = service.conversion(&call.metadata).await?;
-    Ok(conversion.stream(stream::serve(service.clone(), requests)))
+) -> Result<DeferredResponses<v1::SubscribeResponse>, Error> {
+    let conversion = service.conversion(None, &call.metadata).await?;
+    let field = |first: &v1::SubscribeRequest| first.conversion.clone();
+    Ok(conversion.on_first_request(service, requests, field, |service, first, rest, _| {
+        Ok(stream::serve(service, prepend(first, rest)))
+    }))
 }
 
 async fn delete_subscription(

@@ -16,8 +16,8 @@ mod tests;
 
 use kontiki_broker::Error;
 use kontiki_broker::queues::{Action, Settle};
-use kontiki_proto::v1;
-use kontiki_proto::v1::queue_server::Queue;
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::queue_server::Queue;
 use tonic::Streaming;
 
 pub(super) use self::messages::{
@@ -28,7 +28,7 @@ pub(super) use self::redrive::parse_filter_kind;
 pub(super) use self::stream::settlement_from_wire;
 use super::Service;
 use super::call::{Call, Responses, calls};
-use super::conversion::Conversion;
+use super::conversion::{Conversion, DeferredResponses, prepend};
 use super::deadline::Deadline;
 use super::metering::Reservations;
 
@@ -58,7 +58,7 @@ calls! {
         redrive::redrive(v1::RedriveRequest);
         type SendStreamStream = Responses<v1::SendStreamResponse>;
         self::send_stream(Streaming<v1::SendRequest>);
-        type StreamingReceiveStream = Responses<v1::StreamingReceiveResponse>;
+        type StreamingReceiveStream = DeferredResponses<v1::StreamingReceiveResponse>;
         self::streaming_receive(Streaming<v1::StreamingReceiveRequest>);
     }
 }
@@ -106,7 +106,7 @@ async fn receive(
     request: v1::ReceiveRequest,
     call: Call,
 ) -> Result<v1::ReceiveResponse, Error> {
-    let conversion = service.conversion(&call.metadata).await?;
+    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
     service.receive_converted(request, String::new(), call.deadline, conversion).await
 }
 
@@ -115,21 +115,22 @@ async fn receive_attempt(
     request: v1::ReceiveAttemptRequest,
     call: Call,
 ) -> Result<v1::ReceiveResponse, Error> {
-    let conversion = service.conversion(&call.metadata).await?;
     let v1::ReceiveAttemptRequest { receive, attempt_id } = request;
-    service
-        .receive_converted(receive.unwrap_or_default(), attempt_id, call.deadline, conversion)
-        .await
+    let request = receive.unwrap_or_default();
+    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
+    service.receive_converted(request, attempt_id, call.deadline, conversion).await
 }
 
 async fn streaming_receive(
     service: &Service,
     requests: Streaming<v1::StreamingReceiveRequest>,
     call: Call,
-) -> Result<Responses<v1::StreamingReceiveResponse>, Error> {
-    let mut conversion = service.conversion(&call.metadata).await?;
-    let responses = stream::serve(service.clone(), requests, conversion.failure());
-    Ok(conversion.stream(responses))
+) -> Result<DeferredResponses<v1::StreamingReceiveResponse>, Error> {
+    let conversion = service.conversion(None, &call.metadata).await?;
+    let field = |first: &v1::StreamingReceiveRequest| first.conversion.clone();
+    Ok(conversion.on_first_request(service, requests, field, |service, first, rest, conversion| {
+        Ok(stream::serve(service, prepend(first, rest), conversion.failure()))
+    }))
 }
 
 async fn acknowledge(
@@ -175,7 +176,7 @@ async fn peek(
     request: v1::PeekRequest,
     call: Call,
 ) -> Result<v1::PeekResponse, Error> {
-    let conversion = service.conversion(&call.metadata).await?;
+    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
     let peeked = service.peek_messages(request, call.deadline).await?;
     conversion.truncated(peeked).await
 }

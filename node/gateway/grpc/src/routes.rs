@@ -4,23 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_broker::{Broker, Listener, Protocol};
-use kontiki_proto::v1::access_server::AccessServer;
-use kontiki_proto::v1::backup_server::BackupServer;
-use kontiki_proto::v1::cluster_server::ClusterServer;
-use kontiki_proto::v1::events_server::EventsServer;
-use kontiki_proto::v1::exchanges_server::ExchangesServer;
-use kontiki_proto::v1::feeds_server::FeedsServer;
-use kontiki_proto::v1::groups_server::GroupsServer;
-use kontiki_proto::v1::inspection_server::InspectionServer;
-use kontiki_proto::v1::log_server::LogServer;
-use kontiki_proto::v1::lookups_server::LookupsServer;
-use kontiki_proto::v1::pub_sub_server::PubSubServer;
-use kontiki_proto::v1::queue_server::QueueServer;
-use kontiki_proto::v1::requests_server::RequestsServer;
-use kontiki_proto::v1::schemas_server::SchemasServer;
-use kontiki_proto::v1::topics_server::TopicsServer;
-use kontiki_proto::v1::tracking_server::TrackingServer;
-use kontiki_proto::v1::transactions_server::TransactionsServer;
+use kontiki_proto::latest::access_server::AccessServer;
+use kontiki_proto::latest::backup_server::BackupServer;
+use kontiki_proto::latest::cluster_server::ClusterServer;
+use kontiki_proto::latest::events_server::EventsServer;
+use kontiki_proto::latest::exchanges_server::ExchangesServer;
+use kontiki_proto::latest::feeds_server::FeedsServer;
+use kontiki_proto::latest::groups_server::GroupsServer;
+use kontiki_proto::latest::inspection_server::InspectionServer;
+use kontiki_proto::latest::log_server::LogServer;
+use kontiki_proto::latest::lookups_server::LookupsServer;
+use kontiki_proto::latest::pub_sub_server::PubSubServer;
+use kontiki_proto::latest::queue_server::QueueServer;
+use kontiki_proto::latest::requests_server::RequestsServer;
+use kontiki_proto::latest::schemas_server::SchemasServer;
+use kontiki_proto::latest::topics_server::TopicsServer;
+use kontiki_proto::latest::tracking_server::TrackingServer;
+use kontiki_proto::latest::transactions_server::TransactionsServer;
 use tonic::service::Routes;
 
 use crate::authentication::{AuthenticatedService, CallAuthenticator};
@@ -46,9 +46,7 @@ macro_rules! service {
 
 /// Returns all client services: `kontiki.v1`, health and reflection. `listener` is the name of an
 /// additional listener, or `None` for the node's default listener.
-// Inlined to speed up development builds: tonic's generic code is then compiled in the caller's
-// crate, without optimization.
-#[inline]
+// Not inlined, so that tonic's generic servers are compiled once instead of in each calling crate.
 #[must_use]
 pub fn routes(broker: Broker, options: &Options, listener: Option<&str>) -> Routes {
     let listener = Listener { protocol: Protocol::Grpc, name: listener.map(Arc::from) };

@@ -5,8 +5,8 @@ use kontiki_broker::schemas::{
     Compatibility, ConfigChange, Configs, Converter, Definition, Format, Mode, Reference,
     Registration, SchemaKey, Selector, Subjects, Version,
 };
-use kontiki_proto::v1;
-use kontiki_proto::v1::schemas_server::Schemas;
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::schemas_server::Schemas;
 
 use crate::call::calls;
 use crate::{Service, fields};

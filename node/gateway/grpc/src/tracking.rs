@@ -4,8 +4,8 @@ use kontiki_broker::Error;
 use kontiki_broker::tracking::{
     MessageState, Query, Reader, ReaderKind, Step, StepKind, TrackedMessage, TrackedRecord,
 };
-use kontiki_proto::v1;
-use kontiki_proto::v1::tracking_server::Tracking;
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::tracking_server::Tracking;
 
 use crate::call::calls;
 use crate::{Service, fields};

@@ -35,12 +35,11 @@ pub mod gossip_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with GossipServer.
-    #[async_trait]
     pub trait Gossip: std::marker::Send + std::marker::Sync + 'static {
-        async fn read(
+        fn read(
             &self,
             request: tonic::Request<super::super::Empty>,
-        ) -> std::result::Result<tonic::Response<super::Members>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Members>, tonic::Status>> + std::marker::Send;
     }
     #[derive(Debug)]
     pub struct GossipServer<T> {

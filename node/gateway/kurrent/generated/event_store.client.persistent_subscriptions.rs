@@ -313,46 +313,45 @@ pub mod persistent_subscriptions_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PersistentSubscriptionsServer.
-    #[async_trait]
     pub trait PersistentSubscriptions: std::marker::Send + std::marker::Sync + 'static {
-        async fn create(
+        fn create(
             &self,
             request: tonic::Request<super::DefineRequest>,
-        ) -> std::result::Result<tonic::Response<super::super::Empty>, tonic::Status>;
-        async fn update(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::super::Empty>, tonic::Status>> + std::marker::Send;
+        fn update(
             &self,
             request: tonic::Request<super::DefineRequest>,
-        ) -> std::result::Result<tonic::Response<super::super::Empty>, tonic::Status>;
-        async fn delete(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::super::Empty>, tonic::Status>> + std::marker::Send;
+        fn delete(
             &self,
             request: tonic::Request<super::DeleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::super::Empty>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::super::Empty>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the Read method.
         type ReadStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ReadResponse, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
-        async fn read(
+        fn read(
             &self,
             request: tonic::Request<tonic::Streaming<super::ReadRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::ReadStream>, tonic::Status>;
-        async fn get_info(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::ReadStream>, tonic::Status>> + std::marker::Send;
+        fn get_info(
             &self,
             request: tonic::Request<super::InfoRequest>,
-        ) -> std::result::Result<tonic::Response<super::InfoResponse>, tonic::Status>;
-        async fn replay_parked(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::InfoResponse>, tonic::Status>> + std::marker::Send;
+        fn replay_parked(
             &self,
             request: tonic::Request<super::ReplayRequest>,
-        ) -> std::result::Result<tonic::Response<super::super::Empty>, tonic::Status>;
-        async fn list(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::super::Empty>, tonic::Status>> + std::marker::Send;
+        fn list(
             &self,
             request: tonic::Request<super::ListRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListResponse>, tonic::Status>;
-        async fn restart_subsystem(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ListResponse>, tonic::Status>> + std::marker::Send;
+        fn restart_subsystem(
             &self,
             request: tonic::Request<super::super::Empty>,
-        ) -> std::result::Result<tonic::Response<super::super::Empty>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::super::Empty>, tonic::Status>> + std::marker::Send;
     }
     #[derive(Debug)]
     pub struct PersistentSubscriptionsServer<T> {

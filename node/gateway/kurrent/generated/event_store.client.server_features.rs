@@ -26,12 +26,11 @@ pub mod server_features_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ServerFeaturesServer.
-    #[async_trait]
     pub trait ServerFeatures: std::marker::Send + std::marker::Sync + 'static {
-        async fn get_supported_methods(
+        fn get_supported_methods(
             &self,
             request: tonic::Request<super::super::Empty>,
-        ) -> std::result::Result<tonic::Response<super::Methods>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::Methods>, tonic::Status>> + std::marker::Send;
     }
     #[derive(Debug)]
     pub struct ServerFeaturesServer<T> {

@@ -348,7 +348,6 @@ pub mod streams_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with StreamsServer.
-    #[async_trait]
     pub trait Streams: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Read method.
         type ReadStream: tonic::codegen::tokio_stream::Stream<
@@ -356,35 +355,35 @@ pub mod streams_server {
             >
             + std::marker::Send
             + 'static;
-        async fn read(
+        fn read(
             &self,
             request: tonic::Request<super::ReadRequest>,
-        ) -> std::result::Result<tonic::Response<Self::ReadStream>, tonic::Status>;
-        async fn append(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::ReadStream>, tonic::Status>> + std::marker::Send;
+        fn append(
             &self,
             request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
-        ) -> std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status>;
-        async fn delete(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status>> + std::marker::Send;
+        fn delete(
             &self,
             request: tonic::Request<super::DeleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status>;
-        async fn tombstone(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status>> + std::marker::Send;
+        fn tombstone(
             &self,
             request: tonic::Request<super::DeleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the BatchAppend method.
         type BatchAppendStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BatchResponse, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
-        async fn batch_append(
+        fn batch_append(
             &self,
             request: tonic::Request<tonic::Streaming<super::BatchRequest>>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::BatchAppendStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     #[derive(Debug)]
     pub struct StreamsServer<T> {

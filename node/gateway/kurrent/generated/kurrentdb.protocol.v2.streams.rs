@@ -121,16 +121,15 @@ pub mod streams_service_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with StreamsServiceServer.
-    #[async_trait]
     pub trait StreamsService: std::marker::Send + std::marker::Sync + 'static {
-        async fn append_session(
+        fn append_session(
             &self,
             request: tonic::Request<tonic::Streaming<super::SessionRequest>>,
-        ) -> std::result::Result<tonic::Response<super::SessionResponse>, tonic::Status>;
-        async fn append_records(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::SessionResponse>, tonic::Status>> + std::marker::Send;
+        fn append_records(
             &self,
             request: tonic::Request<super::RecordsRequest>,
-        ) -> std::result::Result<tonic::Response<super::RecordsResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::RecordsResponse>, tonic::Status>> + std::marker::Send;
     }
     #[derive(Debug)]
     pub struct StreamsServiceServer<T> {

@@ -85,7 +85,6 @@ impl Service {
     }
 }
 
-#[tonic::async_trait]
 impl Gossip for Service {
     async fn read(&self, request: Request<Empty>) -> Result<Response<Members>, Status> {
         let dialed = request.extensions().get::<Authority>().ok_or_else(|| missing("authority"))?;
@@ -100,7 +99,6 @@ impl Gossip for Service {
     }
 }
 
-#[tonic::async_trait]
 impl ServerFeatures for Service {
     async fn get_supported_methods(&self, _: Request<Empty>) -> Result<Response<Methods>, Status> {
         let mut methods = Vec::new();

@@ -67,7 +67,6 @@ async fn complete(
     Ok(Response::new(Empty {}))
 }
 
-#[tonic::async_trait]
 impl PersistentSubscriptions for Service {
     type ReadStream = ReceiverStream<Result<ReadResponse, Status>>;
 

@@ -87,7 +87,6 @@ impl Service {
     }
 }
 
-#[tonic::async_trait]
 impl StreamsService for Service {
     async fn append_session(
         &self,

@@ -46,7 +46,6 @@ impl Service {
     }
 }
 
-#[tonic::async_trait]
 impl Streams for Service {
     type ReadStream = ReceiverStream<Result<ReadResponse, Status>>;
     type BatchAppendStream = ReceiverStream<Result<BatchResponse, Status>>;

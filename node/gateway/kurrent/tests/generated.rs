@@ -4,6 +4,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use kontiki_proto::codegen::without_async_trait;
 use prost::Message as _;
 
 /// If this environment variable is set, the test rewrites the code instead of comparing it.
@@ -31,6 +32,12 @@ fn generate(sources: &Path, into: &Path) {
         .out_dir(into)
         .compile_fds(descriptors)
         .expect("code generation succeeds");
+    for path in file_names(into).into_iter().map(|name| into.join(name)) {
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            let code = std::fs::read_to_string(&path).expect("it is listed");
+            std::fs::write(path, without_async_trait(&code)).expect("the file is writable");
+        }
+    }
 }
 
 #[test]

@@ -629,6 +629,7 @@ class Rule(google.protobuf.message.Message):
     kind: global___ThingKind.ValueType
     """Holds the number of any `ResourceKind`. Read it as one: a client that maps numbers outside
     `ThingKind` to 0 would mistake a rule of a newer type for a rule on all types.
+    `resource_kind` in AddRuleRequest and ListRulesResponse is declared with that enum.
     """
     name: builtins.str
     """Resource name, or a name prefix if `prefix` is set."""
@@ -658,15 +659,21 @@ class AddRuleRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
     RULE_FIELD_NUMBER: builtins.int
+    RESOURCE_KIND_FIELD_NUMBER: builtins.int
+    resource_kind: global___ResourceKind.ValueType
+    """The resource type of the rule. `rule.kind` must be unset or have the same number. Set both
+    unless all nodes know this field: an older node would add a rule on all types.
+    """
     @property
     def rule(self) -> global___Rule: ...
     def __init__(
         self,
         *,
         rule: global___Rule | None = ...,
+        resource_kind: global___ResourceKind.ValueType = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["rule", b"rule"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["rule", b"rule"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["resource_kind", b"resource_kind", "rule", b"rule"]) -> None: ...
 
 global___AddRuleRequest = AddRuleRequest
 
@@ -736,9 +743,12 @@ class ListRulesResponse(google.protobuf.message.Message):
         RULE_ID_FIELD_NUMBER: builtins.int
         RULE_FIELD_NUMBER: builtins.int
         CREATED_MS_FIELD_NUMBER: builtins.int
+        RESOURCE_KIND_FIELD_NUMBER: builtins.int
         rule_id: builtins.int
         created_ms: builtins.int
         """Creation time, in milliseconds since 1970."""
+        resource_kind: global___ResourceKind.ValueType
+        """The resource type of the rule. Absent if the node predates this field: use `rule.kind`."""
         @property
         def rule(self) -> global___Rule: ...
         def __init__(
@@ -747,9 +757,11 @@ class ListRulesResponse(google.protobuf.message.Message):
             rule_id: builtins.int = ...,
             rule: global___Rule | None = ...,
             created_ms: builtins.int = ...,
+            resource_kind: global___ResourceKind.ValueType | None = ...,
         ) -> None: ...
-        def HasField(self, field_name: typing.Literal["rule", b"rule"]) -> builtins.bool: ...
-        def ClearField(self, field_name: typing.Literal["created_ms", b"created_ms", "rule", b"rule", "rule_id", b"rule_id"]) -> None: ...
+        def HasField(self, field_name: typing.Literal["_resource_kind", b"_resource_kind", "resource_kind", b"resource_kind", "rule", b"rule"]) -> builtins.bool: ...
+        def ClearField(self, field_name: typing.Literal["_resource_kind", b"_resource_kind", "created_ms", b"created_ms", "resource_kind", b"resource_kind", "rule", b"rule", "rule_id", b"rule_id"]) -> None: ...
+        def WhichOneof(self, oneof_group: typing.Literal["_resource_kind", b"_resource_kind"]) -> typing.Literal["resource_kind"] | None: ...
 
     RULES_FIELD_NUMBER: builtins.int
     @property

@@ -176,17 +176,23 @@ class ReplicaDescription(google.protobuf.message.Message):
     NODE_ID_FIELD_NUMBER: builtins.int
     STATE_FIELD_NUMBER: builtins.int
     BEHIND_ENTRIES_FIELD_NUMBER: builtins.int
+    HALTED_FIELD_NUMBER: builtins.int
     node_id: builtins.int
     state: global___ReplicaState.ValueType
     behind_entries: builtins.int
+    halted: builtins.bool
+    """Whether the replica has halted, because applying a log entry panicked. `state` is then
+    REPLICA_STATE_BEHIND, and `behind_entries` has its maximum value.
+    """
     def __init__(
         self,
         *,
         node_id: builtins.int = ...,
         state: global___ReplicaState.ValueType = ...,
         behind_entries: builtins.int = ...,
+        halted: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["behind_entries", b"behind_entries", "node_id", b"node_id", "state", b"state"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["behind_entries", b"behind_entries", "halted", b"halted", "node_id", b"node_id", "state", b"state"]) -> None: ...
 
 global___ReplicaDescription = ReplicaDescription
 

@@ -10,6 +10,7 @@ import google.protobuf.internal.containers
 import google.protobuf.internal.enum_type_wrapper
 import google.protobuf.message
 import kontiki.v1.errors_pb2
+import kontiki.v1.log_pb2
 import sys
 import typing
 
@@ -585,6 +586,7 @@ class ReadEventsRequest(google.protobuf.message.Message):
     SINCE_MS_FIELD_NUMBER: builtins.int
     AS_OF_MS_FIELD_NUMBER: builtins.int
     LIMIT_FIELD_NUMBER: builtins.int
+    CONVERSION_FIELD_NUMBER: builtins.int
     backward: builtins.bool
     """Read from newer to older events."""
     start: builtins.int
@@ -601,6 +603,10 @@ class ReadEventsRequest(google.protobuf.message.Message):
     def selection(self) -> global___EventSelection:
         """The events to read."""
 
+    @property
+    def conversion(self) -> kontiki.v1.log_pb2.Conversion:
+        """Converts or decodes the returned values."""
+
     def __init__(
         self,
         *,
@@ -611,9 +617,10 @@ class ReadEventsRequest(google.protobuf.message.Message):
         since_ms: builtins.int | None = ...,
         as_of_ms: builtins.int | None = ...,
         limit: builtins.int = ...,
+        conversion: kontiki.v1.log_pb2.Conversion | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_as_of_ms", b"_as_of_ms", "_end", b"_end", "_since_ms", b"_since_ms", "_start", b"_start", "as_of_ms", b"as_of_ms", "end", b"end", "selection", b"selection", "since_ms", b"since_ms", "start", b"start"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_as_of_ms", b"_as_of_ms", "_end", b"_end", "_since_ms", b"_since_ms", "_start", b"_start", "as_of_ms", b"as_of_ms", "backward", b"backward", "end", b"end", "limit", b"limit", "selection", b"selection", "since_ms", b"since_ms", "start", b"start"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_as_of_ms", b"_as_of_ms", "_end", b"_end", "_since_ms", b"_since_ms", "_start", b"_start", "as_of_ms", b"as_of_ms", "conversion", b"conversion", "end", b"end", "selection", b"selection", "since_ms", b"since_ms", "start", b"start"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_as_of_ms", b"_as_of_ms", "_end", b"_end", "_since_ms", b"_since_ms", "_start", b"_start", "as_of_ms", b"as_of_ms", "backward", b"backward", "conversion", b"conversion", "end", b"end", "limit", b"limit", "selection", b"selection", "since_ms", b"since_ms", "start", b"start"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_as_of_ms", b"_as_of_ms"]) -> typing.Literal["as_of_ms"] | None: ...
     @typing.overload
@@ -665,20 +672,26 @@ class SubscribeEventsRequest(google.protobuf.message.Message):
 
     SELECTION_FIELD_NUMBER: builtins.int
     START_FIELD_NUMBER: builtins.int
+    CONVERSION_FIELD_NUMBER: builtins.int
     start: builtins.int
     """The first cursor to receive, inclusive; 0 starts at the oldest event. Absent: only new events."""
     @property
     def selection(self) -> global___EventSelection:
         """The events to receive."""
 
+    @property
+    def conversion(self) -> kontiki.v1.log_pb2.Conversion:
+        """Converts or decodes the returned values."""
+
     def __init__(
         self,
         *,
         selection: global___EventSelection | None = ...,
         start: builtins.int | None = ...,
+        conversion: kontiki.v1.log_pb2.Conversion | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_start", b"_start", "selection", b"selection", "start", b"start"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_start", b"_start", "selection", b"selection", "start", b"start"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_start", b"_start", "conversion", b"conversion", "selection", b"selection", "start", b"start"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_start", b"_start", "conversion", b"conversion", "selection", b"selection", "start", b"start"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_start", b"_start"]) -> typing.Literal["start"] | None: ...
 
 global___SubscribeEventsRequest = SubscribeEventsRequest

@@ -12,10 +12,11 @@ from google.protobuf.internal import builder as _builder
 _sym_db = _symbol_database.Default()
 
 
+from kontiki.v1 import log_pb2 as kontiki_dot_v1_dot_log__pb2
 from kontiki.v1 import queue_pb2 as kontiki_dot_v1_dot_queue__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bkontiki/v1/inspection.proto\x12\nkontiki.v1\x1a\x16kontiki/v1/queue.proto\"\x8a\x01\n\x10ScanQueueRequest\x12\r\n\x05queue\x18\x01 \x01(\t\x12\r\n\x05start\x18\x02 \x01(\x04\x12\x0e\n\x06\x66ilter\x18\x03 \x01(\t\x12\x32\n\x0b\x66ilter_kind\x18\x04 \x01(\x0e\x32\x1d.kontiki.v1.RedriveFilterKind\x12\x14\n\x0cmax_messages\x18\x05 \x01(\r\"c\n\x11ScanQueueResponse\x12&\n\x04page\x18\x01 \x01(\x0b\x32\x18.kontiki.v1.PeekResponse\x12\x0f\n\x07scanned\x18\x02 \x01(\x04\x12\x15\n\rfilter_errors\x18\x03 \x01(\x04\"E\n\x15SummarizeQueueRequest\x12\r\n\x05queue\x18\x01 \x01(\t\x12\r\n\x05start\x18\x02 \x01(\x04\x12\x0e\n\x06\x66ilter\x18\x03 \x01(\t\"\x86\x01\n\x16SummarizeQueueResponse\x12(\n\x06groups\x18\x01 \x03(\x0b\x32\x18.kontiki.v1.MessageGroup\x12\x0f\n\x07scanned\x18\x02 \x01(\x04\x12\x15\n\rfilter_errors\x18\x03 \x01(\x04\x12\x0c\n\x04next\x18\x04 \x01(\x04\x12\x0c\n\x04more\x18\x05 \x01(\x08\"s\n\x0cMessageGroup\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0e\n\x06origin\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\x04\x12\x11\n\toldest_ms\x18\x04 \x01(\x03\x12\x11\n\tnewest_ms\x18\x05 \x01(\x03\x12\x0e\n\x06\x66ilter\x18\x06 \x01(\t\";\n\x15\x44\x65leteMessagesRequest\x12\r\n\x05queue\x18\x01 \x01(\t\x12\x13\n\x0bmessage_ids\x18\x02 \x03(\t\":\n\x16\x44\x65leteMessagesResponse\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x04\x12\x0f\n\x07skipped\x18\x02 \x01(\x04\x32\x88\x02\n\nInspection\x12H\n\tScanQueue\x12\x1c.kontiki.v1.ScanQueueRequest\x1a\x1d.kontiki.v1.ScanQueueResponse\x12W\n\x0eSummarizeQueue\x12!.kontiki.v1.SummarizeQueueRequest\x1a\".kontiki.v1.SummarizeQueueResponse\x12W\n\x0e\x44\x65leteMessages\x12!.kontiki.v1.DeleteMessagesRequest\x1a\".kontiki.v1.DeleteMessagesResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bkontiki/v1/inspection.proto\x12\nkontiki.v1\x1a\x14kontiki/v1/log.proto\x1a\x16kontiki/v1/queue.proto\"\xb6\x01\n\x10ScanQueueRequest\x12\r\n\x05queue\x18\x01 \x01(\t\x12\r\n\x05start\x18\x02 \x01(\x04\x12\x0e\n\x06\x66ilter\x18\x03 \x01(\t\x12\x32\n\x0b\x66ilter_kind\x18\x04 \x01(\x0e\x32\x1d.kontiki.v1.RedriveFilterKind\x12\x14\n\x0cmax_messages\x18\x05 \x01(\r\x12*\n\nconversion\x18\x06 \x01(\x0b\x32\x16.kontiki.v1.Conversion\"c\n\x11ScanQueueResponse\x12&\n\x04page\x18\x01 \x01(\x0b\x32\x18.kontiki.v1.PeekResponse\x12\x0f\n\x07scanned\x18\x02 \x01(\x04\x12\x15\n\rfilter_errors\x18\x03 \x01(\x04\"E\n\x15SummarizeQueueRequest\x12\r\n\x05queue\x18\x01 \x01(\t\x12\r\n\x05start\x18\x02 \x01(\x04\x12\x0e\n\x06\x66ilter\x18\x03 \x01(\t\"\x86\x01\n\x16SummarizeQueueResponse\x12(\n\x06groups\x18\x01 \x03(\x0b\x32\x18.kontiki.v1.MessageGroup\x12\x0f\n\x07scanned\x18\x02 \x01(\x04\x12\x15\n\rfilter_errors\x18\x03 \x01(\x04\x12\x0c\n\x04next\x18\x04 \x01(\x04\x12\x0c\n\x04more\x18\x05 \x01(\x08\"s\n\x0cMessageGroup\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0e\n\x06origin\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\x04\x12\x11\n\toldest_ms\x18\x04 \x01(\x03\x12\x11\n\tnewest_ms\x18\x05 \x01(\x03\x12\x0e\n\x06\x66ilter\x18\x06 \x01(\t\";\n\x15\x44\x65leteMessagesRequest\x12\r\n\x05queue\x18\x01 \x01(\t\x12\x13\n\x0bmessage_ids\x18\x02 \x03(\t\":\n\x16\x44\x65leteMessagesResponse\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x04\x12\x0f\n\x07skipped\x18\x02 \x01(\x04\x32\x88\x02\n\nInspection\x12H\n\tScanQueue\x12\x1c.kontiki.v1.ScanQueueRequest\x1a\x1d.kontiki.v1.ScanQueueResponse\x12W\n\x0eSummarizeQueue\x12!.kontiki.v1.SummarizeQueueRequest\x1a\".kontiki.v1.SummarizeQueueResponse\x12W\n\x0e\x44\x65leteMessages\x12!.kontiki.v1.DeleteMessagesRequest\x1a\".kontiki.v1.DeleteMessagesResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -23,20 +24,20 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kontiki.v1.inspection_pb2',
 if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['DESCRIPTOR']._options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\024kontiki/v1;kontikiv1'
-  _globals['_SCANQUEUEREQUEST']._serialized_start=68
-  _globals['_SCANQUEUEREQUEST']._serialized_end=206
-  _globals['_SCANQUEUERESPONSE']._serialized_start=208
-  _globals['_SCANQUEUERESPONSE']._serialized_end=307
-  _globals['_SUMMARIZEQUEUEREQUEST']._serialized_start=309
-  _globals['_SUMMARIZEQUEUEREQUEST']._serialized_end=378
-  _globals['_SUMMARIZEQUEUERESPONSE']._serialized_start=381
-  _globals['_SUMMARIZEQUEUERESPONSE']._serialized_end=515
-  _globals['_MESSAGEGROUP']._serialized_start=517
-  _globals['_MESSAGEGROUP']._serialized_end=632
-  _globals['_DELETEMESSAGESREQUEST']._serialized_start=634
-  _globals['_DELETEMESSAGESREQUEST']._serialized_end=693
-  _globals['_DELETEMESSAGESRESPONSE']._serialized_start=695
-  _globals['_DELETEMESSAGESRESPONSE']._serialized_end=753
-  _globals['_INSPECTION']._serialized_start=756
-  _globals['_INSPECTION']._serialized_end=1020
+  _globals['_SCANQUEUEREQUEST']._serialized_start=90
+  _globals['_SCANQUEUEREQUEST']._serialized_end=272
+  _globals['_SCANQUEUERESPONSE']._serialized_start=274
+  _globals['_SCANQUEUERESPONSE']._serialized_end=373
+  _globals['_SUMMARIZEQUEUEREQUEST']._serialized_start=375
+  _globals['_SUMMARIZEQUEUEREQUEST']._serialized_end=444
+  _globals['_SUMMARIZEQUEUERESPONSE']._serialized_start=447
+  _globals['_SUMMARIZEQUEUERESPONSE']._serialized_end=581
+  _globals['_MESSAGEGROUP']._serialized_start=583
+  _globals['_MESSAGEGROUP']._serialized_end=698
+  _globals['_DELETEMESSAGESREQUEST']._serialized_start=700
+  _globals['_DELETEMESSAGESREQUEST']._serialized_end=759
+  _globals['_DELETEMESSAGESRESPONSE']._serialized_start=761
+  _globals['_DELETEMESSAGESRESPONSE']._serialized_end=819
+  _globals['_INSPECTION']._serialized_start=822
+  _globals['_INSPECTION']._serialized_end=1086
 # @@protoc_insertion_point(module_scope)

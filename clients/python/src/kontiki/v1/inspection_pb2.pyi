@@ -8,6 +8,7 @@ import collections.abc
 import google.protobuf.descriptor
 import google.protobuf.internal.containers
 import google.protobuf.message
+import kontiki.v1.log_pb2
 import kontiki.v1.queue_pb2
 import typing
 
@@ -22,6 +23,7 @@ class ScanQueueRequest(google.protobuf.message.Message):
     FILTER_FIELD_NUMBER: builtins.int
     FILTER_KIND_FIELD_NUMBER: builtins.int
     MAX_MESSAGES_FIELD_NUMBER: builtins.int
+    CONVERSION_FIELD_NUMBER: builtins.int
     queue: builtins.str
     start: builtins.int
     """Where to start: 0 for the first call, otherwise `page.next` from the previous response."""
@@ -33,6 +35,10 @@ class ScanQueueRequest(google.protobuf.message.Message):
     """Maximum number of messages to return, 1 to 1,000; 0 means 10. The response size limit of
     `ReceiveRequest` also applies.
     """
+    @property
+    def conversion(self) -> kontiki.v1.log_pb2.Conversion:
+        """Converts or decodes the returned values."""
+
     def __init__(
         self,
         *,
@@ -41,8 +47,10 @@ class ScanQueueRequest(google.protobuf.message.Message):
         filter: builtins.str = ...,
         filter_kind: kontiki.v1.queue_pb2.RedriveFilterKind.ValueType = ...,
         max_messages: builtins.int = ...,
+        conversion: kontiki.v1.log_pb2.Conversion | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["filter", b"filter", "filter_kind", b"filter_kind", "max_messages", b"max_messages", "queue", b"queue", "start", b"start"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["conversion", b"conversion"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["conversion", b"conversion", "filter", b"filter", "filter_kind", b"filter_kind", "max_messages", b"max_messages", "queue", b"queue", "start", b"start"]) -> None: ...
 
 global___ScanQueueRequest = ScanQueueRequest
 

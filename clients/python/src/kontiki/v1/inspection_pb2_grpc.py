@@ -48,7 +48,7 @@ class InspectionServicer(object):
 
     def ScanQueue(self, request, context):
         """Returns the messages that match a filter, oldest first. Like `Queue.Peek`, it converts or
-        decodes bodies if the call's metadata asks for that. The filter sees the stored bodies.
+        decodes bodies if the call asks for that. The filter sees the stored bodies.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -32,7 +32,7 @@ class InspectionStub:
         kontiki.v1.inspection_pb2.ScanQueueResponse,
     ]
     """Returns the messages that match a filter, oldest first. Like `Queue.Peek`, it converts or
-    decodes bodies if the call's metadata asks for that. The filter sees the stored bodies.
+    decodes bodies if the call asks for that. The filter sees the stored bodies.
     """
 
     SummarizeQueue: grpc.UnaryUnaryMultiCallable[
@@ -63,7 +63,7 @@ class InspectionAsyncStub:
         kontiki.v1.inspection_pb2.ScanQueueResponse,
     ]
     """Returns the messages that match a filter, oldest first. Like `Queue.Peek`, it converts or
-    decodes bodies if the call's metadata asks for that. The filter sees the stored bodies.
+    decodes bodies if the call asks for that. The filter sees the stored bodies.
     """
 
     SummarizeQueue: grpc.aio.UnaryUnaryMultiCallable[
@@ -96,7 +96,7 @@ class InspectionServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.inspection_pb2.ScanQueueResponse, collections.abc.Awaitable[kontiki.v1.inspection_pb2.ScanQueueResponse]]:
         """Returns the messages that match a filter, oldest first. Like `Queue.Peek`, it converts or
-        decodes bodies if the call's metadata asks for that. The filter sees the stored bodies.
+        decodes bodies if the call asks for that. The filter sees the stored bodies.
         """
 
     @abc.abstractmethod

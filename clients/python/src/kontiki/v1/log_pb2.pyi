@@ -147,6 +147,26 @@ before the requested offset; the client must skip those records.
 """
 global___RecordFormat = RecordFormat
 
+class _IsolationLevel:
+    ValueType = typing.NewType("ValueType", builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+
+class _IsolationLevelEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_IsolationLevel.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    ISOLATION_LEVEL_UNSPECIFIED: _IsolationLevel.ValueType  # 0
+    """The level in the metadata `kontiki-isolation`, or else read uncommitted."""
+    ISOLATION_LEVEL_READ_UNCOMMITTED: _IsolationLevel.ValueType  # 1
+    ISOLATION_LEVEL_READ_COMMITTED: _IsolationLevel.ValueType  # 2
+
+class IsolationLevel(_IsolationLevel, metaclass=_IsolationLevelEnumTypeWrapper):
+    """Determines which records of Kafka transactions a read returns; see `Log`."""
+
+ISOLATION_LEVEL_UNSPECIFIED: IsolationLevel.ValueType  # 0
+"""The level in the metadata `kontiki-isolation`, or else read uncommitted."""
+ISOLATION_LEVEL_READ_UNCOMMITTED: IsolationLevel.ValueType  # 1
+ISOLATION_LEVEL_READ_COMMITTED: IsolationLevel.ValueType  # 2
+global___IsolationLevel = IsolationLevel
+
 @typing.final
 class Header(google.protobuf.message.Message):
     """A header of a record. Names may repeat; order is kept."""
@@ -441,6 +461,8 @@ class FetchRequest(google.protobuf.message.Message):
     MAX_WAIT_MS_FIELD_NUMBER: builtins.int
     FORMAT_FIELD_NUMBER: builtins.int
     ROUTING_FIELD_NUMBER: builtins.int
+    ISOLATION_FIELD_NUMBER: builtins.int
+    CONVERSION_FIELD_NUMBER: builtins.int
     min_bytes: builtins.int
     """Wait until this many bytes are available; 0 means 1."""
     max_bytes: builtins.int
@@ -451,9 +473,15 @@ class FetchRequest(google.protobuf.message.Message):
     """Time to wait for min_bytes, at most 60,000 ms; 0 means no wait."""
     format: global___RecordFormat.ValueType
     routing: global___Routing.ValueType
+    isolation: global___IsolationLevel.ValueType
+    """Isolation level; see `Log`."""
     @property
     def partitions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___FetchPartition]:
         """1 to 1,024 partitions."""
+
+    @property
+    def conversion(self) -> global___Conversion:
+        """Converts or decodes the returned values."""
 
     def __init__(
         self,
@@ -464,8 +492,11 @@ class FetchRequest(google.protobuf.message.Message):
         max_wait_ms: builtins.int = ...,
         format: global___RecordFormat.ValueType = ...,
         routing: global___Routing.ValueType = ...,
+        isolation: global___IsolationLevel.ValueType = ...,
+        conversion: global___Conversion | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["format", b"format", "max_bytes", b"max_bytes", "max_wait_ms", b"max_wait_ms", "min_bytes", b"min_bytes", "partitions", b"partitions", "routing", b"routing"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["conversion", b"conversion"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["conversion", b"conversion", "format", b"format", "isolation", b"isolation", "max_bytes", b"max_bytes", "max_wait_ms", b"max_wait_ms", "min_bytes", b"min_bytes", "partitions", b"partitions", "routing", b"routing"]) -> None: ...
 
 global___FetchRequest = FetchRequest
 
@@ -596,14 +627,22 @@ class FetchStreamRequest(google.protobuf.message.Message):
     CLOSE_FIELD_NUMBER: builtins.int
     CREDIT_FIELD_NUMBER: builtins.int
     FORMAT_FIELD_NUMBER: builtins.int
+    ISOLATION_FIELD_NUMBER: builtins.int
+    CONVERSION_FIELD_NUMBER: builtins.int
     format: global___RecordFormat.ValueType
     """Format of the fetched records. Set it only in the stream's first message."""
+    isolation: global___IsolationLevel.ValueType
+    """Isolation level; see `Log`. Set it only in the stream's first message."""
     @property
     def open(self) -> global___FetchStreamRequest.Open: ...
     @property
     def close(self) -> global___FetchStreamRequest.Close: ...
     @property
     def credit(self) -> global___FetchStreamRequest.Credit: ...
+    @property
+    def conversion(self) -> global___Conversion:
+        """Converts or decodes the returned values. Set it only in the stream's first message."""
+
     def __init__(
         self,
         *,
@@ -611,9 +650,11 @@ class FetchStreamRequest(google.protobuf.message.Message):
         close: global___FetchStreamRequest.Close | None = ...,
         credit: global___FetchStreamRequest.Credit | None = ...,
         format: global___RecordFormat.ValueType = ...,
+        isolation: global___IsolationLevel.ValueType = ...,
+        conversion: global___Conversion | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["close", b"close", "credit", b"credit", "open", b"open", "request", b"request"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["close", b"close", "credit", b"credit", "format", b"format", "open", b"open", "request", b"request"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["close", b"close", "conversion", b"conversion", "credit", b"credit", "open", b"open", "request", b"request"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["close", b"close", "conversion", b"conversion", "credit", b"credit", "format", b"format", "isolation", b"isolation", "open", b"open", "request", b"request"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["request", b"request"]) -> typing.Literal["open", "close", "credit"] | None: ...
 
 global___FetchStreamRequest = FetchStreamRequest
@@ -677,7 +718,10 @@ class ListOffsetsRequest(google.protobuf.message.Message):
 
     QUERIES_FIELD_NUMBER: builtins.int
     ROUTING_FIELD_NUMBER: builtins.int
+    ISOLATION_FIELD_NUMBER: builtins.int
     routing: global___Routing.ValueType
+    isolation: global___IsolationLevel.ValueType
+    """Isolation level; see `Log`."""
     @property
     def queries(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ListOffsetsRequest.Query]:
         """1 to 1,024 queries."""
@@ -687,8 +731,9 @@ class ListOffsetsRequest(google.protobuf.message.Message):
         *,
         queries: collections.abc.Iterable[global___ListOffsetsRequest.Query] | None = ...,
         routing: global___Routing.ValueType = ...,
+        isolation: global___IsolationLevel.ValueType = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["queries", b"queries", "routing", b"routing"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["isolation", b"isolation", "queries", b"queries", "routing", b"routing"]) -> None: ...
 
 global___ListOffsetsRequest = ListOffsetsRequest
 
@@ -1010,3 +1055,32 @@ class MetadataResponse(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["cluster_id", b"cluster_id", "more", b"more", "nodes", b"nodes", "topics", b"topics", "version", b"version"]) -> None: ...
 
 global___MetadataResponse = MetadataResponse
+
+@typing.final
+class Conversion(google.protobuf.message.Message):
+    """Asks a read for converted or decoded values; see `Schemas`. If present, even if empty, it takes
+    precedence over all three metadata keys. Nodes that predate it return the stored values, so also
+    send the metadata unless all nodes know it.
+    """
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    SUBJECT_FIELD_NUMBER: builtins.int
+    VERSION_FIELD_NUMBER: builtins.int
+    DECODE_JSON_FIELD_NUMBER: builtins.int
+    subject: builtins.str
+    """The subject whose converters apply. Empty: values are not converted."""
+    version: builtins.str
+    """The version to convert to, 1 to 64 bytes. Set it together with `subject`."""
+    decode_json: builtins.bool
+    """Whether to return values and keys in Confluent's wire format as plain JSON."""
+    def __init__(
+        self,
+        *,
+        subject: builtins.str = ...,
+        version: builtins.str = ...,
+        decode_json: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["decode_json", b"decode_json", "subject", b"subject", "version", b"version"]) -> None: ...
+
+global___Conversion = Conversion

@@ -28,6 +28,9 @@ class LogStub(object):
     the last stable offset, and `timestamp_ms` finds only records below it.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
+
+    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
+    that predate the field ignore it, so also send the metadata unless all nodes know the field.
     """
 
     def __init__(self, channel):
@@ -101,6 +104,9 @@ class LogServicer(object):
     the last stable offset, and `timestamp_ms` finds only records below it.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
+
+    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
+    that predate the field ignore it, so also send the metadata unless all nodes know the field.
     """
 
     def Metadata(self, request, context):
@@ -249,6 +255,9 @@ class Log(object):
     the last stable offset, and `timestamp_ms` finds only records below it.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
+
+    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
+    that predate the field ignore it, so also send the metadata unless all nodes know the field.
     """
 
     @staticmethod

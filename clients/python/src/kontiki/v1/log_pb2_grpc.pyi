@@ -40,6 +40,9 @@ class LogStub:
     the last stable offset, and `timestamp_ms` finds only records below it.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
+
+    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
+    that predate the field ignore it, so also send the metadata unless all nodes know the field.
     """
 
     def __init__(self, channel: typing.Union[grpc.Channel, grpc.aio.Channel]) -> None: ...
@@ -137,6 +140,9 @@ class LogAsyncStub:
     the last stable offset, and `timestamp_ms` finds only records below it.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
+
+    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
+    that predate the field ignore it, so also send the metadata unless all nodes know the field.
     """
 
     Metadata: grpc.aio.UnaryUnaryMultiCallable[
@@ -233,6 +239,9 @@ class LogServicer(metaclass=abc.ABCMeta):
     the last stable offset, and `timestamp_ms` finds only records below it.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
+
+    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
+    that predate the field ignore it, so also send the metadata unless all nodes know the field.
     """
 
     @abc.abstractmethod

@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 from kontiki.v1 import log_pb2 as kontiki_dot_v1_dot_log__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18kontiki/v1/lookups.proto\x12\nkontiki.v1\x1a\x14kontiki/v1/log.proto\"S\n\rAfterPosition\x12\r\n\x05group\x18\x01 \x01(\t\x12\r\n\x05store\x18\x02 \x01(\t\x12\x10\n\x08position\x18\x03 \x01(\x04\x12\x12\n\ntimeout_ms\x18\x04 \x01(\r\"\x80\x01\n\x11GetRecordsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\x0c\x12\x16\n\tpartition\x18\x03 \x01(\rH\x00\x88\x01\x01\x12(\n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x19.kontiki.v1.AfterPositionB\x0c\n\n_partition\">\n\x12GetRecordsResponse\x12(\n\x07records\x18\x01 \x03(\x0b\x32\x17.kontiki.v1.KeyedRecord\"D\n\x0bKeyedRecord\x12\"\n\x06record\x18\x01 \x01(\x0b\x32\x12.kontiki.v1.Record\x12\x11\n\tpartition\x18\x02 \x01(\r\"\x9c\x01\n\x12ListRecordsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\x0c\x12\r\n\x05start\x18\x03 \x01(\x0c\x12\x0b\n\x03\x65nd\x18\x04 \x01(\x0c\x12\r\n\x05limit\x18\x05 \x01(\r\x12\x12\n\npage_token\x18\x06 \x01(\x0c\x12(\n\x05\x61\x66ter\x18\x07 \x01(\x0b\x32\x19.kontiki.v1.AfterPosition\"X\n\x13ListRecordsResponse\x12(\n\x07records\x18\x01 \x03(\x0b\x32\x17.kontiki.v1.KeyedRecord\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\x0c\x32\x98\x01\n\x07Lookups\x12\x44\n\x03Get\x12\x1d.kontiki.v1.GetRecordsRequest\x1a\x1e.kontiki.v1.GetRecordsResponse\x12G\n\x04List\x12\x1e.kontiki.v1.ListRecordsRequest\x1a\x1f.kontiki.v1.ListRecordsResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18kontiki/v1/lookups.proto\x12\nkontiki.v1\x1a\x14kontiki/v1/log.proto\"S\n\rAfterPosition\x12\r\n\x05group\x18\x01 \x01(\t\x12\r\n\x05store\x18\x02 \x01(\t\x12\x10\n\x08position\x18\x03 \x01(\x04\x12\x12\n\ntimeout_ms\x18\x04 \x01(\r\"\xac\x01\n\x11GetRecordsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\x0c\x12\x16\n\tpartition\x18\x03 \x01(\rH\x00\x88\x01\x01\x12(\n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x19.kontiki.v1.AfterPosition\x12*\n\nconversion\x18\x05 \x01(\x0b\x32\x16.kontiki.v1.ConversionB\x0c\n\n_partition\">\n\x12GetRecordsResponse\x12(\n\x07records\x18\x01 \x03(\x0b\x32\x17.kontiki.v1.KeyedRecord\"D\n\x0bKeyedRecord\x12\"\n\x06record\x18\x01 \x01(\x0b\x32\x12.kontiki.v1.Record\x12\x11\n\tpartition\x18\x02 \x01(\r\"\xc8\x01\n\x12ListRecordsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\x0c\x12\r\n\x05start\x18\x03 \x01(\x0c\x12\x0b\n\x03\x65nd\x18\x04 \x01(\x0c\x12\r\n\x05limit\x18\x05 \x01(\r\x12\x12\n\npage_token\x18\x06 \x01(\x0c\x12(\n\x05\x61\x66ter\x18\x07 \x01(\x0b\x32\x19.kontiki.v1.AfterPosition\x12*\n\nconversion\x18\x08 \x01(\x0b\x32\x16.kontiki.v1.Conversion\"X\n\x13ListRecordsResponse\x12(\n\x07records\x18\x01 \x03(\x0b\x32\x17.kontiki.v1.KeyedRecord\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\x0c\x32\x98\x01\n\x07Lookups\x12\x44\n\x03Get\x12\x1d.kontiki.v1.GetRecordsRequest\x1a\x1e.kontiki.v1.GetRecordsResponse\x12G\n\x04List\x12\x1e.kontiki.v1.ListRecordsRequest\x1a\x1f.kontiki.v1.ListRecordsResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -26,15 +26,15 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_AFTERPOSITION']._serialized_start=62
   _globals['_AFTERPOSITION']._serialized_end=145
   _globals['_GETRECORDSREQUEST']._serialized_start=148
-  _globals['_GETRECORDSREQUEST']._serialized_end=276
-  _globals['_GETRECORDSRESPONSE']._serialized_start=278
-  _globals['_GETRECORDSRESPONSE']._serialized_end=340
-  _globals['_KEYEDRECORD']._serialized_start=342
-  _globals['_KEYEDRECORD']._serialized_end=410
-  _globals['_LISTRECORDSREQUEST']._serialized_start=413
-  _globals['_LISTRECORDSREQUEST']._serialized_end=569
-  _globals['_LISTRECORDSRESPONSE']._serialized_start=571
-  _globals['_LISTRECORDSRESPONSE']._serialized_end=659
-  _globals['_LOOKUPS']._serialized_start=662
-  _globals['_LOOKUPS']._serialized_end=814
+  _globals['_GETRECORDSREQUEST']._serialized_end=320
+  _globals['_GETRECORDSRESPONSE']._serialized_start=322
+  _globals['_GETRECORDSRESPONSE']._serialized_end=384
+  _globals['_KEYEDRECORD']._serialized_start=386
+  _globals['_KEYEDRECORD']._serialized_end=454
+  _globals['_LISTRECORDSREQUEST']._serialized_start=457
+  _globals['_LISTRECORDSREQUEST']._serialized_end=657
+  _globals['_LISTRECORDSRESPONSE']._serialized_start=659
+  _globals['_LISTRECORDSRESPONSE']._serialized_end=747
+  _globals['_LOOKUPS']._serialized_start=750
+  _globals['_LOOKUPS']._serialized_end=902
 # @@protoc_insertion_point(module_scope)

@@ -53,6 +53,7 @@ class GetRecordsRequest(google.protobuf.message.Message):
     KEYS_FIELD_NUMBER: builtins.int
     PARTITION_FIELD_NUMBER: builtins.int
     AFTER_FIELD_NUMBER: builtins.int
+    CONVERSION_FIELD_NUMBER: builtins.int
     topic: builtins.str
     """Topic name."""
     partition: builtins.int
@@ -65,6 +66,10 @@ class GetRecordsRequest(google.protobuf.message.Message):
     def after(self) -> global___AfterPosition:
         """Wait for a projector first."""
 
+    @property
+    def conversion(self) -> kontiki.v1.log_pb2.Conversion:
+        """Converts or decodes the returned values."""
+
     def __init__(
         self,
         *,
@@ -72,9 +77,10 @@ class GetRecordsRequest(google.protobuf.message.Message):
         keys: collections.abc.Iterable[builtins.bytes] | None = ...,
         partition: builtins.int | None = ...,
         after: global___AfterPosition | None = ...,
+        conversion: kontiki.v1.log_pb2.Conversion | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_partition", b"_partition", "after", b"after", "partition", b"partition"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_partition", b"_partition", "after", b"after", "keys", b"keys", "partition", b"partition", "topic", b"topic"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_partition", b"_partition", "after", b"after", "conversion", b"conversion", "partition", b"partition"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_partition", b"_partition", "after", b"after", "conversion", b"conversion", "keys", b"keys", "partition", b"partition", "topic", b"topic"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_partition", b"_partition"]) -> typing.Literal["partition"] | None: ...
 
 global___GetRecordsRequest = GetRecordsRequest
@@ -135,6 +141,7 @@ class ListRecordsRequest(google.protobuf.message.Message):
     LIMIT_FIELD_NUMBER: builtins.int
     PAGE_TOKEN_FIELD_NUMBER: builtins.int
     AFTER_FIELD_NUMBER: builtins.int
+    CONVERSION_FIELD_NUMBER: builtins.int
     topic: builtins.str
     """Topic name."""
     prefix: builtins.bytes
@@ -151,6 +158,10 @@ class ListRecordsRequest(google.protobuf.message.Message):
     def after(self) -> global___AfterPosition:
         """Wait for a projector first."""
 
+    @property
+    def conversion(self) -> kontiki.v1.log_pb2.Conversion:
+        """Converts or decodes the returned values."""
+
     def __init__(
         self,
         *,
@@ -161,9 +172,10 @@ class ListRecordsRequest(google.protobuf.message.Message):
         limit: builtins.int = ...,
         page_token: builtins.bytes = ...,
         after: global___AfterPosition | None = ...,
+        conversion: kontiki.v1.log_pb2.Conversion | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["after", b"after"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["after", b"after", "end", b"end", "limit", b"limit", "page_token", b"page_token", "prefix", b"prefix", "start", b"start", "topic", b"topic"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["after", b"after", "conversion", b"conversion"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["after", b"after", "conversion", b"conversion", "end", b"end", "limit", b"limit", "page_token", b"page_token", "prefix", b"prefix", "start", b"start", "topic", b"topic"]) -> None: ...
 
 global___ListRecordsRequest = ListRecordsRequest
 

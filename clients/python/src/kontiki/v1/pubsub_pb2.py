@@ -16,7 +16,7 @@ from kontiki.v1 import errors_pb2 as kontiki_dot_v1_dot_errors__pb2
 from kontiki.v1 import log_pb2 as kontiki_dot_v1_dot_log__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17kontiki/v1/pubsub.proto\x12\nkontiki.v1\x1a\x17kontiki/v1/errors.proto\x1a\x14kontiki/v1/log.proto\"_\n\rContentFilter\x12\r\n\x03\x63\x65l\x18\x01 \x01(\tH\x00\x12\x1b\n\x11policy_on_headers\x18\x02 \x01(\tH\x00\x12\x18\n\x0epolicy_on_body\x18\x03 \x01(\tH\x00\x42\x08\n\x06\x66ilter\"M\n\x07StartAt\x12\x12\n\x08\x65\x61rliest\x18\x01 \x01(\x08H\x00\x12\x10\n\x06latest\x18\x02 \x01(\x08H\x00\x12\x16\n\x0ctimestamp_ms\x18\x03 \x01(\x03H\x00\x42\x04\n\x02\x61t\"\x9f\x03\n\x10SubscribeRequest\x12<\n\tsubscribe\x18\x01 \x01(\x0b\x32).kontiki.v1.SubscribeRequest.Subscription\x12\x0e\n\x06\x63redit\x18\x02 \x01(\r\x12\x36\n\x0c\x61\x63knowledged\x18\x03 \x03(\x0b\x32 .kontiki.v1.SubscriptionPosition\x1a\x84\x02\n\x0cSubscription\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12)\n\x06syntax\x18\x02 \x01(\x0e\x32\x19.kontiki.v1.PatternSyntax\x12)\n\x06\x66ilter\x18\x03 \x01(\x0b\x32\x19.kontiki.v1.ContentFilter\x12!\n\x04\x66rom\x18\x04 \x01(\x0b\x32\x13.kontiki.v1.StartAt\x12\x14\n\x0csubscription\x18\x05 \x01(\t\x12\x10\n\x08takeover\x18\x06 \x01(\x08\x12\r\n\x05reset\x18\x07 \x01(\x08\x12\x33\n\tpositions\x18\x08 \x03(\x0b\x32 .kontiki.v1.SubscriptionPosition\"H\n\x14SubscriptionPosition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0e\n\x06offset\x18\x03 \x01(\x04\"\x8f\x01\n\x11SubscribeResponse\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12#\n\x07records\x18\x03 \x03(\x0b\x32\x12.kontiki.v1.Record\x12\x33\n\tpositions\x18\x04 \x03(\x0b\x32 .kontiki.v1.SubscriptionPosition\"\xd2\x01\n\x19\x43reateSubscriptionRequest\x12\x14\n\x0csubscription\x18\x01 \x01(\t\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12)\n\x06syntax\x18\x03 \x01(\x0e\x32\x19.kontiki.v1.PatternSyntax\x12)\n\x06\x66ilter\x18\x04 \x01(\x0b\x32\x19.kontiki.v1.ContentFilter\x12!\n\x04\x66rom\x18\x05 \x01(\x0b\x32\x13.kontiki.v1.StartAt\x12\x15\n\rif_not_exists\x18\x06 \x01(\x08\"\x1c\n\x1a\x43reateSubscriptionResponse\"1\n\x19\x44\x65leteSubscriptionRequest\x12\x14\n\x0csubscription\x18\x01 \x01(\t\"\x1c\n\x1a\x44\x65leteSubscriptionResponse\"U\n\x18ListSubscriptionsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\x12\x0b\n\x03lag\x18\x04 \x01(\x08\"\xf5\x06\n\x19ListSubscriptionsResponse\x12>\n\x07\x64urable\x18\x01 \x03(\x0b\x32-.kontiki.v1.ListSubscriptionsResponse.Durable\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12=\n\tephemeral\x18\x03 \x03(\x0b\x32*.kontiki.v1.ListSubscriptionsResponse.Open\x12\x14\n\x0csilent_nodes\x18\x04 \x03(\r\x12\x1a\n\x12\x65phemeral_left_out\x18\x05 \x01(\r\x1a\xc7\x02\n\x07\x44urable\x12\x14\n\x0csubscription\x18\x01 \x01(\t\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12)\n\x06syntax\x18\x03 \x01(\x0e\x32\x19.kontiki.v1.PatternSyntax\x12)\n\x06\x66ilter\x18\x04 \x01(\x0b\x32\x19.kontiki.v1.ContentFilter\x12!\n\x04\x66rom\x18\x05 \x01(\x0b\x32\x13.kontiki.v1.StartAt\x12\x12\n\ncreated_ms\x18\x06 \x01(\x03\x12<\n\x08\x61ttached\x18\x07 \x01(\x0b\x32*.kontiki.v1.ListSubscriptionsResponse.Open\x12\x0b\n\x03lag\x18\x08 \x01(\x04\x12=\n\npartitions\x18\t \x03(\x0b\x32).kontiki.v1.ListSubscriptionsResponse.Lag\x1a\x80\x01\n\x03Lag\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x10\n\x08position\x18\x03 \x01(\x04\x12\x16\n\x0ehigh_watermark\x18\x04 \x01(\x04\x12\x0b\n\x03lag\x18\x05 \x01(\x04\x12 \n\x05\x65rror\x18\x06 \x01(\x0b\x32\x11.kontiki.v1.Error\x1a\xcb\x01\n\x04Open\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12)\n\x06syntax\x18\x03 \x01(\x0e\x32\x19.kontiki.v1.PatternSyntax\x12)\n\x06\x66ilter\x18\x04 \x01(\x0b\x32\x19.kontiki.v1.ContentFilter\x12\x10\n\x08since_ms\x18\x05 \x01(\x03\x12\x0f\n\x07matched\x18\x06 \x01(\x04\x12\x11\n\tunmatched\x18\x07 \x01(\x04\x12\x15\n\rfilter_errors\x18\x08 \x01(\x04*A\n\rPatternSyntax\x12\x17\n\x13PATTERN_SYNTAX_NATS\x10\x00\x12\x17\n\x13PATTERN_SYNTAX_AMQP\x10\x01\x32\x82\x03\n\x06PubSub\x12L\n\tSubscribe\x12\x1c.kontiki.v1.SubscribeRequest\x1a\x1d.kontiki.v1.SubscribeResponse(\x01\x30\x01\x12\x63\n\x12\x43reateSubscription\x12%.kontiki.v1.CreateSubscriptionRequest\x1a&.kontiki.v1.CreateSubscriptionResponse\x12\x63\n\x12\x44\x65leteSubscription\x12%.kontiki.v1.DeleteSubscriptionRequest\x1a&.kontiki.v1.DeleteSubscriptionResponse\x12`\n\x11ListSubscriptions\x12$.kontiki.v1.ListSubscriptionsRequest\x1a%.kontiki.v1.ListSubscriptionsResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17kontiki/v1/pubsub.proto\x12\nkontiki.v1\x1a\x17kontiki/v1/errors.proto\x1a\x14kontiki/v1/log.proto\"_\n\rContentFilter\x12\r\n\x03\x63\x65l\x18\x01 \x01(\tH\x00\x12\x1b\n\x11policy_on_headers\x18\x02 \x01(\tH\x00\x12\x18\n\x0epolicy_on_body\x18\x03 \x01(\tH\x00\x42\x08\n\x06\x66ilter\"M\n\x07StartAt\x12\x12\n\x08\x65\x61rliest\x18\x01 \x01(\x08H\x00\x12\x10\n\x06latest\x18\x02 \x01(\x08H\x00\x12\x16\n\x0ctimestamp_ms\x18\x03 \x01(\x03H\x00\x42\x04\n\x02\x61t\"\xcb\x03\n\x10SubscribeRequest\x12<\n\tsubscribe\x18\x01 \x01(\x0b\x32).kontiki.v1.SubscribeRequest.Subscription\x12\x0e\n\x06\x63redit\x18\x02 \x01(\r\x12\x36\n\x0c\x61\x63knowledged\x18\x03 \x03(\x0b\x32 .kontiki.v1.SubscriptionPosition\x12*\n\nconversion\x18\x04 \x01(\x0b\x32\x16.kontiki.v1.Conversion\x1a\x84\x02\n\x0cSubscription\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12)\n\x06syntax\x18\x02 \x01(\x0e\x32\x19.kontiki.v1.PatternSyntax\x12)\n\x06\x66ilter\x18\x03 \x01(\x0b\x32\x19.kontiki.v1.ContentFilter\x12!\n\x04\x66rom\x18\x04 \x01(\x0b\x32\x13.kontiki.v1.StartAt\x12\x14\n\x0csubscription\x18\x05 \x01(\t\x12\x10\n\x08takeover\x18\x06 \x01(\x08\x12\r\n\x05reset\x18\x07 \x01(\x08\x12\x33\n\tpositions\x18\x08 \x03(\x0b\x32 .kontiki.v1.SubscriptionPosition\"H\n\x14SubscriptionPosition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0e\n\x06offset\x18\x03 \x01(\x04\"\x8f\x01\n\x11SubscribeResponse\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12#\n\x07records\x18\x03 \x03(\x0b\x32\x12.kontiki.v1.Record\x12\x33\n\tpositions\x18\x04 \x03(\x0b\x32 .kontiki.v1.SubscriptionPosition\"\xd2\x01\n\x19\x43reateSubscriptionRequest\x12\x14\n\x0csubscription\x18\x01 \x01(\t\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12)\n\x06syntax\x18\x03 \x01(\x0e\x32\x19.kontiki.v1.PatternSyntax\x12)\n\x06\x66ilter\x18\x04 \x01(\x0b\x32\x19.kontiki.v1.ContentFilter\x12!\n\x04\x66rom\x18\x05 \x01(\x0b\x32\x13.kontiki.v1.StartAt\x12\x15\n\rif_not_exists\x18\x06 \x01(\x08\"\x1c\n\x1a\x43reateSubscriptionResponse\"1\n\x19\x44\x65leteSubscriptionRequest\x12\x14\n\x0csubscription\x18\x01 \x01(\t\"\x1c\n\x1a\x44\x65leteSubscriptionResponse\"U\n\x18ListSubscriptionsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\x12\x0b\n\x03lag\x18\x04 \x01(\x08\"\xf5\x06\n\x19ListSubscriptionsResponse\x12>\n\x07\x64urable\x18\x01 \x03(\x0b\x32-.kontiki.v1.ListSubscriptionsResponse.Durable\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12=\n\tephemeral\x18\x03 \x03(\x0b\x32*.kontiki.v1.ListSubscriptionsResponse.Open\x12\x14\n\x0csilent_nodes\x18\x04 \x03(\r\x12\x1a\n\x12\x65phemeral_left_out\x18\x05 \x01(\r\x1a\xc7\x02\n\x07\x44urable\x12\x14\n\x0csubscription\x18\x01 \x01(\t\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12)\n\x06syntax\x18\x03 \x01(\x0e\x32\x19.kontiki.v1.PatternSyntax\x12)\n\x06\x66ilter\x18\x04 \x01(\x0b\x32\x19.kontiki.v1.ContentFilter\x12!\n\x04\x66rom\x18\x05 \x01(\x0b\x32\x13.kontiki.v1.StartAt\x12\x12\n\ncreated_ms\x18\x06 \x01(\x03\x12<\n\x08\x61ttached\x18\x07 \x01(\x0b\x32*.kontiki.v1.ListSubscriptionsResponse.Open\x12\x0b\n\x03lag\x18\x08 \x01(\x04\x12=\n\npartitions\x18\t \x03(\x0b\x32).kontiki.v1.ListSubscriptionsResponse.Lag\x1a\x80\x01\n\x03Lag\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x10\n\x08position\x18\x03 \x01(\x04\x12\x16\n\x0ehigh_watermark\x18\x04 \x01(\x04\x12\x0b\n\x03lag\x18\x05 \x01(\x04\x12 \n\x05\x65rror\x18\x06 \x01(\x0b\x32\x11.kontiki.v1.Error\x1a\xcb\x01\n\x04Open\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12)\n\x06syntax\x18\x03 \x01(\x0e\x32\x19.kontiki.v1.PatternSyntax\x12)\n\x06\x66ilter\x18\x04 \x01(\x0b\x32\x19.kontiki.v1.ContentFilter\x12\x10\n\x08since_ms\x18\x05 \x01(\x03\x12\x0f\n\x07matched\x18\x06 \x01(\x04\x12\x11\n\tunmatched\x18\x07 \x01(\x04\x12\x15\n\rfilter_errors\x18\x08 \x01(\x04*A\n\rPatternSyntax\x12\x17\n\x13PATTERN_SYNTAX_NATS\x10\x00\x12\x17\n\x13PATTERN_SYNTAX_AMQP\x10\x01\x32\x82\x03\n\x06PubSub\x12L\n\tSubscribe\x12\x1c.kontiki.v1.SubscribeRequest\x1a\x1d.kontiki.v1.SubscribeResponse(\x01\x30\x01\x12\x63\n\x12\x43reateSubscription\x12%.kontiki.v1.CreateSubscriptionRequest\x1a&.kontiki.v1.CreateSubscriptionResponse\x12\x63\n\x12\x44\x65leteSubscription\x12%.kontiki.v1.DeleteSubscriptionRequest\x1a&.kontiki.v1.DeleteSubscriptionResponse\x12`\n\x11ListSubscriptions\x12$.kontiki.v1.ListSubscriptionsRequest\x1a%.kontiki.v1.ListSubscriptionsResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -24,38 +24,38 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kontiki.v1.pubsub_pb2', _gl
 if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['DESCRIPTOR']._options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\024kontiki/v1;kontikiv1'
-  _globals['_PATTERNSYNTAX']._serialized_start=2199
-  _globals['_PATTERNSYNTAX']._serialized_end=2264
+  _globals['_PATTERNSYNTAX']._serialized_start=2243
+  _globals['_PATTERNSYNTAX']._serialized_end=2308
   _globals['_CONTENTFILTER']._serialized_start=86
   _globals['_CONTENTFILTER']._serialized_end=181
   _globals['_STARTAT']._serialized_start=183
   _globals['_STARTAT']._serialized_end=260
   _globals['_SUBSCRIBEREQUEST']._serialized_start=263
-  _globals['_SUBSCRIBEREQUEST']._serialized_end=678
-  _globals['_SUBSCRIBEREQUEST_SUBSCRIPTION']._serialized_start=418
-  _globals['_SUBSCRIBEREQUEST_SUBSCRIPTION']._serialized_end=678
-  _globals['_SUBSCRIPTIONPOSITION']._serialized_start=680
-  _globals['_SUBSCRIPTIONPOSITION']._serialized_end=752
-  _globals['_SUBSCRIBERESPONSE']._serialized_start=755
-  _globals['_SUBSCRIBERESPONSE']._serialized_end=898
-  _globals['_CREATESUBSCRIPTIONREQUEST']._serialized_start=901
-  _globals['_CREATESUBSCRIPTIONREQUEST']._serialized_end=1111
-  _globals['_CREATESUBSCRIPTIONRESPONSE']._serialized_start=1113
-  _globals['_CREATESUBSCRIPTIONRESPONSE']._serialized_end=1141
-  _globals['_DELETESUBSCRIPTIONREQUEST']._serialized_start=1143
-  _globals['_DELETESUBSCRIPTIONREQUEST']._serialized_end=1192
-  _globals['_DELETESUBSCRIPTIONRESPONSE']._serialized_start=1194
-  _globals['_DELETESUBSCRIPTIONRESPONSE']._serialized_end=1222
-  _globals['_LISTSUBSCRIPTIONSREQUEST']._serialized_start=1224
-  _globals['_LISTSUBSCRIPTIONSREQUEST']._serialized_end=1309
-  _globals['_LISTSUBSCRIPTIONSRESPONSE']._serialized_start=1312
-  _globals['_LISTSUBSCRIPTIONSRESPONSE']._serialized_end=2197
-  _globals['_LISTSUBSCRIPTIONSRESPONSE_DURABLE']._serialized_start=1533
-  _globals['_LISTSUBSCRIPTIONSRESPONSE_DURABLE']._serialized_end=1860
-  _globals['_LISTSUBSCRIPTIONSRESPONSE_LAG']._serialized_start=1863
-  _globals['_LISTSUBSCRIPTIONSRESPONSE_LAG']._serialized_end=1991
-  _globals['_LISTSUBSCRIPTIONSRESPONSE_OPEN']._serialized_start=1994
-  _globals['_LISTSUBSCRIPTIONSRESPONSE_OPEN']._serialized_end=2197
-  _globals['_PUBSUB']._serialized_start=2267
-  _globals['_PUBSUB']._serialized_end=2653
+  _globals['_SUBSCRIBEREQUEST']._serialized_end=722
+  _globals['_SUBSCRIBEREQUEST_SUBSCRIPTION']._serialized_start=462
+  _globals['_SUBSCRIBEREQUEST_SUBSCRIPTION']._serialized_end=722
+  _globals['_SUBSCRIPTIONPOSITION']._serialized_start=724
+  _globals['_SUBSCRIPTIONPOSITION']._serialized_end=796
+  _globals['_SUBSCRIBERESPONSE']._serialized_start=799
+  _globals['_SUBSCRIBERESPONSE']._serialized_end=942
+  _globals['_CREATESUBSCRIPTIONREQUEST']._serialized_start=945
+  _globals['_CREATESUBSCRIPTIONREQUEST']._serialized_end=1155
+  _globals['_CREATESUBSCRIPTIONRESPONSE']._serialized_start=1157
+  _globals['_CREATESUBSCRIPTIONRESPONSE']._serialized_end=1185
+  _globals['_DELETESUBSCRIPTIONREQUEST']._serialized_start=1187
+  _globals['_DELETESUBSCRIPTIONREQUEST']._serialized_end=1236
+  _globals['_DELETESUBSCRIPTIONRESPONSE']._serialized_start=1238
+  _globals['_DELETESUBSCRIPTIONRESPONSE']._serialized_end=1266
+  _globals['_LISTSUBSCRIPTIONSREQUEST']._serialized_start=1268
+  _globals['_LISTSUBSCRIPTIONSREQUEST']._serialized_end=1353
+  _globals['_LISTSUBSCRIPTIONSRESPONSE']._serialized_start=1356
+  _globals['_LISTSUBSCRIPTIONSRESPONSE']._serialized_end=2241
+  _globals['_LISTSUBSCRIPTIONSRESPONSE_DURABLE']._serialized_start=1577
+  _globals['_LISTSUBSCRIPTIONSRESPONSE_DURABLE']._serialized_end=1904
+  _globals['_LISTSUBSCRIPTIONSRESPONSE_LAG']._serialized_start=1907
+  _globals['_LISTSUBSCRIPTIONSRESPONSE_LAG']._serialized_end=2035
+  _globals['_LISTSUBSCRIPTIONSRESPONSE_OPEN']._serialized_start=2038
+  _globals['_LISTSUBSCRIPTIONSRESPONSE_OPEN']._serialized_end=2241
+  _globals['_PUBSUB']._serialized_start=2311
+  _globals['_PUBSUB']._serialized_end=2697
 # @@protoc_insertion_point(module_scope)

@@ -162,6 +162,7 @@ class SubscribeRequest(google.protobuf.message.Message):
     SUBSCRIBE_FIELD_NUMBER: builtins.int
     CREDIT_FIELD_NUMBER: builtins.int
     ACKNOWLEDGED_FIELD_NUMBER: builtins.int
+    CONVERSION_FIELD_NUMBER: builtins.int
     credit: builtins.int
     """Allows the server to send this many more records. Outstanding credit is limited to 10,000."""
     @property
@@ -175,15 +176,20 @@ class SubscribeRequest(google.protobuf.message.Message):
         are committed twice per second (`broker.subscribe.commit_ms`) and when the stream ends.
         """
 
+    @property
+    def conversion(self) -> kontiki.v1.log_pb2.Conversion:
+        """Converts or decodes the returned values. Set it only in the stream's first message."""
+
     def __init__(
         self,
         *,
         subscribe: global___SubscribeRequest.Subscription | None = ...,
         credit: builtins.int = ...,
         acknowledged: collections.abc.Iterable[global___SubscriptionPosition] | None = ...,
+        conversion: kontiki.v1.log_pb2.Conversion | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["subscribe", b"subscribe"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["acknowledged", b"acknowledged", "credit", b"credit", "subscribe", b"subscribe"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["conversion", b"conversion", "subscribe", b"subscribe"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["acknowledged", b"acknowledged", "conversion", b"conversion", "credit", b"credit", "subscribe", b"subscribe"]) -> None: ...
 
 global___SubscribeRequest = SubscribeRequest
 

@@ -959,6 +959,7 @@ class ReceiveRequest(google.protobuf.message.Message):
     WAIT_MS_FIELD_NUMBER: builtins.int
     CONSUMER_FIELD_NUMBER: builtins.int
     PRIORITY_FIELD_NUMBER: builtins.int
+    CONVERSION_FIELD_NUMBER: builtins.int
     queue: builtins.str
     max_messages: builtins.int
     """1 to 1,000; 0 means 1. Fewer are returned if they are large: a response has at most 3 MiB of
@@ -977,6 +978,10 @@ class ReceiveRequest(google.protobuf.message.Message):
     equal priority round-robin. A consumer that was just served has 10 ms to send its next request
     before consumers with a lower priority are served.
     """
+    @property
+    def conversion(self) -> kontiki.v1.log_pb2.Conversion:
+        """Converts or decodes the returned values."""
+
     def __init__(
         self,
         *,
@@ -986,8 +991,10 @@ class ReceiveRequest(google.protobuf.message.Message):
         wait_ms: builtins.int = ...,
         consumer: builtins.str = ...,
         priority: builtins.int = ...,
+        conversion: kontiki.v1.log_pb2.Conversion | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["consumer", b"consumer", "lease_ms", b"lease_ms", "max_messages", b"max_messages", "priority", b"priority", "queue", b"queue", "wait_ms", b"wait_ms"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["conversion", b"conversion"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["consumer", b"consumer", "conversion", b"conversion", "lease_ms", b"lease_ms", "max_messages", b"max_messages", "priority", b"priority", "queue", b"queue", "wait_ms", b"wait_ms"]) -> None: ...
 
 global___ReceiveRequest = ReceiveRequest
 
@@ -1098,6 +1105,7 @@ class StreamingReceiveRequest(google.protobuf.message.Message):
     SETTLEMENTS_FIELD_NUMBER: builtins.int
     CONSUMER_FIELD_NUMBER: builtins.int
     PRIORITY_FIELD_NUMBER: builtins.int
+    CONVERSION_FIELD_NUMBER: builtins.int
     queue: builtins.str
     """Queue name. Set in the first message of the stream only."""
     lease_ms: builtins.int
@@ -1119,6 +1127,10 @@ class StreamingReceiveRequest(google.protobuf.message.Message):
         the stream.
         """
 
+    @property
+    def conversion(self) -> kontiki.v1.log_pb2.Conversion:
+        """Converts or decodes the returned values. Set it only in the stream's first message."""
+
     def __init__(
         self,
         *,
@@ -1128,8 +1140,10 @@ class StreamingReceiveRequest(google.protobuf.message.Message):
         settlements: collections.abc.Iterable[global___Settlement] | None = ...,
         consumer: builtins.str = ...,
         priority: builtins.int = ...,
+        conversion: kontiki.v1.log_pb2.Conversion | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["consumer", b"consumer", "credit", b"credit", "lease_ms", b"lease_ms", "priority", b"priority", "queue", b"queue", "settlements", b"settlements"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["conversion", b"conversion"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["consumer", b"consumer", "conversion", b"conversion", "credit", b"credit", "lease_ms", b"lease_ms", "priority", b"priority", "queue", b"queue", "settlements", b"settlements"]) -> None: ...
 
 global___StreamingReceiveRequest = StreamingReceiveRequest
 
@@ -1454,16 +1468,23 @@ class PeekRequest(google.protobuf.message.Message):
     QUEUE_FIELD_NUMBER: builtins.int
     FROM_FIELD_NUMBER: builtins.int
     MAX_MESSAGES_FIELD_NUMBER: builtins.int
+    CONVERSION_FIELD_NUMBER: builtins.int
     queue: builtins.str
     max_messages: builtins.int
     """Page size, 1 to 1,000; 0 means 10. The response size limit of `ReceiveRequest` also applies."""
+    @property
+    def conversion(self) -> kontiki.v1.log_pb2.Conversion:
+        """Converts or decodes the returned values."""
+
     def __init__(
         self,
         *,
         queue: builtins.str = ...,
         max_messages: builtins.int = ...,
+        conversion: kontiki.v1.log_pb2.Conversion | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["from", b"from", "max_messages", b"max_messages", "queue", b"queue"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["conversion", b"conversion"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["conversion", b"conversion", "from", b"from", "max_messages", b"max_messages", "queue", b"queue"]) -> None: ...
 
 global___PeekRequest = PeekRequest
 

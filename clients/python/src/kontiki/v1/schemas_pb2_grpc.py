@@ -8,8 +8,8 @@ from kontiki.v1 import schemas_pb2 as kontiki_dot_v1_dot_schemas__pb2
 class SchemasStub(object):
     """The schema registry, which Confluent's REST API also serves. Any node can handle any call.
 
-    A call that reads records, messages or events accepts this request metadata. It changes what the
-    call returns, never what is stored:
+    A call that reads records, messages or events accepts a `Conversion` in its request, or this
+    request metadata. Both change what the call returns, never what is stored:
 
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
     JSON value to that version with the subject's converters. The result is plain JSON.
@@ -90,8 +90,8 @@ class SchemasStub(object):
 class SchemasServicer(object):
     """The schema registry, which Confluent's REST API also serves. Any node can handle any call.
 
-    A call that reads records, messages or events accepts this request metadata. It changes what the
-    call returns, never what is stored:
+    A call that reads records, messages or events accepts a `Conversion` in its request, or this
+    request metadata. Both change what the call returns, never what is stored:
 
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
     JSON value to that version with the subject's converters. The result is plain JSON.
@@ -259,8 +259,8 @@ def add_SchemasServicer_to_server(servicer, server):
 class Schemas(object):
     """The schema registry, which Confluent's REST API also serves. Any node can handle any call.
 
-    A call that reads records, messages or events accepts this request metadata. It changes what the
-    call returns, never what is stored:
+    A call that reads records, messages or events accepts a `Conversion` in its request, or this
+    request metadata. Both change what the call returns, never what is stored:
 
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
     JSON value to that version with the subject's converters. The result is plain JSON.

@@ -20,8 +20,8 @@ class _ServicerContext(grpc.ServicerContext, grpc.aio.ServicerContext):  # type:
 class SchemasStub:
     """The schema registry, which Confluent's REST API also serves. Any node can handle any call.
 
-    A call that reads records, messages or events accepts this request metadata. It changes what the
-    call returns, never what is stored:
+    A call that reads records, messages or events accepts a `Conversion` in its request, or this
+    request metadata. Both change what the call returns, never what is stored:
 
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
       JSON value to that version with the subject's converters. The result is plain JSON.
@@ -109,8 +109,8 @@ class SchemasStub:
 class SchemasAsyncStub:
     """The schema registry, which Confluent's REST API also serves. Any node can handle any call.
 
-    A call that reads records, messages or events accepts this request metadata. It changes what the
-    call returns, never what is stored:
+    A call that reads records, messages or events accepts a `Conversion` in its request, or this
+    request metadata. Both change what the call returns, never what is stored:
 
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
       JSON value to that version with the subject's converters. The result is plain JSON.
@@ -197,8 +197,8 @@ class SchemasAsyncStub:
 class SchemasServicer(metaclass=abc.ABCMeta):
     """The schema registry, which Confluent's REST API also serves. Any node can handle any call.
 
-    A call that reads records, messages or events accepts this request metadata. It changes what the
-    call returns, never what is stored:
+    A call that reads records, messages or events accepts a `Conversion` in its request, or this
+    request metadata. Both change what the call returns, never what is stored:
 
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
       JSON value to that version with the subject's converters. The result is plain JSON.

@@ -1,6 +1,6 @@
 //! `kontiki cluster describe`: prints nodes and shards as tables.
 
-use kontiki_client::{Admin, v1};
+use kontiki_client::{Admin, latest as v1};
 use serde_json::{Value, json};
 
 use super::health;
@@ -8,7 +8,7 @@ use crate::commands::CommandError;
 use crate::commands::output::{self, format_duration, line, list};
 
 pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
-    let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
+    let cluster = admin.latest().describe_cluster(v1::DescribeClusterRequest {}).await?;
     if json {
         return output::json(&cluster_json(&cluster));
     }
@@ -71,6 +71,9 @@ fn shard_health(shard: &v1::ShardDescription) -> String {
     for replica in &health.replicas {
         let node = replica.node_id;
         match replica.state() {
+            v1::ReplicaState::Behind if replica.halted => {
+                problems.push(format!("node {node} halted"))
+            }
             v1::ReplicaState::CaughtUp | v1::ReplicaState::Unspecified => {}
             v1::ReplicaState::Behind => problems.push(format!("node {node} behind")),
             v1::ReplicaState::Unreachable => problems.push(format!("node {node} unreachable")),
@@ -153,7 +156,7 @@ mod tests {
         let replica = |node_id, state: v1::ReplicaState| v1::ReplicaDescription {
             node_id,
             state: state.into(),
-            behind_entries: 0,
+            ..Default::default()
         };
         let health = v1::ShardHealth {
             has_quorum: true,
@@ -171,7 +174,9 @@ mod tests {
         assert!(shard_health(&shard).starts_with("NO LEADER, "));
         let health = shard.health.as_mut().expect("set above");
         health.has_quorum = false;
-        assert!(shard_health(&shard).starts_with("NO QUORUM, "));
+        health.replicas[0].set_state(v1::ReplicaState::Behind);
+        health.replicas[0].halted = true;
+        assert!(shard_health(&shard).starts_with("NO QUORUM, node 1 halted, node 2"));
         let healthy = v1::ShardHealth { has_quorum: true, ..Default::default() };
         let shard = v1::ShardDescription { leader: 1, health: Some(healthy), ..Default::default() };
         assert_eq!(shard_health(&shard), "ok");

@@ -1,7 +1,7 @@
 //! `kontiki cluster health`: reports problems and how to fix them.
 
 use clap::Args;
-use kontiki_client::{Admin, v1};
+use kontiki_client::{Admin, latest as v1};
 use serde_json::{Value, json};
 
 use super::poll::{self, PollStatus};
@@ -30,7 +30,7 @@ pub(super) async fn run(admin: &Admin, args: HealthArgs, json: bool) -> Result<(
             });
         return print_health(&result.await?, nodes, json);
     }
-    let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
+    let cluster = admin.latest().describe_cluster(v1::DescribeClusterRequest {}).await?;
     print_health(&cluster, nodes, json)?;
     match unhealthy_reason(&cluster, nodes) {
         None => Ok(()),

@@ -1,7 +1,7 @@
 //! `kontiki cluster rebalance`: distributes shards and leaders evenly.
 
 use clap::Args;
-use kontiki_client::{Admin, v1};
+use kontiki_client::{Admin, latest as v1};
 use serde_json::{Value, json};
 
 use super::poll::{self, PollStatus};

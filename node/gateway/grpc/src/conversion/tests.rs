@@ -11,7 +11,7 @@ use kontiki_broker::schemas::reading::StoredValue;
 use kontiki_broker::testing::{self, Disk, TestNode};
 use kontiki_broker::{BrokerConfig, Listener, Protocol};
 use kontiki_proto::conversion::ERROR_HEADER;
-use kontiki_proto::v1;
+use kontiki_proto::latest as v1;
 use prost::Message as _;
 use tokio_stream::StreamExt as _;
 use tonic::{Code, Request};
@@ -79,7 +79,7 @@ async fn send(service: &Service, messages: Vec<v1::OutgoingMessage>) {
 }
 
 fn peek(from: u64) -> v1::PeekRequest {
-    v1::PeekRequest { queue: "q".to_owned(), from, max_messages: 10 }
+    v1::PeekRequest { queue: "q".to_owned(), from, max_messages: 10, conversion: None }
 }
 
 /// Returns each message as its body, followed by its headers.
@@ -205,7 +205,7 @@ async fn split_streams_of_records_report_the_position_after_each_part() {
     let service = start().await;
     let record = |offset| v1::Record { offset, value: Some("{}".into()), ..Default::default() };
     let records = [4, 5, 7].map(record).to_vec();
-    let mut conversion = service.conversion(to("3.0", ()).metadata()).await.unwrap();
+    let mut conversion = service.conversion(None, to("3.0", ()).metadata()).await.unwrap();
 
     let partition =
         v1::FetchedPartition { records: records.clone(), next_offset: 9, ..Default::default() };
@@ -302,7 +302,7 @@ async fn an_item_that_outgrows_a_response_is_returned_as_stored() {
     let service = start().await;
     let mut page = records("{}", 1);
     page.records[0].key = Some(vec![b'k'; 50_000].into());
-    let mut conversion = service.conversion(to("3.0", ()).metadata()).await.unwrap();
+    let mut conversion = service.conversion(None, to("3.0", ()).metadata()).await.unwrap();
     assert!(conversion.page(&mut page).await.unwrap().is_none());
     assert_eq!(page.records[0].value, Some("{}".into()));
     assert!(page.records[0].conversion_error().unwrap().contains("grpc.answer_bytes_max"));
@@ -312,7 +312,7 @@ async fn an_item_that_outgrows_a_response_is_returned_as_stored() {
 async fn the_task_yields_after_failures_and_after_many_small_items() {
     let service = start().await;
     for (mut page, yields) in [(records("{}", 640), 10), (records("text", 50), 50)] {
-        let mut conversion = service.conversion(to("2.0", ()).metadata()).await.unwrap();
+        let mut conversion = service.conversion(None, to("2.0", ()).metadata()).await.unwrap();
         let (mut converted, mut polls) = (Box::pin(conversion.page(&mut page)), 0);
         let counted = std::future::poll_fn(|context| {
             polls += 1;
@@ -341,7 +341,7 @@ async fn a_revoked_subject_ends_a_stream_and_a_receive_returns_its_leases() {
     let client = login.await.unwrap().client;
     let session = node.broker.session(Listener::unnamed(Protocol::Grpc), client);
     let ann = Service { session, ..service.clone() };
-    let mut conversion = ann.conversion(to("2.0", ()).metadata()).await.unwrap();
+    let mut conversion = ann.conversion(None, to("2.0", ()).metadata()).await.unwrap();
 
     let receive = v1::ReceiveRequest {
         queue: "q".to_owned(),
@@ -367,4 +367,53 @@ async fn a_revoked_subject_ends_a_stream_and_a_receive_returns_its_leases() {
     assert!(!sender.is_closed(), "the source ends the stream");
     drop(sender);
     assert_eq!(stream.next().await.unwrap().unwrap_err().code(), Code::PermissionDenied);
+}
+
+fn peek_as(subject: &str, version: &str) -> v1::PeekRequest {
+    let mut conversion = v1::Conversion::default();
+    (conversion.subject, conversion.version) = (subject.to_owned(), version.to_owned());
+    v1::PeekRequest { conversion: Some(conversion), ..peek(0) }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_field_takes_precedence_over_the_metadata() {
+    let service = start().await;
+    send(&service, vec![message("{}")]).await;
+    for request in [Request::new(peek_as("s", "2.0")), to("3.0", peek_as("s", "2.0"))] {
+        assert_eq!(peeked(&service, request).await, [r#"{"source":"unknown"}"#]);
+    }
+    assert_eq!(peeked(&service, to("2.0", peek_as("", ""))).await, ["{}"]);
+    let status = service.peek(to("2.0", peek_as("s", ""))).await.unwrap_err();
+    assert!(status.message().starts_with("conversion.version is absent"), "{status}");
+
+    let mut decode = v1::Conversion::default();
+    decode.decode_json = true;
+    assert!(matches!(parse_field(&decode), Ok((None, true))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_request_of_a_stream_can_replace_the_conversion() {
+    let service = start().await;
+    send(&service, vec![message("{}")]).await;
+    for (first, expected_bytes) in [
+        (Some(peek(0)), Some(Ok(25_029))),
+        (Some(peek_as("s", "2.0")), Some(Ok(20))),
+        (Some(peek_as("other", "2.0")), Some(Err(Code::NotFound))),
+        (None, None),
+    ] {
+        let stored = service.peek(Request::new(peek(0))).await.unwrap().into_inner();
+        let (sender, receiver) = mpsc::channel(1);
+        sender.try_send(Ok(stored)).unwrap();
+        let source: Responses<v1::PeekResponse> = receiver.into();
+        let conversion = service.conversion(None, to("3.0", ()).metadata()).await.unwrap();
+        let requests = tokio_stream::iter(first.map(Ok));
+        let field = |first: &v1::PeekRequest| first.conversion.clone();
+        let mut responses =
+            conversion.on_first_request(&service, requests, field, move |_, _, _, _| Ok(source));
+        let bytes = responses.next().await.map(|response| match response {
+            Ok(page) => Ok(page.messages[0].message.as_ref().unwrap().body.len()),
+            Err(status) => Err(status.code()),
+        });
+        assert_eq!(bytes, expected_bytes);
+    }
 }

@@ -7,7 +7,7 @@ use kontiki_broker::events::event::Event;
 use kontiki_broker::events::request::{Poll, Polled, Read, Source, StreamRow, StreamStatus};
 use kontiki_broker::events::tombstoned_error;
 use kontiki_broker::{Error, Kind};
-use kontiki_proto::v1;
+use kontiki_proto::latest as v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -33,7 +33,7 @@ pub(super) async fn subscribe(
     request: v1::SubscribeEventsRequest,
     call: Call,
 ) -> Result<Responses<v1::SubscribeEventsResponse>, Error> {
-    let conversion = service.conversion(&call.metadata).await?;
+    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
     let (store, source, filter) = selection_from_wire(request.selection);
     service.session.open_event_subscription(&store)?;
     let conversion = conversion.of_stream(stream_of(&source).is_some());

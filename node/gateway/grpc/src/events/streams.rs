@@ -2,7 +2,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::events::request::LimitChanges;
-use kontiki_proto::v1;
+use kontiki_proto::latest as v1;
 
 use super::wire::{condition_from_wire, description_to_wire, without_conflict};
 use crate::Service;

@@ -8,7 +8,7 @@ use kontiki_broker::events::request::{
     Append, AppendOutcome, Appended, Conflict, EventFilter, Expected, IdCheck, Source, StreamRow,
     StreamStatus, TagItem, TagQuery, TextMatch,
 };
-use kontiki_proto::v1;
+use kontiki_proto::latest as v1;
 use v1::event_selection::Source as WireSource;
 use v1::stream_condition::Expected as WireExpected;
 

@@ -7,7 +7,7 @@ use kontiki_broker::fetch::{
     ByteAllowance, ByteBudget, FetchPartition, FetchedPartition, FetchedRecords, Isolation, Request,
 };
 use kontiki_broker::options::bounds;
-use kontiki_proto::v1;
+use kontiki_proto::latest as v1;
 
 use super::decode::{DecodedRecords, Decoder};
 use crate::call::Call;
@@ -22,8 +22,8 @@ pub(super) async fn fetch(
     request: v1::FetchRequest,
     call: Call,
 ) -> Result<v1::FetchResponse, Error> {
-    let isolation = super::isolation::parse(&call.metadata)?;
-    let conversion = service.conversion(&call.metadata).await?;
+    let isolation = super::isolation::parse(request.isolation, &call.metadata)?;
+    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
     let format = parse_format(request.format)?;
     let response_bytes_max = u32::try_from(service.options.answer_bytes_max).unwrap_or(u32::MAX);
     let request = self::parse_request(request, call.deadline, response_bytes_max)?;
@@ -53,8 +53,7 @@ fn parse_request(
     deadline: Deadline,
     response_bytes_max: u32,
 ) -> Result<Request, Error> {
-    let v1::FetchRequest { partitions, min_bytes, max_bytes, max_wait_ms, format: _, routing } =
-        request;
+    let v1::FetchRequest { partitions, min_bytes, max_bytes, max_wait_ms, routing, .. } = request;
     fields::check_count("partitions", partitions.len())?;
     let max_bytes = match fields::in_range("max_bytes", max_bytes, bounds::FETCH_BYTES_MAX)? {
         0 => response_bytes_max.min(bounds::FETCH_BYTES_DEFAULT),

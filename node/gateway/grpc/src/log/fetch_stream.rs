@@ -9,9 +9,11 @@ use std::sync::{Mutex, PoisonError};
 
 use futures_util::{Stream, StreamExt};
 use kontiki_broker::Error;
-use kontiki_broker::fetch::{FetchPartition, FetchedPartition, ReaderControl, ReaderOutput};
-use kontiki_proto::v1;
-use kontiki_proto::v1::fetch_stream_request::Request;
+use kontiki_broker::fetch::{
+    FetchPartition, FetchedPartition, Isolation, ReaderControl, ReaderOutput,
+};
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::fetch_stream_request::Request;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -20,6 +22,7 @@ use super::fetch;
 use super::split::split_partition;
 use crate::Service;
 use crate::call::{Call, Responses};
+use crate::conversion::{DeferredResponses, Requests, prepend};
 
 /// Capacity of the response channel: one slot for fetched records, and one for the rejection of an
 /// `open` request.
@@ -66,12 +69,23 @@ pub(super) async fn fetch_stream(
     service: &Service,
     requests: Streaming<v1::FetchStreamRequest>,
     call: Call,
-) -> Result<Responses<v1::FetchStreamResponse>, Error> {
-    let isolation = super::isolation::parse(&call.metadata)?;
-    let conversion = service.conversion(&call.metadata).await?;
+) -> Result<DeferredResponses<v1::FetchStreamResponse>, Error> {
+    let isolation = super::isolation::from_metadata(&call.metadata)?;
+    let conversion = service.conversion(None, &call.metadata).await?;
+    let field = |first: &v1::FetchStreamRequest| first.conversion.clone();
+    Ok(conversion.on_first_request(service, requests, field, move |service, first, rest, _| {
+        let requested = super::isolation::from_field(first.as_ref().map_or(0, |it| it.isolation))?;
+        Ok(start(service, prepend(first, rest), requested.unwrap_or(isolation)))
+    }))
+}
+
+fn start(
+    service: Service,
+    requests: Requests<v1::FetchStreamRequest>,
+    isolation: Isolation,
+) -> Responses<v1::FetchStreamResponse> {
     let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
     let (control, output) = service.session.reader(isolation);
-    let service = service.clone();
     tokio::spawn(async move {
         let wire = |error| service.wire_error(error);
         let stopped = service.session.stopped();
@@ -87,7 +101,7 @@ pub(super) async fn fetch_stream(
             () = serve(requests, (control, output), stopped, wire, sink) => {}
         }
     });
-    Ok(conversion.stream(ReceiverStream::new(receiver)))
+    ReceiverStream::new(receiver)
 }
 
 /// The offset at which the client opened each partition. Records before it are removed from fetched
@@ -208,7 +222,12 @@ impl<W: Fn(Error) -> v1::Error> FetchStreamState<W> {
         }
         tokio::pin!(requests);
         while let Some(request) = requests.next().await {
-            let v1::FetchStreamRequest { format, request } = request?;
+            let v1::FetchStreamRequest { format, request, isolation, conversion } = request?;
+            if isolation != 0 || conversion.is_some() {
+                let field = if isolation == 0 { "conversion" } else { "isolation" };
+                let expected = "no value after the first message";
+                return Err(self.end_status(Error::invalid(field, "set", expected)));
+            }
             if format != 0 && format != i32::from(self.format) {
                 let expected = "the format of the first message, or no value";
                 return Err(self.end_status(Error::invalid("format", format, expected)));

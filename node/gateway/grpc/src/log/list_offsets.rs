@@ -3,9 +3,9 @@
 use kontiki_broker::Error;
 use kontiki_broker::fetch::Isolation;
 use kontiki_broker::offsets::{FoundOffset, OffsetSpec, Query};
-use kontiki_proto::v1;
-use kontiki_proto::v1::list_offsets_request::{self, query};
-use kontiki_proto::v1::list_offsets_response;
+use kontiki_proto::latest as v1;
+use kontiki_proto::latest::list_offsets_request::{self, query};
+use kontiki_proto::latest::list_offsets_response;
 
 use crate::call::Call;
 use crate::{Service, fields};
@@ -15,7 +15,7 @@ pub(super) async fn list_offsets(
     request: v1::ListOffsetsRequest,
     call: Call,
 ) -> Result<v1::ListOffsetsResponse, Error> {
-    let isolation = super::isolation::parse(&call.metadata)?;
+    let isolation = super::isolation::parse(request.isolation, &call.metadata)?;
     let routing = fields::routing(request.routing)?;
     let queries = parse_queries(request.queries)?;
     let names: Vec<_> = queries.iter().map(|q| (q.topic.clone(), q.partition, q.at)).collect();

@@ -8,12 +8,13 @@ use kontiki_broker::Error;
 use kontiki_broker::subscriptions::{
     POSITIONS_MAX, PartitionPosition, SubscribeParams, SubscriptionOutput, SubscriptionStream,
 };
-use kontiki_proto::v1;
+use kontiki_proto::latest as v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::convert;
+use crate::conversion::Requests;
 use crate::{Service, fields, filters, size};
 
 /// Maximum number of responses buffered for the client.
@@ -49,7 +50,7 @@ impl SubscriptionSource for SubscriptionStream {
 
 pub(super) fn serve(
     service: Service,
-    requests: Streaming<v1::SubscribeRequest>,
+    requests: Requests<v1::SubscribeRequest>,
 ) -> ReceiverStream<Result<v1::SubscribeResponse, Status>> {
     let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
     tokio::spawn(async move {
@@ -63,15 +64,15 @@ pub(super) fn serve(
 
 async fn run(
     service: &Service,
-    mut requests: Streaming<v1::SubscribeRequest>,
+    mut requests: Requests<v1::SubscribeRequest>,
     responses: &ResponseSender,
 ) -> Result<(), Error> {
     let first = tokio::select! {
-        first = requests.message() => first,
+        first = requests.next() => first,
         () = responses.closed() => return Ok(()),
         error = service.session.ended() => return Err(error),
     };
-    let Ok(Some(mut first)) = first else { return Ok(()) };
+    let Some(Ok(mut first)) = first else { return Ok(()) };
     let subscription = first.subscribe.take();
     let subscription = subscription.ok_or_else(|| {
         Error::invalid("subscribe", "absent", "the subscription to open, in the first message")

@@ -10,7 +10,7 @@ use kontiki_broker::queues::{
     Action, DeliveryState, FailureReason, Message, NewMessage, PeekPage, Receive, Send,
     SendOutcome, Settle, SettlementResult,
 };
-use kontiki_proto::v1;
+use kontiki_proto::latest as v1;
 use kontiki_records::Header;
 
 use crate::deadline::Deadline;
@@ -46,8 +46,9 @@ impl Service {
         attempt_id: String,
         deadline: Deadline,
     ) -> Result<v1::ReceiveResponse, Error> {
-        let v1::ReceiveRequest { queue, max_messages, lease_ms, wait_ms, consumer, priority } =
-            request;
+        let v1::ReceiveRequest {
+            queue, max_messages, lease_ms, wait_ms, consumer, priority, ..
+        } = request;
         fields::non_empty("queue", &queue)?;
         let lease_ms = parse_lease(lease_ms)?;
         // Stop waiting at the deadline, so that no message is leased to a client that has timed
@@ -107,7 +108,7 @@ impl Service {
         request: v1::PeekRequest,
         deadline: Deadline,
     ) -> Result<v1::PeekResponse, Error> {
-        let v1::PeekRequest { queue, from, max_messages } = request;
+        let v1::PeekRequest { queue, from, max_messages, .. } = request;
         fields::non_empty("queue", &queue)?;
         let max = parse_peek_count(max_messages);
         let page = deadline.within("Peek", self.session.peek(&queue, from, max)).await?;

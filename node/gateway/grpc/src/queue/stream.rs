@@ -11,17 +11,18 @@ use futures_util::stream::{Stream, StreamExt as _};
 use kontiki_broker::queues::{Action, Attachment, FailureReason, Message, Settle};
 use kontiki_broker::{Error, Kind};
 use kontiki_gateway::consumer::{Consumer, ConsumerEvent, QueueOperations, SettleOutcome};
-use kontiki_proto::v1;
+use kontiki_proto::latest as v1;
 use kontiki_storage::id::NodeId;
 use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::messages::{
     acknowledge_action, extend_action, failure_details, message_to_wire, parse_lease,
     release_action, settle_result,
 };
+use crate::conversion::Requests;
 use crate::{Service, error, fields};
 
 /// Maximum size of the messages in one response, unless it has only one. gRPC clients accept 4 MiB
@@ -38,7 +39,7 @@ type AddressLookup = Box<dyn Fn(NodeId) -> Option<String> + Send + Sync>;
 /// Serves a stream. `failure` ends it without counting its messages as failed deliveries.
 pub(super) fn serve(
     service: Service,
-    requests: Streaming<Request>,
+    requests: Requests<Request>,
     failure: impl Future<Output = Error> + Send + 'static,
 ) -> ReceiverStream<Result<v1::StreamingReceiveResponse, Status>> {
     let (responses, receiver) = mpsc::channel(RESPONSES_MAX);

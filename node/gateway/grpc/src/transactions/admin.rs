@@ -4,7 +4,7 @@ use kontiki_broker::groups::offsets::Position;
 use kontiki_broker::transactions::admin::{KeyInfo, ListTransactions, TransactionInfo};
 use kontiki_broker::transactions::{Decision, State, TransactionId};
 use kontiki_broker::{Error, Routing};
-use kontiki_proto::v1;
+use kontiki_proto::latest as v1;
 use v1::describe_transaction_request::Subject;
 
 use crate::groups::partition_from_wire;

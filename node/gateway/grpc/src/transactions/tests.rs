@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kontiki_broker::Code;
 use kontiki_broker::testing::{self, Disk, TestNode};
-use kontiki_proto::{details, v1};
+use kontiki_proto::{details, latest as v1};
 use tonic::{Request, Response, Status};
 use v1::describe_transaction_request::Subject;
 use v1::queue_server::Queue;

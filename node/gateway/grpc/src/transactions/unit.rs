@@ -9,7 +9,7 @@ use kontiki_broker::produce::PartitionRecords;
 use kontiki_broker::transactions::unit::{
     IdempotencyKey, Unit, UnitOutcome, UnitWrite, WriteOutcome,
 };
-use kontiki_proto::v1;
+use kontiki_proto::latest as v1;
 use kontiki_state::group::Expected;
 use v1::unit_write::Write;
 use v1::unit_write::offset::Expected as WireExpected;

@@ -23,8 +23,8 @@ fn valid_request() -> v1::FetchRequest {
         min_bytes: 5,
         max_bytes: 64 << 20,
         max_wait_ms: 60_000,
-        format: 0,
         routing: 1,
+        ..Default::default()
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kontiki_broker::fetch::FetchedRecords;
-use kontiki_proto::v1::fetch_stream_request::{Close, Credit, Open};
+use kontiki_proto::latest::fetch_stream_request::{Close, Credit, Open};
 use kontiki_records::{BatchBuilder, Compression, Limits};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -93,7 +93,7 @@ fn fixture() -> Fixture {
 
 impl Fixture {
     async fn send_request(&self, format: i32, request: Option<Request>) {
-        let request = v1::FetchStreamRequest { format, request };
+        let request = v1::FetchStreamRequest { format, request, ..Default::default() };
         self.requests.send(Ok(request)).await.expect("the stream is open");
     }
 
@@ -325,7 +325,7 @@ async fn the_stream_ends_as_unavailable_when_the_reader_ends() {
     let (_, reads) = mpsc::channel(1);
     let control = FakeControl { calls: Arc::default(), _output: output };
     let source = FakeOutput { reads, taken: Arc::default() };
-    let first = v1::FetchStreamRequest { format: 0, request: None };
+    let first = v1::FetchStreamRequest::default();
     requests.send(Ok(first)).await.expect("the channel has capacity");
     let wire = |error| crate::error::to_wire(error, |_| None);
     let requests_seen = ReceiverStream::new(received);
@@ -340,4 +340,14 @@ async fn the_stream_ends_as_unavailable_when_the_reader_ends() {
     let end = responses.recv().await.expect("a status").expect_err("the stream ends");
     assert_eq!(end.code(), Code::Unavailable);
     drop(requests);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolation_level_after_the_first_message_ends_the_stream() {
+    let mut fixture = fixture();
+    fixture.open(RECORDS, "t", 0).await;
+    let mut late = v1::FetchStreamRequest::default();
+    late.set_isolation(v1::IsolationLevel::ReadCommitted);
+    fixture.requests.send(Ok(late)).await.expect("the stream is open");
+    assert!(fixture.final_status().await.message().starts_with("isolation is set"));
 }
