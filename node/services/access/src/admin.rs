@@ -9,10 +9,9 @@ use kontiki_shards::Error;
 use kontiki_state::catalog::access::{Password, Quota, QuotaChange, Role, Rule, RuleRow, User};
 use kontiki_state::catalog::{AlterUser, Command, CreateUser, FeatureLevel, Reply};
 
-use crate::Authenticator;
 use crate::authenticator::random;
 use crate::options::BYTES_PER_S_MIN;
-use crate::{acls, password, rules};
+use crate::{Authenticator, acls, password, rules};
 
 /// Minimum password length, in bytes.
 pub const PASSWORD_BYTES_MIN: usize = 8;

@@ -6,9 +6,8 @@ use std::path::PathBuf;
 
 use kontiki_state::catalog::access::Password;
 
-use crate::Options;
-use crate::password;
 use crate::tokens::TokenVerifier;
+use crate::{Options, password};
 
 /// The parsed contents of the administrator and JWKS files.
 #[derive(Debug, Default)]

@@ -201,13 +201,8 @@ async fn add_partition_lags(
 }
 
 /// Collector that exports group lag on `/metrics`.
+#[derive(Debug)]
 pub(crate) struct LagCollector(pub(crate) Weak<Groups>);
-
-impl fmt::Debug for LagCollector {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ShowLags").finish_non_exhaustive()
-    }
-}
 
 impl LagCollector {
     /// Returns the name, lag in records and lag in seconds of each exported group, and the number

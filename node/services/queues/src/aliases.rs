@@ -7,8 +7,8 @@ use kontiki_state::queue::QueueSettings;
 use kontiki_state::queue::tracking::{Alias, Aliases, alias_of, native_alias, sqs_alias};
 use kontiki_storage::id::{Offset, PartitionId};
 
-use crate::message::{DEDUPLICATION, GatewayId};
-use crate::path::PATH;
+use crate::messages::message::{DEDUPLICATION, GatewayId};
+use crate::messages::path::PATH;
 use crate::state::Queues;
 
 /// The headers whose value is an id of the message.

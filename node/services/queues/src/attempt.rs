@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::TopicId;
 
-use crate::message::SendOutcome;
+use crate::messages::message::SendOutcome;
 
 /// One attempt to publish a batch of numbered messages, in one or more calls.
 #[derive(Debug, Default)]

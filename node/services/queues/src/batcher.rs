@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use kontiki_shards::{Error, PartitionLocation};
 use kontiki_storage::id::PartitionId;
 
-use crate::message::BATCH_BYTES;
+use crate::messages::message::BATCH_BYTES;
 use crate::pending_calls::{Admission, BatchItem, PendingCalls, Size};
 use crate::state::Queues;
 

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::attempt::AttemptPosition;
-use crate::message::SendOutcome;
+use crate::messages::message::SendOutcome;
 use crate::pending_calls::{BatchItem, Size};
 
 /// Delivers the result of a send to its caller.

@@ -88,9 +88,7 @@ impl Queues {
         }
         Ok((queues, more))
     }
-}
 
-impl Queues {
     /// Requests the counts of queues, omitting those whose leader does not respond in time.
     async fn count_all(
         self: &Arc<Self>,

@@ -8,7 +8,7 @@ use kontiki_shards::Error;
 use kontiki_state::catalog::FeatureLevel;
 
 use crate::messages::origin::{first_queue, origin};
-use crate::receipt::offset_of;
+use crate::messages::receipt::offset_of;
 use crate::redrive::Redrive;
 use crate::state::Queues;
 

@@ -13,7 +13,7 @@ use kontiki_state::queue::{QueueSettings, Scope};
 use kontiki_storage::id::PartitionId;
 
 use crate::limits::MESSAGES_MAX;
-use crate::message::{NewMessage, group_hash};
+use crate::messages::message::{NewMessage, group_hash};
 
 #[derive(Debug, Default)]
 pub(crate) struct SendRates(Mutex<RateWindow>);

@@ -18,9 +18,9 @@ use crate::consumers::gateway::check_id;
 use crate::leased::LeaseGuard;
 use crate::limits::{ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
 use crate::lookup::queue_error;
-use crate::message::{GROUP, PRIORITY, SENT_AT, group_hash};
 use crate::messages::keys::BCC;
-use crate::receipt::Ids;
+use crate::messages::message::{GROUP, PRIORITY, SENT_AT, group_hash};
+use crate::messages::receipt::Ids;
 use crate::recipient::Recipient;
 use crate::state::Queues;
 

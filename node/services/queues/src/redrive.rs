@@ -17,8 +17,7 @@ pub use kontiki_state::filter::Language;
 use kontiki_state::queue::{Command, RedriveSpec, RedriveTask, Reply};
 pub use kontiki_state::queue::{RedriveProgress as Progress, RedriveStatus as Status};
 
-use crate::lookup::queue_error;
-use crate::lookup::unexpected_reply;
+use crate::lookup::{queue_error, unexpected_reply};
 use crate::state::Queues;
 
 /// Prefix of the reserved headers that a redrive may remove.

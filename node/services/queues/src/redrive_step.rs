@@ -21,8 +21,8 @@ use kontiki_storage::id::{Offset, PartitionId, TopicId};
 
 use crate::lookup::unexpected_reply;
 use crate::messages::origin::{ORIGIN, origin};
+use crate::messages::receipt::offset_of;
 use crate::peek::{DeliveryState, PeekPage};
-use crate::receipt::offset_of;
 use crate::receive::Message;
 use crate::redrive_wait::must_wait;
 use crate::requests::caller_deadline;

@@ -19,10 +19,10 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 
-use crate::message::NewMessage;
 use crate::messages::address::Address;
 pub use crate::messages::address::REPLY_TO;
 pub(crate) use crate::messages::address::caller_deadline;
+use crate::messages::message::NewMessage;
 pub use crate::requests::callers::ReplyMessage;
 use crate::requests::guard::RequestGuard;
 pub use crate::requests::mailbox::Mailbox;

@@ -7,11 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kontiki_records::{BatchBuilder, Header};
-use kontiki_shards::batch;
 use kontiki_shards::batch::Record;
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::Validation;
-use kontiki_shards::{Claim, Error, Kind, PartitionLocation};
+use kontiki_shards::{Claim, Error, Kind, PartitionLocation, batch};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::Append;
 use kontiki_state::queue::tracking::Aliases;
@@ -28,17 +27,12 @@ use crate::batcher::BatchedCall;
 use crate::calls::{SendCall, SendOptions};
 use crate::limits::{ID_BYTES_MAX, check_count};
 use crate::lookup::queue_error;
-use crate::message::DEDUPLICATION;
-use crate::message::DELIVER_AT;
-use crate::message::EXPIRES_AT;
-use crate::message::GROUP;
-use crate::message::NewMessage;
-use crate::message::PRIORITY;
-use crate::message::SENT_AT;
-use crate::message::SendOutcome;
-use crate::message::{bytes_of, digest, group_hash};
+use crate::messages::message::{
+    DEDUPLICATION, DELIVER_AT, EXPIRES_AT, GROUP, NewMessage, PRIORITY, SENT_AT, SendOutcome,
+    bytes_of, digest, group_hash,
+};
+use crate::messages::receipt::Ids;
 use crate::pending_calls::PendingCalls;
-use crate::receipt::Ids;
 use crate::state::Queues;
 use crate::writer::{Written, write_each};
 

@@ -17,10 +17,9 @@ use tokio::sync::oneshot;
 use crate::batcher::BatchedCall;
 use crate::calls::SettleCall;
 use crate::limits::check_count;
-use crate::lookup::queue_error;
-use crate::lookup::unexpected_reply;
+use crate::lookup::{queue_error, unexpected_reply};
+use crate::messages::receipt::{Ids, Receipt};
 use crate::pending_calls::PendingCalls;
-use crate::receipt::{Ids, Receipt};
 use crate::state::Queues;
 
 /// An action on a leased message.

@@ -8,8 +8,8 @@ use kontiki_state::queue::{Action, Enqueue, EnqueueReply, QueueSettings, SettleO
 
 pub use crate::limits::check_count;
 pub use crate::lookup::{Destination, destination, unknown_queue};
-pub use crate::message::{BATCH_BYTES, bytes_of};
-use crate::message::{NewMessage, SendOutcome};
+pub use crate::messages::message::{BATCH_BYTES, bytes_of};
+use crate::messages::message::{NewMessage, SendOutcome};
 pub use crate::rates::RateDemand;
 use crate::send;
 use crate::state::Queues;

@@ -23,8 +23,7 @@ use tokio::time::Instant;
 
 use crate::limits::PROPOSALS_MAX;
 use crate::outbox;
-use crate::outbox::ParkedCursor;
-use crate::outbox::{MISSING_TARGET, NO_ROUTE, Step, TRANSFER_BATCH_MAX};
+use crate::outbox::{MISSING_TARGET, NO_ROUTE, ParkedCursor, Step, TRANSFER_BATCH_MAX};
 use crate::state::Queues;
 
 /// The longest pause between two scans for messages to move.

@@ -1,13 +1,12 @@
 //! Creates topics and adds partitions: first in the catalog, then on the shards.
 
 use kontiki_shards::{Code, Error, Kind, RetryOutcome, RetryPolicy};
-use kontiki_state::Rejection;
 use kontiki_state::catalog::{
     Command, CreateTopic, FeatureLevel, PartitionPlacement, Reply, RequestId, Topic, validate_new,
 };
-use kontiki_state::partition;
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::settings::{KafkaConfigs, Overrides, Settings};
+use kontiki_state::{Rejection, partition};
 use kontiki_storage::id::{ShardId, TopicId};
 use tokio::time::Instant;
 

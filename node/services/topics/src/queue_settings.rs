@@ -10,6 +10,7 @@ use kontiki_state::queue::{
 };
 use kontiki_state::settings::{Settings, UNLIMITED, Unit};
 
+use crate::settings::keyword_of;
 use crate::{error_classes as classes, settings as topics};
 
 /// The names of the queue settings in display order, except those with a user-defined part, such as
@@ -361,11 +362,6 @@ fn parse_keyword<T: Copy>(name: &str, value: &str, words: &[(&str, T)]) -> Resul
         let known: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
         invalid_value(name, value, &known.join(" or "))
     })
-}
-
-fn keyword_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
-    let found = words.iter().find(|(_, known)| *known == value);
-    found.map(|(word, _)| (*word).to_owned()).expect("the table lists every value")
 }
 
 pub(crate) fn invalid_value(name: &str, value: &str, expected: &str) -> Error {

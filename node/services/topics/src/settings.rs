@@ -246,7 +246,7 @@ fn parse_keyword<T: Copy>(name: SettingName, text: &str, words: &[(&str, T)]) ->
     })
 }
 
-fn keyword_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
+pub(crate) fn keyword_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
     let found = words.iter().find(|(_, known)| *known == value);
     found.map(|(word, _)| (*word).to_owned()).expect("the table lists every value")
 }

@@ -10,10 +10,9 @@ use kontiki_state::catalog::{
 };
 use kontiki_state::queue::{ConsumerWakeup, Queues};
 use kontiki_state::shard;
-use kontiki_storage::Engine;
-use kontiki_storage::WriteBatch;
 use kontiki_storage::id::{LogIndex, NodeId};
 use kontiki_storage::memory::{Disk, MemoryEngine};
+use kontiki_storage::{Engine, WriteBatch};
 
 use super::*;
 use crate::hub::ChangeHub;

@@ -3,8 +3,7 @@
 use kontiki_records::Limits;
 use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::leader_read::ReadOutput;
+use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Found, OffsetQuery, OffsetSpec, Response};
 use kontiki_state::partition::PartitionState;
 use kontiki_state::partition::read::{self, Batch, BatchReadPlan, FetchLimit, TimestampSearch};

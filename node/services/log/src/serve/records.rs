@@ -1,9 +1,8 @@
 //! Handles a fetch on the leader: selects the batches, waits for `min_bytes` and reads the
 //! payloads.
 
-use kontiki_shards::leader_read::ReadOutput;
 use kontiki_shards::leader_read::{
-    RECHECK_INTERVAL, ReadContext, StorageResult, deleted_error, is_purged,
+    RECHECK_INTERVAL, ReadContext, ReadOutput, StorageResult, deleted_error, is_purged,
 };
 use kontiki_shards::wire::{Fetch, FetchPart, Fetched, FetchedPart, Isolation, Response};
 use kontiki_shards::{Code, Error, Kind};

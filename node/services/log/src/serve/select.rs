@@ -16,8 +16,9 @@ use kontiki_records::{BatchBuilder, Decompressor, Limits, RecordRef};
 use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::filters::{YIELD_STEPS, YieldBudget};
-use kontiki_shards::leader_read::ReadOutput;
-use kontiki_shards::leader_read::{ReadContext, StorageResult, deleted_error, is_purged};
+use kontiki_shards::leader_read::{
+    ReadContext, ReadOutput, StorageResult, deleted_error, is_purged,
+};
 use kontiki_shards::wire::{
     Attach, Isolation, Positions, Response, Select, SelectPart, SelectedPart, SelectedRecords,
 };

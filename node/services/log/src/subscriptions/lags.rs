@@ -173,13 +173,8 @@ pub(crate) fn local_lags(log: &Log) -> BTreeMap<SubscriptionId, SubscriptionLag>
 }
 
 /// Collector that exports subscription lag on `/metrics`.
+#[derive(Debug)]
 pub(crate) struct LagCollector(pub(crate) Weak<Log>);
-
-impl fmt::Debug for LagCollector {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ShowLags").finish_non_exhaustive()
-    }
-}
 
 impl LagCollector {
     /// Returns (name, lag in records, lag in seconds) for each exported subscription, and the

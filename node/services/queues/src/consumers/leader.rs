@@ -20,7 +20,7 @@ use crate::consumers::{
     CONSUMERS_MAX, ConsumerStats, ConsumerTracker, DeleteReason, exclusive_consumer_error,
     in_use_error,
 };
-use crate::message::group_hash;
+use crate::messages::message::group_hash;
 use crate::state::Queues;
 use crate::waiter::Identity;
 

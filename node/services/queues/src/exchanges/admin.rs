@@ -8,8 +8,7 @@ use kontiki_state::catalog::{
     AlterExchange, Command, CreateExchange, Exchange, ExchangeKind, FeatureLevel, Labels, Reply,
 };
 
-use crate::exchanges::errors::unexpected_reply;
-use crate::exchanges::errors::unknown_exchange;
+use crate::exchanges::errors::{unexpected_reply, unknown_exchange};
 use crate::state::Queues;
 use kontiki_shards::RetryPolicy;
 

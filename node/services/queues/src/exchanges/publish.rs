@@ -25,9 +25,7 @@ use crate::exchanges::publisher::PublishTicket;
 use crate::exchanges::subscribers::{Diversions, Subscriber};
 use crate::limits::check_count;
 use crate::lookup::{Destination, destination, find, queue_error, unknown_queue};
-use crate::message::BATCH_BYTES;
-use crate::message::bytes_of;
-use crate::message::{NewMessage, SendOutcome};
+use crate::messages::message::{BATCH_BYTES, NewMessage, SendOutcome, bytes_of};
 use crate::send;
 use crate::state::Queues;
 

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::exchanges::compiled::Content;
 use crate::exchanges::keys::{self, EXCHANGE, ROUTING_KEY};
 use crate::exchanges::publish::Publication;
-use crate::message::NewMessage;
+use crate::messages::message::NewMessage;
 use crate::state::Queues;
 
 /// Routes the messages that one request publishes to an exchange.

@@ -10,8 +10,8 @@ use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::{Offset, PartitionId};
 
 use crate::calls::SendOptions;
-use crate::message::{NewMessage, SendOutcome};
-use crate::receipt::Ids;
+use crate::messages::message::{NewMessage, SendOutcome};
+use crate::messages::receipt::Ids;
 use crate::state::Queues;
 
 impl Queues {

@@ -11,7 +11,7 @@ use kontiki_shards::{Error, Kind};
 use kontiki_state::catalog::{Binding, Catalog, Destination, sns};
 use kontiki_storage::id::TopicId;
 
-use crate::message::NewMessage;
+use crate::messages::message::NewMessage;
 use crate::send::may_be_message_error;
 use crate::state::Queues;
 

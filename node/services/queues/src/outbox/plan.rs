@@ -13,17 +13,17 @@ use kontiki_state::queue::Transfer;
 use kontiki_storage::id::{PartitionId, TopicId};
 use tokio::time::Instant;
 
-use crate::envelope::{bare, envelope, unchanged};
 use crate::exchanges::compiled::Content;
 use crate::exchanges::keys;
 use crate::exchanges::keys::{EXCHANGE, ROUTING_KEY};
 use crate::limits::STEP_TIMEOUT;
 use crate::lookup::{Destination, destination, unknown_queue};
+use crate::messages::envelope::{bare, envelope, unchanged};
 use crate::messages::keys::{ORIGINAL_CC, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY};
+use crate::messages::path::Path;
 use crate::outbox::{
     NO_ROUTE, OutboxMessage, Source, Step, TransferGoal, TransferRoute, rules, transfer,
 };
-use crate::path::Path;
 use crate::receive::records_of;
 use crate::send::priority_and_group;
 use crate::state::Queues;
@@ -294,7 +294,7 @@ async fn routed(
     turn: &mut YieldBudget,
 ) -> Result<Vec<Target>, Error> {
     let content = Content {
-        headers: &crate::deaths::routing_headers(&record.headers),
+        headers: &crate::messages::deaths::routing_headers(&record.headers),
         key: record.key.as_deref(),
         body: record.value.as_deref().unwrap_or_default(),
         timestamp_ms: record.timestamp_ms,

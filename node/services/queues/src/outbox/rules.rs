@@ -4,7 +4,7 @@
 pub use kontiki_shards::dead_letter_targets::EMPTY_KEY_LABEL;
 use kontiki_state::queue::QueueSettings;
 
-use crate::path::Path;
+use crate::messages::path::Path;
 
 /// The label of a queue that keeps the dead letters that its exchange routes to no queue.
 pub const AT_LEAST_ONCE_LABEL: &str = "kontiki.dead-letter-at-least-once";

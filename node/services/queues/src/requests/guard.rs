@@ -9,8 +9,8 @@ use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Action, Command, Settlement};
 use tokio::runtime::Handle;
 
-use crate::message::SendOutcome;
-use crate::receipt::offset_of;
+use crate::messages::message::SendOutcome;
+use crate::messages::receipt::offset_of;
 use crate::state::Queues;
 
 type SendFuture = BoxFuture<'static, Result<Vec<SendOutcome>, Error>>;
