@@ -663,7 +663,7 @@ pub mod history_response {
         /// Distinguishes objects that have the same name at different times.
         #[prost(uint64, tag = "2")]
         pub id: u64,
-        /// The values in two resolutions, as encoded by the crate `kontiki-history`.
+        /// The values in two resolutions, as encoded by the broker's history module.
         #[prost(bytes = "bytes", tag = "3")]
         pub fine: ::prost::bytes::Bytes,
         #[prost(bytes = "bytes", tag = "4")]
