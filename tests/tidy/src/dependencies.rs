@@ -177,7 +177,8 @@ mod tests {
         assert_eq!(
             findings(text),
             [
-                "x/Cargo.toml:4: kontiki-state may not depend on kontiki-log: it is in a higher layer",
+                "x/Cargo.toml:4: kontiki-state may not depend on kontiki-log: it is in a \
+                 higher layer",
                 "x/Cargo.toml:7: kontiki-state may not depend on tokio: it must be deterministic",
             ]
         );

@@ -120,7 +120,8 @@ named! {
         /// Users, roles and rules; the resource name is `access`.
         Access = 6 "access",
         /// A Kafka transactional id or an idempotency key. Rules of this kind require feature level
-        /// [`TRANSACTIONS`](crate::catalog::FeatureLevel::TRANSACTIONS): older releases cannot decode them.
+        /// [`TRANSACTIONS`](crate::catalog::FeatureLevel::TRANSACTIONS): older releases cannot
+        /// decode them.
         Transaction = 7 "transaction",
         /// A subject of the schema registry. Rules of this kind require feature level
         /// [`SCHEMAS`](crate::catalog::FeatureLevel::SCHEMAS).

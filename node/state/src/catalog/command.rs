@@ -104,7 +104,8 @@ pub enum Command {
         partitions: Vec<PartitionId>,
     },
     /// Sets the nodes that should host a shard's replicas. A
-    /// [starting](crate::catalog::Catalog::is_starting) shard gets a new Raft group, and keeps its nodes.
+    /// [starting](crate::catalog::Catalog::is_starting) shard gets a new Raft group, and keeps its
+    /// nodes.
     #[n(12)]
     PlaceShard {
         /// The shard whose replicas are placed.

@@ -73,7 +73,8 @@ macro_rules! scripts {
         #[test]
         fn $name() {
             let name = stringify!($name);
-            script(Shard::new, name, include_str!(concat!("tests/scripts/", stringify!($name), ".txt")));
+            let text = include_str!(concat!("tests/scripts/", stringify!($name), ".txt"));
+            script(Shard::new, name, text);
         }
     )+};
 }

@@ -46,8 +46,8 @@ pub struct StageOffsets {
     /// The group's version under which the committer was validated.
     #[n(1)]
     pub version: u64,
-    /// At most [`OFFSETS_MAX`](crate::group::OFFSETS_MAX) offsets, each with a condition that is checked
-    /// when it is staged. The last entry of a partition wins.
+    /// At most [`OFFSETS_MAX`](crate::group::OFFSETS_MAX) offsets, each with a condition that is
+    /// checked when it is staged. The last entry of a partition wins.
     #[n(2)]
     pub offsets: Vec<(PartitionCommit, Expected)>,
     /// Whether another transaction's pending offset in one of the partitions refuses the write.

@@ -178,16 +178,17 @@ pub enum Command {
     RemoveOrigins(#[n(0)] Vec<OriginRow>),
     /// Removes batches of a compacted log, or replaces them with some of their records. Changes
     /// nothing unless the cleanup policy compacts, every batch still has the expected record count
-    /// and is below the [compactable end](crate::partition::PartitionState::compactable_end), and the log's
-    /// last record stays. Removing an abort marker removes its aborted range, so the proposer must
-    /// remove the transaction's batches first. Requires the feature level
+    /// and is below the [compactable end](crate::partition::PartitionState::compactable_end), and
+    /// the log's last record stays. Removing an abort marker removes its aborted range, so the
+    /// proposer must remove the transaction's batches first. Requires the feature level
     /// [`COMPACTION`](FeatureLevel::COMPACTION).
     #[n(14)]
     Rewrite {
         /// The partition to compact.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// At most [`CHANGES_MAX`](crate::partition::CHANGES_MAX) changes, in ascending offset order.
+        /// At most [`CHANGES_MAX`](crate::partition::CHANGES_MAX) changes, in ascending offset
+        /// order.
         #[n(1)]
         changes: Vec<BatchChange>,
     },

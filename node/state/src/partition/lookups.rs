@@ -1,8 +1,9 @@
 //! The index for lookups by key: one row with the offset of each key's newest committed record.
 //!
 //! A state machine cannot read payloads, so the leader reads the log and proposes the rows. The
-//! index's [progress](crate::partition::LookupProgress) is part of the partition's row. A tombstone deletes
-//! its key's row. A row whose record is below the log start is ignored until the leader prunes it.
+//! index's [progress](crate::partition::LookupProgress) is part of the partition's row. A tombstone
+//! deletes its key's row. A row whose record is below the log start is ignored until the leader
+//! prunes it.
 
 mod apply;
 mod read;

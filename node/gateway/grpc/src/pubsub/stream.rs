@@ -73,6 +73,7 @@ async fn run(
         error = service.session.ended() => return Err(error),
     };
     let Some(Ok(mut first)) = first else { return Ok(()) };
+    first.conversion = None;
     let subscription = first.subscribe.take();
     let subscription = subscription.ok_or_else(|| {
         Error::invalid("subscribe", "absent", "the subscription to open, in the first message")
@@ -181,6 +182,9 @@ fn handle_request(
     if request.subscribe.is_some() {
         let expected = "no value after the first message (open a new stream to subscribe again)";
         return Err(Error::invalid("subscribe", "set", expected));
+    }
+    if request.conversion.is_some() {
+        return Err(Error::invalid("conversion", "set", "no value after the first message"));
     }
     check_position_count(request.acknowledged.len())?;
     for position in request.acknowledged {

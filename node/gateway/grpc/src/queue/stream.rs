@@ -119,7 +119,7 @@ impl ReceiveStream {
         let attachment = Attachment::new(&first.queue, id, first.priority, false);
         let consumer =
             consumer.insert(Consumer::new(queues, attachment, parse_lease(first.lease_ms)?));
-        handle_request(consumer, first)?;
+        handle_request(consumer, Request { conversion: None, ..first })?;
         loop {
             let is_drained = self.responses.capacity() == RESPONSES_MAX;
             tokio::select! {
@@ -201,6 +201,9 @@ fn handle_request<Q: QueueOperations>(
     consumer: &mut Consumer<Q>,
     request: Request,
 ) -> Result<(), Error> {
+    if request.conversion.is_some() {
+        return Err(Error::invalid("conversion", "set", "no value after the first message"));
+    }
     consumer.add_credit(request.credit)?;
     let settlements = request.settlements.into_iter().map(settlement_from_wire);
     consumer.settle(settlements.collect::<Result<_, Error>>()?);

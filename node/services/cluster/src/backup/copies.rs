@@ -116,7 +116,10 @@ impl Copies {
             let renewed_at = self.lock().get(&backup).map(|state| state.renewed_at);
             let Some(until) = renewed_at.map(|at| at + COPY_TTL) else { return };
             if until <= Instant::now() {
-                tracing::warn!(target: "kontiki_backup::copies", %backup, "backup expired: no keepalive for a minute");
+                tracing::warn!(
+                    target: "kontiki_backup::copies",
+                    %backup, "backup expired: no keepalive for a minute"
+                );
                 return self.end(backup);
             }
             tokio::time::sleep_until(until).await;

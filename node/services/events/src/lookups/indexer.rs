@@ -120,7 +120,10 @@ impl Indexer {
                     let is_outdated = error.kind == Kind::NotFound || error.code == Code::NOT_READY;
                     if self.is_leader() && !is_outdated {
                         let partition = self.partition;
-                        tracing::warn!(target: "kontiki_lookups::indexer", %partition, %error, "indexing keys failed; retrying");
+                        tracing::warn!(
+                            target: "kontiki_lookups::indexer",
+                            %partition, %error, "indexing keys failed; retrying"
+                        );
                         self.metrics.failures.inc();
                     }
                     backoff.wait().await;

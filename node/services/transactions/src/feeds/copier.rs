@@ -247,7 +247,10 @@ impl Copier {
         if !self.is_paused && self.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             let Source { row, topic, number, .. } = &self.source;
             let (feed, partition) = (&row.name, *number);
-            tracing::warn!(target: "kontiki_feeds::copier", %feed, ?topic, partition, %error, "feed paused; retrying");
+            tracing::warn!(
+                target: "kontiki_feeds::copier",
+                %feed, ?topic, partition, %error, "feed paused; retrying"
+            );
             self.logged_at = Some(Instant::now());
         }
         self.is_paused = true;

@@ -28,9 +28,9 @@ use crate::queue::{Enqueue, EnqueueReply, Reservation};
 use crate::rejection::Rejection;
 
 impl Queues {
-    /// Validates a send like [`Command::Enqueue`](crate::queue::Command::Enqueue), and reserves capacity
-    /// for it. The caller stores the payload, and must pass the reservation exactly once to
-    /// [`commit_send`](Self::commit_send) or [`abort_send`](Self::abort_send).
+    /// Validates a send like [`Command::Enqueue`](crate::queue::Command::Enqueue), and reserves
+    /// capacity for it. The caller stores the payload, and must pass the reservation exactly once
+    /// to [`commit_send`](Self::commit_send) or [`abort_send`](Self::abort_send).
     ///
     /// # Errors
     /// Rejects what a plain send rejects, and batches with a producer or an origin. A rejection
