@@ -101,3 +101,17 @@ async fn a_replica_is_erased_only_after_its_state_machine_has_ended() {
     node.drop_replica(SHARD, ONE).await.unwrap();
     assert_eq!(finished.try_recv(), Ok(()));
 }
+
+#[tokio::test]
+async fn a_canceled_quarantine_still_stops_the_replica() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (node, shard) = start_node(ONE, listener, &BTreeMap::new()).await;
+    node.initialize(SHARD, &[ONE]).await.unwrap();
+    shard.watch().wait_for(|role| role.ready).await.unwrap();
+    assert!(shard.quarantine("a corrupt row").now_or_never().is_none());
+    // Later calls must fail instead of panicking.
+    while shard.0.raft.trigger().heartbeat().await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+    shard.watch().wait_for(|role| !role.ready).await.unwrap();
+}
