@@ -65,6 +65,7 @@ test: ## Run unit and integration tests, fixed simulation seeds, released data a
 lint: checks ## Run the format checks, lints and type checks of all languages
 test-compat: checks ## Test third-party clients, the console in a browser, the chart and the packages
 test-sim: checks ## Run a few fresh simulation seeds, and detect each deliberate bug
+lint test-compat test-sim: ; @:
 checks:
 	@scripts/prepare $(if $(filter test-compat,$(MAKECMDGOALS)),compat,lint)
 	@scripts/test $(patsubst test-%,%,$(filter lint test-compat test-sim,$(MAKECMDGOALS)))
