@@ -1,5 +1,7 @@
 //! Builds record batches on the node, and extracts the batch metadata that the state machines need.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kontiki_records::{Batch, BatchBuilder, Compression, Header, Limits, TimestampType};
 use kontiki_state::partition::{Attributes, BatchHeader, ProducerEpoch, ProducerStamp, Sequence};
@@ -33,6 +35,13 @@ pub struct Record {
     pub headers: Vec<Header>,
     /// Milliseconds since 1970; 0 is replaced by the node's time.
     pub timestamp_ms: i64,
+}
+
+/// Returns the time to add to the timeout of a background write of `bytes`: a second for every full
+/// 2 MiB. With a fixed timeout, a large message on a slow link would be retried forever.
+#[must_use]
+pub fn replication_time(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64 / (2 << 20))
 }
 
 /// Returns the batch limits for a topic with these settings.

@@ -165,3 +165,23 @@ async fn dead_letter_cycles_without_a_rejection_are_dropped() {
     assert_eq!(headers(&message)["kontiki.dlq.path"], "retry expired 3, jobs rejected 3");
     assert_eq!(headers(&message)["kontiki.dlq.original-queue"], "jobs");
 }
+
+#[tokio::test(start_paused = true)]
+async fn large_dead_letters_move_while_another_read_holds_memory() {
+    let mut options = crate::Options::default();
+    options.fetch.response_bytes_max = 4 << 20;
+    let node = super::node::node_with(options).await;
+    node.create_queue("dead", &[]).await;
+    node.create_queue("jobs", &[("dead_letter", "dead")]).await;
+    let mut settlements = Vec::new();
+    for _ in 0..8 {
+        node.send("jobs", vec![message(&"x".repeat(1_000_000), "", 0)]).await;
+        let receipt = node.receive_one("jobs").await.receipt;
+        let action = crate::queues::Action::Reject;
+        settlements.push(crate::queues::Settle { receipt, action, cause: None });
+    }
+    // Together, the dead letters exceed the read budget.
+    let _other_read = node.broker.node().reads.reserve(1).expect("nothing else is reserved");
+    node.session.settle("jobs", settlements).await.expect("a valid call");
+    node.until("dead", |dead| dead.available == 8).await;
+}

@@ -2,6 +2,7 @@
 //! wait in a per-queue list, the outbox. If a target does not accept them, they are "parked": kept
 //! in a separate list and retried later.
 //!
+//! * `size`: limits the bytes that are loaded at a time
 //! * `plan`: loads the records and resolves their targets
 //! * `transfer`: sends them to the targets and removes them from the source
 //! * `parked`: retries the messages parked for one target
@@ -16,6 +17,7 @@ mod parked;
 mod plan;
 mod purge;
 pub(crate) mod rules;
+mod size;
 mod transfer;
 
 use std::collections::BTreeMap;
@@ -138,14 +140,13 @@ pub(super) async fn transfer_head(
         return source.park(queues, &route, &messages, vec![target], None).await;
     }
     let head = messages[0].clone();
-    let done =
-        plan::transfer_batch(queues, &source, &route, messages.clone(), DeadLetterHeaders::Add)
-            .await;
+    let first = source.loadable(&route, &messages);
+    let done = plan::transfer_batch(queues, &source, &route, first, DeadLetterHeaders::Add).await;
     let Err(error) = done else { return done };
     match &route.goal {
         TransferGoal::Queue(name) if head.outgoing.transfer.explicit_target().is_some() => {
             let returned = if is_gone(queues, name, &error).await? {
-                messages
+                source.loadable(&route, &messages)
             } else if error.kind == Kind::Invalid {
                 vec![head]
             } else {

@@ -70,9 +70,8 @@ pub(crate) async fn retry_parked(
     let goal = if from.target == queue { TransferGoal::Back } else { goal };
     let parked = Some(from.target);
     let route = TransferRoute { goal, parked, renumbered, shared, edits };
-    let done =
-        plan::transfer_batch(queues, &source, &route, messages.clone(), DeadLetterHeaders::Add)
-            .await;
+    let first = source.loadable(&route, &messages);
+    let done = plan::transfer_batch(queues, &source, &route, first, DeadLetterHeaders::Add).await;
     let refusal = done.as_ref().err().filter(|_| is_manual);
     let is_cancelled = redrive_wait::is_cancelled(shard, queue, &head.outgoing.transfer, refusal)?;
     let step = match done {

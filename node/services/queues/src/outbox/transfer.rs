@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_records::BatchBuilder;
 use kontiki_shards::trace::{MessageSpan, Operation};
 use kontiki_shards::{Error, Kind, PartitionLocation, batch};
 use kontiki_state::catalog::FeatureLevel;
@@ -30,6 +31,8 @@ use crate::state::Queues;
 /// How long a move to an unreachable queue is retried before its messages are set aside, so that
 /// other moves can continue.
 const PARK_AFTER_MS: i64 = 5_000;
+/// Maximum size of the copies of one batch that are sent concurrently, unless there is only one.
+const COPIES_BYTES_MAX: usize = 32 << 20;
 
 /// A destination queue that did not get the moved messages, and the error. The error is `None` if
 /// no attempt was made, because earlier messages for that queue await a retry.
@@ -115,7 +118,17 @@ async fn send_to_targets(
     run: &TransferBatch,
     chosen: fn(&Target) -> bool,
 ) -> Result<Vec<TargetFailure>, Error> {
-    let deadline = Instant::now() + STEP_TIMEOUT;
+    let size = |(_, record): &(OutboxMessage, batch::Record)| {
+        BatchBuilder::record_bytes_max(
+            record.key.as_deref(),
+            record.value.as_deref(),
+            &record.headers,
+        )
+    };
+    let bytes: usize = run.messages.iter().map(size).sum();
+    let concurrency = (COPIES_BYTES_MAX / bytes.max(1)).clamp(1, PROPOSALS_MAX);
+    let copies = u32::try_from(run.targets.len()).unwrap_or(u32::MAX);
+    let deadline = Instant::now() + STEP_TIMEOUT + batch::replication_time(bytes) * copies;
     let mut failures = Vec::new();
     let mut sends: Vec<BoxFuture<'_, Option<TargetFailure>>> =
         Vec::with_capacity(run.targets.len());
@@ -132,7 +145,7 @@ async fn send_to_targets(
             sends.err().map(|error| (queue, Some(error)))
         }));
     }
-    let sends = stream::iter(sends).buffer_unordered(PROPOSALS_MAX);
+    let sends = stream::iter(sends).buffer_unordered(concurrency);
     // Try every destination queue even if one fails, so that only the failed ones need a retry.
     failures.extend(sends.filter_map(std::future::ready).collect::<Vec<_>>().await);
     Ok(failures)
