@@ -28,6 +28,7 @@ use kontiki_storage::id::ShardId;
 
 use self::planner::Planner;
 use self::rates::Rates;
+use self::size::UnitSize;
 use self::subject::{Subject, Target};
 use crate::Transactions;
 use crate::unit::{UnitWrite, WriteOutcome};
@@ -84,7 +85,8 @@ struct Origin {
 /// # Errors
 /// A write is invalid, its target does not exist, or it exceeds a limit of the unit or the node.
 pub(crate) async fn plan(service: &Transactions, writes: Vec<UnitWrite>) -> Result<Plan, Error> {
-    let mut planner = Planner::new(service, service.node.reserve_write(0)?);
+    let size = UnitSize::before(&writes);
+    let mut planner = Planner::new(service, size, service.node.reserve_write(0)?);
     for write in writes {
         planner.add(write).await?;
     }

@@ -170,3 +170,15 @@ async fn a_dead_letter_that_returns_to_its_topic_is_not_copied_again() {
     assert_nothing_follows(&node).await;
     assert_eq!(node.metric("broker_feed_loops_total"), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_record_larger_than_a_unit_of_work_is_copied() {
+    let node = node().await;
+    let overrides = Overrides { message_bytes_max: Some(64 << 20), ..Overrides::default() };
+    node.create("t", 1, overrides).await;
+    node.create_queue("q", &[("message_bytes_max", "67108864")]).await;
+    node.session.create_topic_feed(topic_feed()).await.unwrap();
+    let value = vec![0; crate::transactions::unit::UNIT_BYTES_MAX];
+    node.produce("t", 0, vec![record(&value)]).await.unwrap();
+    assert_eq!(take(&node, 1).await[0].body.len(), value.len());
+}

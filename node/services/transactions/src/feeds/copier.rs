@@ -10,6 +10,7 @@ use std::time::Duration;
 use kontiki_queues::{NewMessage, staging};
 use kontiki_records::Record;
 use kontiki_shards::Error;
+use kontiki_shards::batch::replication_time;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::trace::{MessageSpan, Operation};
 use kontiki_state::Rejection;
@@ -220,6 +221,7 @@ impl Copier {
 
     /// Sends `messages`, if there are any, and advances the position to `offset`.
     async fn commit(&mut self, messages: Vec<NewMessage>, offset: u64) -> Result<(), Error> {
+        let timeout = UNIT_TIMEOUT + replication_time(messages.iter().map(staging::bytes_of).sum());
         let mut writes = Vec::with_capacity(2);
         if !messages.is_empty() {
             writes.push(UnitWrite::Send { queue: self.source.feed().queue.clone(), messages });
@@ -228,7 +230,7 @@ impl Copier {
         let advance = AdvancePosition { key, expected: self.stored, offset };
         writes.push(UnitWrite::Position { shard: self.source.location.shard, advance });
         let longest = Duration::from_millis(self.service.node.options.transactions.timeout_ms_max);
-        let unit = Unit { writes, key: None, timeout: Some(UNIT_TIMEOUT.min(longest)) };
+        let unit = Unit { writes, key: None, timeout: Some(timeout.min(longest)) };
         Box::pin(self.service.transactions.commit_unit(unit)).await?;
         (self.stored, self.next) = (Some(offset), self.next.max(offset));
         let readers = self.service.statuses.readers(key.partition);

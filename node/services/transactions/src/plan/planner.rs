@@ -50,11 +50,11 @@ pub(super) struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn new(service: &'a Transactions, share: Share) -> Self {
+    pub(super) fn new(service: &'a Transactions, size: UnitSize, share: Share) -> Self {
         Self {
             service,
             deadline: service.node.default_deadline(),
-            size: UnitSize::default(),
+            size,
             share,
             validation: Validation::new(&service.node),
             pending: BTreeMap::new(),

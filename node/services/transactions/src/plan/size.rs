@@ -3,7 +3,7 @@
 use kontiki_queues::NewMessage;
 use kontiki_shards::{Code, Error, Kind};
 
-use crate::unit::UNIT_BYTES_MAX;
+use crate::unit::{UNIT_BYTES_MAX, UnitWrite};
 
 /// Maximum number of message copies, settlements and offsets in a unit of work.
 const ITEMS_MAX: usize = 200_000;
@@ -16,6 +16,8 @@ const SHARD_WRITES_MAX: usize = 4_096;
 /// The size of the writes that are planned so far.
 #[derive(Debug, Default)]
 pub(super) struct UnitSize {
+    /// A feed limits the bytes of its units itself, and cannot split a record that is larger.
+    is_feed: bool,
     bytes: usize,
     items: usize,
     offsets: usize,
@@ -23,12 +25,20 @@ pub(super) struct UnitSize {
 }
 
 impl UnitSize {
+    /// Returns the size before any of `writes` is planned.
+    pub(super) fn before(writes: &[UnitWrite]) -> Self {
+        let is_feed = writes.iter().any(|write| matches!(write, UnitWrite::Position { .. }));
+        Self { is_feed, ..Self::default() }
+    }
+
     /// Counts message copies, settlements or offsets, whose total size is `bytes`.
     pub(super) fn add(&mut self, items: usize, bytes: usize) -> Result<(), Error> {
         self.items = self.items.saturating_add(items);
         self.bytes = self.bytes.saturating_add(bytes);
         let bytes = "bytes (each copy of a message counts, with about 230 bytes of overhead)";
-        check(self.bytes, UNIT_BYTES_MAX, bytes)?;
+        if !self.is_feed {
+            check(self.bytes, UNIT_BYTES_MAX, bytes)?;
+        }
         check(self.items, ITEMS_MAX, "message copies, settlements and offsets")
     }
 
