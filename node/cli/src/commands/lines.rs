@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{Seek as _, SeekFrom};
 use std::os::fd::AsFd as _;
 
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::CommandError;
@@ -11,6 +12,8 @@ use crate::text::{InputEncoding, Line, LineReader};
 
 /// Maximum number of lines to read ahead.
 const LINES_MAX: usize = 1_024;
+/// Size of the lines read ahead at which reading pauses.
+const BYTES_MAX: usize = 16 << 20;
 
 /// Help text of `--encoding`, shared by the commands that read lines.
 pub(super) const ENCODING: &str = "Encoding of standard input, such as utf-8, windows-1252 or \
@@ -54,6 +57,7 @@ impl Lines {
     /// Reads the lines on a dedicated thread, which may still be blocked in a read at process exit.
     pub(super) fn read(self) -> mpsc::Receiver<Result<Line, CommandError>> {
         let (lines, receiver) = mpsc::channel(LINES_MAX);
+        let runtime = Handle::current();
         std::thread::spawn(move || {
             let mut reader = LineReader::new(self.input, self.encoding);
             if self.is_default_encoding {
@@ -63,13 +67,49 @@ impl Lines {
                     tracing::warn!("{problem}; sending this line and similar ones unchanged");
                 });
             }
-            for line in reader {
-                let failed = line.is_err();
-                if lines.blocking_send(line.map_err(CommandError::from)).is_err() || failed {
-                    return;
-                }
-            }
+            runtime.block_on(forward(reader.map(|line| Ok(line?)), &lines));
         });
         receiver
+    }
+}
+
+/// Sends lines up to the first error, and pauses while too many bytes are unread.
+async fn forward(
+    lines: impl Iterator<Item = Result<Line, CommandError>>,
+    sender: &mpsc::Sender<Result<Line, CommandError>>,
+) {
+    let mut bytes = 0;
+    for line in lines {
+        let failed = line.is_err();
+        bytes += line.as_ref().map_or(0, |line| line.bytes.len());
+        if sender.send(line).await.is_err() || failed {
+            return;
+        }
+        if bytes >= BYTES_MAX {
+            // Wait until the channel is empty. If it is closed, the next send fails.
+            drop(sender.reserve_many(sender.max_capacity()).await);
+            bytes = 0;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn read_ahead_is_limited_in_lines_and_in_bytes() {
+        for (bytes, expected) in [(0, LINES_MAX), (50_000, 336), (BYTES_MAX, 1)] {
+            let (sender, mut receiver) = mpsc::channel(LINES_MAX);
+            let lines = (1..).map(move |number| Ok(Line { number, bytes: vec![0; bytes] }));
+            tokio::spawn(async move { forward(lines, &sender).await });
+            for _ in 0..2 {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                let count = std::iter::from_fn(|| receiver.try_recv().ok()).count();
+                assert_eq!(count, expected, "lines of {bytes} bytes");
+            }
+        }
     }
 }
