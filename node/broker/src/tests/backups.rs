@@ -46,7 +46,8 @@ pub(super) async fn back_up(session: &Session) -> StoredBackup {
         if let Some(row) = all.first().and_then(|part| part.rows.first()) {
             let after = session.read_backup(begun.backup, key, row.key.clone()).await;
             let next = after.expect("opens").recv().await.expect("a part").expect("readable");
-            assert_eq!(next.rows.first(), all[0].rows.get(1), "reading resumes after the key");
+            let second = all.iter().flat_map(|part| &part.rows).nth(1);
+            assert_eq!(next.rows.first(), second, "reading resumes after the key");
         }
         parts.insert(*shard, all);
     }
@@ -315,4 +316,45 @@ async fn messages_in_transfer_between_shards_are_restored_exactly_once() {
     }
     assert_eq!(settled, Some(MESSAGES as u64));
     eventually("the cluster is ready", || node.broker.is_ready().is_ok()).await;
+}
+
+/// Stores a record in a segment, and damages it on the leader. Returns the leader's shard.
+async fn damage_record(leader: &TestNode) -> ShardId {
+    leader.produce("letters", 0, vec![record(&[7; 9_000])]).await.expect("written");
+    let faults = leader.disk.faults();
+    let location = faults.payload_locations().pop().expect("the batch is not inline");
+    assert!(faults.corrupt_payload(location));
+    leader.broker.node().catalog.locate("letters", 0).expect("the topic exists").shard
+}
+
+#[tokio::test]
+async fn a_backup_repairs_a_damaged_batch() {
+    let cluster = three_nodes(Options::default()).await;
+    cluster.nodes[&1].create("letters", 1, Overrides::default()).await;
+    let shard = damage_record(&cluster.nodes[&cluster.leader("letters")]).await;
+    for node in cluster.nodes.values() {
+        let has_record = || node.state("letters", 0).is_some_and(|it| it.log_end_offset.0 == 1);
+        eventually("every replica has the record", has_record).await;
+    }
+    let stored = back_up(&cluster.follower("letters").session).await;
+    let rows = stored.parts[&shard].iter().flat_map(|part| &part.rows);
+    let batches: Vec<Bytes> = rows.filter_map(|row| row.payload.clone()).collect();
+    assert_eq!(records(&batches)[0].2, vec![7; 9_000]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_names_a_lost_batch_and_leaves_its_replica_in_service() {
+    let node = node().await;
+    node.create("letters", 1, Overrides::default()).await;
+    let shard = damage_record(&node).await;
+    let begun = node.session.begin_backup().await.expect("all shards have leaders");
+    let read = node.session.read_backup(begun.backup, (shard, begun.shards[&shard]), Bytes::new());
+    let mut parts = read.await.expect("opens");
+    let error = loop {
+        if let Err(error) = parts.recv().await.expect("the stream ends with an error") {
+            break error;
+        }
+    };
+    assert!(error.code == Code::BATCH_LOST && error.detail.contains("topic letters"), "{error}");
+    node.produce("letters", 0, vec![record(b"next")]).await.expect("the replica is in service");
 }

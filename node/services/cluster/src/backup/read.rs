@@ -1,15 +1,20 @@
 //! Streams the rows of a shard's backup snapshot, from this node or a peer.
 
+use std::sync::Arc;
+
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_proto::node::{CopyPart, Failure, ReadCopyRequest};
 use kontiki_raft::{PeerChannel, ShardCopy, checksum};
-use kontiki_shards::{Error, check_corruption};
+use kontiki_shards::leader_read::ReadContext;
+use kontiki_shards::{Error, Node, check_corruption};
 use kontiki_state::catalog::backup::remove_secrets;
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
+use kontiki_storage::payload::PayloadLocation;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use crate::backup::Backups;
 use crate::backup::begin::{backup_id, status_error};
@@ -85,20 +90,11 @@ impl Backups {
     ) -> Result<BackupPartStream, Error> {
         let copy = self.copies.get(backup, shard)?;
         let (sender, parts) = mpsc::channel(READ_AHEAD);
-        let replica = self.node.raft.shard(shard);
-        let after = after.to_vec();
+        let (node, after) = (Arc::clone(&self.node), after.to_vec());
         tokio::spawn(async move {
-            if let Err(error) = send_rows(shard, copy, after, &sender).await {
-                let error = match replica {
-                    // Report the corruption, so that the replica is rebuilt.
-                    Some(replica) if error.is_corrupt() => {
-                        check_corruption(&replica, Err::<(), _>(error.clone())).await;
-                        error
-                    }
-                    Some(_) | None => error,
-                };
+            if let Err(error) = send_rows(&node, shard, copy, after, &sender).await {
                 // The receiver may have been dropped.
-                let _ = sender.send(Err(error.into())).await;
+                let _ = sender.send(Err(error)).await;
             }
         });
         Ok(parts)
@@ -115,12 +111,13 @@ impl Backups {
 
 /// Sends the rows of a backup snapshot in chunks, reading from disk on a blocking thread.
 async fn send_rows(
+    node: &Arc<Node>,
     shard: ShardId,
     copy: ShardCopy,
     after: Vec<u8>,
     parts: &mpsc::Sender<Result<BackupPart, Error>>,
-) -> Result<(), kontiki_storage::Error> {
-    let mut rows = copy.rows(&after);
+) -> Result<(), Error> {
+    let (mut rows, mut repaired) = (copy.rows(&after), None);
     loop {
         let read = move || (rows.next_part(), rows);
         // Read inline in the single-threaded simulation: a second thread would break determinism.
@@ -130,15 +127,48 @@ async fn send_rows(
         // The blocking task is canceled if the runtime shuts down; just stop then.
         let Ok((part, rest)) = read else { return Ok(()) };
         rows = rest;
-        let mut part = part?;
-        if shard == ShardId::CATALOG {
-            part.iter_mut().try_for_each(|row| remove_secrets(&row.key, &mut row.value))?;
-        }
+        let part = part.and_then(|mut part| {
+            if shard == ShardId::CATALOG {
+                part.iter_mut().try_for_each(|row| remove_secrets(&row.key, &mut row.value))?;
+            }
+            Ok(part)
+        });
+        let part = match part {
+            Ok(part) => part,
+            Err(error) => {
+                repaired = Some(Box::pin(repair(node, shard, error, repaired)).await?);
+                continue;
+            }
+        };
         let (crc, last) = (checksum(&part), part.is_empty());
         if parts.send(Ok(BackupPart { rows: part, crc, last })).await.is_err() || last {
             return Ok(());
         }
     }
+}
+
+/// Repairs the payload that `error` names, and returns its location. Fails for any other error, and
+/// if the payload is the one that was `repaired` last.
+async fn repair(
+    node: &Arc<Node>,
+    shard: ShardId,
+    error: kontiki_storage::Error,
+    repaired: Option<PayloadLocation>,
+) -> Result<PayloadLocation, Error> {
+    let Some(replica) = node.raft.shard(shard) else { return Err(error.into()) };
+    match error.damaged_payload() {
+        Some(location) if Some(location) != repaired => {
+            let (deadline, started) = (node.default_deadline(), Instant::now());
+            let reading = ReadContext { node, replica: &replica, deadline, started };
+            return reading.payload(location).await.map(|_| location);
+        }
+        // Report the corrupt row, so that the replica is rebuilt.
+        None if error.is_corrupt() => {
+            check_corruption(&replica, Err::<(), _>(error.clone())).await;
+        }
+        Some(_) | None => {}
+    }
+    Err(error.into())
 }
 
 /// Converts a chunk of backup rows, or an error, into the message sent to a peer.
