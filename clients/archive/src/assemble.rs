@@ -2,9 +2,10 @@
 
 use kontiki_client::v1::{BackupPart, BackupRow, BeginBackupResponse};
 
-use crate::create::{CreatedBackup, FILE_BYTES, format_timestamp};
+use crate::create::{CreatedBackup, FILE_BYTES};
+use crate::draft::Draft;
 use crate::file::{self, FileBuilder, checksum};
-use crate::manifest::{self, Manifest, ShardFiles};
+use crate::manifest::ShardFiles;
 use crate::{Error, Target};
 
 /// Size at which a part is closed. A restore proposes each part as one command.
@@ -14,7 +15,7 @@ const PART_BYTES: usize = 1 << 20;
 /// in key order. Reading and compressing them blocks the calling task.
 ///
 /// # Errors
-/// Reading a row failed, or the target cannot be written.
+/// Reading a row failed, or the target cannot be written. The files are then deleted.
 pub async fn assemble<E, R>(
     target: &Target,
     header: &BeginBackupResponse,
@@ -24,25 +25,24 @@ where
     E: From<Error>,
     R: Iterator<Item = Result<BackupRow, E>>,
 {
-    let id: String = header.backup_id.iter().map(|byte| format!("{byte:02x}")).collect();
-    let name = format!("{}-{}", format_timestamp(header.time_ms), &id[..8.min(id.len())]);
-    let mut shards = Vec::with_capacity(header.shards.len());
-    for shard in header.shards.iter().map(|shard| shard.shard) {
-        let (mut rows, mut files) = (rows_of(shard).fuse(), Vec::new());
-        while let Some(builder) = next_file(&mut rows)? {
-            let path = file::path(&name, shard, files.len());
-            let (bytes, file) =
-                builder.pack().map_err(|reason| Error::Target(format!("{path}: {reason}")))?;
-            target.put(&path, bytes).await?;
-            files.push(file);
+    let draft = Draft::begin(target, header).await?;
+    let written = async {
+        let mut shards = Vec::with_capacity(header.shards.len());
+        for shard in header.shards.iter().map(|shard| shard.shard) {
+            let (mut rows, mut files) = (rows_of(shard).fuse(), Vec::new());
+            while let Some(builder) = next_file(&mut rows)? {
+                let path = file::path(&draft.name, shard, files.len());
+                let (bytes, file) =
+                    builder.pack().map_err(|reason| Error::Target(format!("{path}: {reason}")))?;
+                draft.put(path, bytes).await?;
+                files.push(file);
+            }
+            shards.push(ShardFiles { shard, files });
         }
-        shards.push(ShardFiles { shard, files });
-    }
-    let (manifest, bytes) = Manifest::new(id, header, shards).seal();
-    target.sync().await?;
-    target.put(&manifest::path(&name), bytes.into()).await?;
-    target.sync().await?;
-    Ok(CreatedBackup { name, manifest })
+        Ok::<_, E>(shards)
+    };
+    let shards = written.await;
+    draft.finish(shards).await
 }
 
 /// Takes the rows of one file; `None` if none are left.

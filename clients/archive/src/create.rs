@@ -1,15 +1,18 @@
 //! Creates a backup of a running cluster.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_client::{Admin, v1};
 use tokio::task::JoinHandle;
 
+use crate::draft::{BEST_EFFORT_TIMEOUT, Draft};
 use crate::file::{self, FileBuilder, checksum};
-use crate::manifest::{self, File, Manifest, ShardFiles};
+use crate::manifest::{File, Manifest, ShardFiles};
 use crate::{Error, SHARD_CONCURRENCY, Target};
 
 /// Size before compression at which a backup file is closed and the next one is started.
@@ -29,29 +32,52 @@ pub struct CreatedBackup {
     pub manifest: Manifest,
 }
 
-/// Creates a point-in-time backup of a cluster. The backup is incomplete until this returns.
+/// Creates a point-in-time backup of a cluster. The backup is incomplete until this returns. If it
+/// fails, or `interrupt` completes before all rows are copied, its files are deleted.
 ///
 /// # Errors
-/// Fails if the cluster cannot be read or the target cannot be written.
-pub async fn create(admin: &Admin, target: &Target) -> Result<CreatedBackup, Error> {
-    let response = admin.begin_backup(v1::BeginBackupRequest {}).await?;
+/// Fails if the cluster cannot be read, the target cannot be written, or it is interrupted.
+pub async fn create(
+    admin: &Admin,
+    target: &Target,
+    interrupt: impl Future<Output = ()>,
+) -> Result<CreatedBackup, Error> {
+    let mut interrupt = pin!(interrupt);
+    let begin = admin.begin_backup(v1::BeginBackupRequest {}).err_into();
+    let response = unless(&mut interrupt, begin).await?;
     let nodes: BTreeSet<u32> = response.shards.iter().map(|shard| shard.node_id).collect();
     let node_ids: Vec<u32> = nodes.into_iter().collect();
-    let _keep_alive =
+    let keep_alive =
         KeepAliveTask::start(admin.clone(), response.backup_id.clone(), node_ids.clone());
-    let id: String = response.backup_id.iter().map(|byte| format!("{byte:02x}")).collect();
-    let name = format!("{}-{}", format_timestamp(response.time_ms), &id[..8.min(id.len())]);
-    let writer = BackupWriter { admin, target, name: &name, backup_id: &response.backup_id };
-    let copied = stream::iter(&response.shards).map(|shard| writer.copy(shard));
-    let copied = copied.buffered(SHARD_CONCURRENCY).try_collect::<Vec<ShardFiles>>().await;
-    let backup_id = response.backup_id.clone();
-    // Best effort: a node that misses this request releases its snapshots after a minute.
-    let _ = admin.end_backup(v1::EndBackupRequest { backup_id, node_ids }).await;
-    let (manifest, bytes) = Manifest::new(id, &response, copied?).seal();
-    target.sync().await?;
-    target.put(&manifest::path(&name), bytes.into()).await?;
-    target.sync().await?;
-    Ok(CreatedBackup { name, manifest })
+    let end = async {
+        drop(keep_alive);
+        let request = v1::EndBackupRequest { backup_id: response.backup_id.clone(), node_ids };
+        // Best effort: a node that misses this request releases its snapshots after a minute.
+        let _ = tokio::time::timeout(BEST_EFFORT_TIMEOUT, admin.end_backup(request)).await;
+    };
+    let draft = match unless(&mut interrupt, Draft::begin(target, &response)).await {
+        Ok(draft) => draft,
+        Err(error) => {
+            end.await;
+            return Err(error);
+        }
+    };
+    let writer = BackupWriter { admin, draft: &draft, backup_id: &response.backup_id };
+    let copies = stream::iter(&response.shards).map(|shard| writer.copy(shard));
+    let copied = unless(interrupt, copies.buffered(SHARD_CONCURRENCY).try_collect()).await;
+    end.await;
+    draft.finish(copied).await
+}
+
+/// Runs `work`, unless `interrupt` completes first.
+async fn unless<T>(
+    interrupt: impl Future<Output = ()>,
+    work: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    tokio::select! {
+        result = Box::pin(work) => result,
+        () = interrupt => Err(Error::Interrupted),
+    }
 }
 
 /// Tells the cluster that a backup is complete, for its metrics.
@@ -94,8 +120,7 @@ impl Drop for KeepAliveTask {
 /// Copies the shards of one backup from the cluster to the target.
 struct BackupWriter<'a> {
     admin: &'a Admin,
-    target: &'a Target,
-    name: &'a str,
+    draft: &'a Draft<'a>,
     backup_id: &'a Bytes,
 }
 
@@ -147,11 +172,11 @@ impl BackupWriter<'_> {
     }
 
     async fn write(&self, shard: u32, number: usize, builder: FileBuilder) -> Result<File, Error> {
-        let path = file::path(self.name, shard, number);
+        let path = file::path(&self.draft.name, shard, number);
         let packed = tokio::task::spawn_blocking(move || builder.pack()).await;
         let packed = packed.unwrap_or_else(|error| Err(error.to_string()));
         let (bytes, file) = packed.map_err(|reason| Error::Target(format!("{path}: {reason}")))?;
-        self.target.put(&path, bytes).await?;
+        self.draft.put(path, bytes).await?;
         Ok(file)
     }
 }

@@ -31,6 +31,9 @@ pub enum Error {
         /// The underlying error.
         source: object_store::Error,
     },
+    /// The caller canceled the backup.
+    #[error("interrupted; no backup was created")]
+    Interrupted,
     /// The cluster rejected a request or is unreachable.
     #[error(transparent)]
     Cluster(#[from] kontiki_client::Error),

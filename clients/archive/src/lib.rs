@@ -7,6 +7,7 @@
 //! | `retry` | repeats requests while the store throttles or is unreachable |
 //! | `manifest` | lists a backup's files; written last, so it marks the backup as complete |
 //! | `file` | parts of a shard in one file, compressed, with its checksum |
+//! | `draft` | a backup that is being written: completes it, or deletes it after a failure |
 //! | `listing` | lists the backups in a target and selects the newest |
 //! | `create`, `verify`, `restore`, `prune` | the operations on backups |
 //! | `assemble` | writes a backup from rows that were read without a cluster |
@@ -22,6 +23,7 @@
 mod assemble;
 mod bucket;
 mod create;
+mod draft;
 mod error;
 mod file;
 mod listing;

@@ -5,14 +5,13 @@
 
 use std::num::NonZeroUsize;
 
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-
 use crate::create::format_timestamp;
+use crate::draft::marker_path;
 use crate::{BackupState, CreatedBackup, Error, ListedBackup, Manifest, Target};
 use crate::{file, list, manifest};
 
-/// Number of files that are deleted concurrently.
-const DELETE_CONCURRENCY: usize = 8;
+/// Time without a write after which an unfinished backup counts as abandoned, in seconds.
+const ABANDONED_S: i64 = 24 * 3_600;
 
 /// The result of [`prune`].
 #[derive(Debug, Default)]
@@ -27,14 +26,24 @@ pub struct PruneReport {
 struct Candidate {
     name: String,
     manifest: Manifest,
-    /// Whether an earlier call deleted the manifest, but not all files.
-    is_partly_deleted: bool,
+    progress: Progress,
 }
 
-/// Keeps `created` and the `keep - 1` complete backups before it, and deletes the older ones.
+/// How far the creation or deletion of a backup has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// Its command has not written the manifest. It may still be running.
+    Unfinished,
+    Complete,
+    /// An earlier call deleted the manifest, but not all files.
+    PartlyDeleted,
+}
+
+/// Keeps `created` and the `keep - 1` complete backups before it, and deletes the older ones. It
+/// also deletes unfinished backups that nothing has written to for a day.
 ///
 /// It neither counts nor deletes backups that are newer than `created`, belong to another cluster,
-/// were renamed, or have no valid manifest.
+/// were renamed, or have a damaged or lost manifest.
 pub async fn prune(target: &Target, created: &CreatedBackup, keep: NonZeroUsize) -> PruneReport {
     let mut report = PruneReport::default();
     let expired = match expired(target, created, keep).await {
@@ -62,7 +71,7 @@ fn remainder_path(name: &str) -> String {
     format!("{name}/deleting.json")
 }
 
-/// Returns the backups to delete: the partly deleted ones, then the oldest complete ones.
+/// Returns the backups to delete: the partly deleted and abandoned ones, then the oldest complete ones.
 async fn expired(
     target: &Target,
     created: &CreatedBackup,
@@ -70,12 +79,11 @@ async fn expired(
 ) -> Result<Vec<Candidate>, Error> {
     let (mut expired, mut complete) = (Vec::new(), Vec::new());
     for ListedBackup { name, state } in list(target).await? {
-        let (manifest, is_partly_deleted) = match state {
-            BackupState::Complete(manifest) => (manifest, false),
+        let (manifest, progress) = match state {
+            BackupState::Complete(manifest) => (manifest, Progress::Complete),
             BackupState::Incomplete => {
-                let Some(bytes) = target.get(&remainder_path(&name)).await? else { continue };
-                let Ok(manifest) = Manifest::read(&bytes) else { continue };
-                (manifest, true)
+                let Some(found) = identify(target, &name).await? else { continue };
+                found
             }
             BackupState::Corrupt(_) => continue,
         };
@@ -84,8 +92,11 @@ async fn expired(
             && manifest.time_ms < created.manifest.time_ms
             && name == format!("{}-{id}", format_timestamp(manifest.time_ms))
         {
-            let backups = if is_partly_deleted { &mut expired } else { &mut complete };
-            backups.push(Candidate { name, manifest, is_partly_deleted });
+            if progress == Progress::Unfinished && !is_abandoned(target, &name, created).await? {
+                continue;
+            }
+            let backups = if progress == Progress::Complete { &mut complete } else { &mut expired };
+            backups.push(Candidate { name, manifest, progress });
         }
     }
     complete.truncate(complete.len().saturating_sub(keep.get() - 1));
@@ -93,11 +104,33 @@ async fn expired(
     Ok(expired)
 }
 
+/// Reads the file that identifies a backup without a manifest, if there is one.
+async fn identify(target: &Target, name: &str) -> Result<Option<(Manifest, Progress)>, Error> {
+    for (path, progress) in
+        [(remainder_path(name), Progress::PartlyDeleted), (marker_path(name), Progress::Unfinished)]
+    {
+        if let Some(bytes) = target.get(&path).await? {
+            return Ok(Manifest::read(&bytes).ok().map(|manifest| (manifest, progress)));
+        }
+    }
+    Ok(None)
+}
+
+/// Compares only times of the store, so that no other clock has to be correct.
+async fn is_abandoned(target: &Target, name: &str, created: &CreatedBackup) -> Result<bool, Error> {
+    let times = target.modified_s(&created.name).await?.zip(target.modified_s(name).await?);
+    Ok(times.is_some_and(|(now_s, modified_s)| now_s - modified_s > ABANDONED_S))
+}
+
 async fn delete(target: &Target, backup: &Candidate) -> Result<(), Error> {
     let remainder = remainder_path(&backup.name);
-    if backup.is_partly_deleted {
-        delete_files(target, backup).await?;
-        return target.delete(&remainder).await;
+    match backup.progress {
+        Progress::Unfinished => return target.delete_directory(&backup.name).await,
+        Progress::PartlyDeleted => {
+            delete_files(target, backup).await?;
+            return target.delete(&remainder).await;
+        }
+        Progress::Complete => {}
     }
     target.delete(&manifest::path(&backup.name)).await?;
     target.sync().await?;
@@ -109,15 +142,14 @@ async fn delete(target: &Target, backup: &Candidate) -> Result<(), Error> {
     deleted
 }
 
-/// Deletes the files that the manifest lists, and no others.
+/// Deletes the files that the manifest lists and a leftover marker, and no others.
 async fn delete_files(target: &Target, backup: &Candidate) -> Result<(), Error> {
-    let mut paths = Vec::new();
+    let mut paths = vec![marker_path(&backup.name)];
     for shard in &backup.manifest.shards {
         let path = |number| file::path(&backup.name, shard.shard, number);
         paths.extend((0..shard.files.len()).map(path));
     }
-    let deletions = stream::iter(paths).map(|path| async move { target.delete(&path).await });
-    deletions.buffer_unordered(DELETE_CONCURRENCY).try_collect().await
+    target.delete_all(paths).await
 }
 
 #[cfg(test)]

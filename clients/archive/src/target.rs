@@ -5,13 +5,17 @@ use std::path::{Path as LocalPath, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt as _};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 
 use crate::bucket::{self, KEY_BYTES_MAX};
 use crate::retry::Retry;
 use crate::{Error, variables};
+
+/// Number of objects that are deleted concurrently.
+const DELETE_CONCURRENCY: usize = 8;
 
 /// A directory or bucket that holds backups.
 #[derive(Clone)]
@@ -76,6 +80,10 @@ impl Target {
         Ok(Self::new(store.with_automatic_cleanup(true), location, Some(directory.to_owned())))
     }
 
+    pub(crate) fn is_directory(&self) -> bool {
+        self.directory.is_some()
+    }
+
     fn store_error(&self, path: &str) -> impl FnOnce(object_store::Error) -> Error {
         let what = format!("{}/{path}", self.location.trim_end_matches('/'));
         move |source| Error::Store { what, source }
@@ -109,6 +117,40 @@ impl Target {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.store_error(path)(error)),
         }
+    }
+
+    /// Deletes several objects, in any order.
+    pub(crate) async fn delete_all(&self, paths: Vec<String>) -> Result<(), Error> {
+        let deletions = stream::iter(paths).map(|path| async move { self.delete(&path).await });
+        deletions.buffer_unordered(DELETE_CONCURRENCY).try_collect().await
+    }
+
+    /// Deletes a top-level directory. The files that describe its subdirectories are deleted last.
+    pub(crate) async fn delete_directory(&self, name: &str) -> Result<(), Error> {
+        let paths = self.objects(name).await?.into_iter().map(|object| object.location.to_string());
+        let (nested, own) = paths.partition(|path| path.matches('/').count() > 1);
+        self.delete_all(nested).await?;
+        self.delete_all(own).await?;
+        // Empty directories and the temporary files of unfinished writes are not listed.
+        let Some(directory) = &self.directory else { return Ok(()) };
+        match tokio::fs::remove_dir_all(directory.join(name)).await {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(Error::Target(format!("failed to delete {self}/{name}: {error}")))
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Returns the time of the last write in a top-level directory by the store's clock, in seconds
+    /// since 1970; `None` if it has no files.
+    pub(crate) async fn modified_s(&self, name: &str) -> Result<Option<i64>, Error> {
+        Ok(self.objects(name).await?.iter().map(|object| object.last_modified.timestamp()).max())
+    }
+
+    async fn objects(&self, name: &str) -> Result<Vec<ObjectMeta>, Error> {
+        let prefix = &Path::from(name);
+        let listed = self.retry.run(|| self.store.list(Some(prefix)).try_collect()).await;
+        listed.map_err(self.store_error(name))
     }
 
     /// Returns the names of all top-level directories, sorted.

@@ -214,17 +214,27 @@ impl MockS3 {
         }
     }
 
-    /// Returns a `ListBucketResult` with the common prefixes under the query's prefix.
+    /// Returns a `ListBucketResult` with the common prefixes under the query's prefix, or with
+    /// all objects under it if the query has no delimiter.
     fn list(&self, query: &str) -> String {
         let prefix = query.split('&').find_map(|pair| pair.strip_prefix("prefix="));
         let prefix = prefix.unwrap_or_default().replace("%2F", "/");
+        let mut text = "<ListBucketResult><IsTruncated>false</IsTruncated>".to_owned();
+        if !query.contains("delimiter=") {
+            for (key, object) in self.objects().iter().filter(|(key, _)| key.starts_with(&prefix)) {
+                let size = object.len();
+                let time = "<LastModified>2026-12-24T18:00:00Z</LastModified>";
+                write!(text, "<Contents><Key>{key}</Key><Size>{size}</Size>{time}</Contents>")
+                    .expect("writing to a String cannot fail");
+            }
+            return text + "</ListBucketResult>";
+        }
         let mut directories: Vec<String> = self
             .objects()
             .keys()
             .filter_map(|key| Some(key.strip_prefix(&prefix)?.split_once('/')?.0.to_owned()))
             .collect();
         directories.dedup();
-        let mut text = "<ListBucketResult><IsTruncated>false</IsTruncated>".to_owned();
         for directory in directories {
             let directory =
                 format!("<CommonPrefixes><Prefix>{prefix}{directory}/</Prefix></CommonPrefixes>");

@@ -87,3 +87,36 @@ async fn a_partly_deleted_backup_is_incomplete_and_is_deleted_later() {
     assert_eq!(prune(&target, &created, keep(5)).await.deleted, [locked]);
     assert_eq!(target.list_directories().await.unwrap(), [created.name]);
 }
+
+/// Leaves the files of a killed command. `ages_h` has the ages of its marker and its file in hours.
+async fn abandon(dir: &TempDir, target: &Target, cluster_id: &str, ages_h: [u64; 2]) -> String {
+    let second = i64::try_from(target.list_directories().await.unwrap().len()).unwrap();
+    let name = store(target, cluster_id, second).await.name;
+    let path = |file: String| dir.path().join(file);
+    std::fs::rename(path(manifest::path(&name)), path(marker_path(&name))).unwrap();
+    for (file, age_h) in [marker_path(&name), file::path(&name, 0, 0)].into_iter().zip(ages_h) {
+        let file = std::fs::File::open(path(file)).unwrap();
+        let modified = file.metadata().unwrap().modified().unwrap();
+        file.set_modified(modified - std::time::Duration::from_secs(age_h * 3_600)).unwrap();
+    }
+    // The temporary file of a write that did not finish.
+    std::fs::write(path(file::path(&name, 0, 1) + "#1"), "rows").unwrap();
+    name
+}
+
+#[tokio::test]
+async fn only_own_unfinished_backups_without_recent_writes_are_deleted() {
+    let (dir, target) = target();
+    let abandoned = abandon(&dir, &target, "ours", [30, 25]).await;
+    let running = abandon(&dir, &target, "ours", [30, 23]).await;
+    let foreign = abandon(&dir, &target, "theirs", [30, 25]).await;
+    let unmarked = abandon(&dir, &target, "ours", [30, 25]).await;
+    target.delete(&marker_path(&unmarked)).await.unwrap();
+    let created = store(&target, "ours", 9).await;
+    let report = prune(&target, &created, keep(5)).await;
+    assert_eq!((report.deleted, report.errors.len()), (vec![abandoned], 0));
+    assert_eq!(
+        target.list_directories().await.unwrap(),
+        [running, foreign, unmarked, created.name]
+    );
+}

@@ -3,10 +3,13 @@
 use std::num::NonZeroUsize;
 
 use clap::{Args, Subcommand};
-use kontiki_archive::{BackupState, Error, ListedBackup, Manifest, NewestBackup, Target};
+use kontiki_archive::{
+    BackupState, CreatedBackup, Error, ListedBackup, Manifest, NewestBackup, Target,
+};
 use kontiki_broker::FeatureLevel;
 use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::output::{self, line};
 use super::{CommandError, Globals};
@@ -20,8 +23,9 @@ pub enum BackupCommand {
         target: String,
         /// After a successful backup, delete all but the newest N backups of this cluster
         ///
-        /// Backups of other clusters, and renamed, incomplete or damaged backups are kept. If an
-        /// old backup cannot be deleted, for example because it is locked, a warning is printed.
+        /// Backups of other clusters, and renamed or damaged backups are kept. The files of a
+        /// killed command are deleted after a day. If an old backup cannot be deleted, for example
+        /// because it is locked, a warning is printed.
         #[arg(long, value_name = "N")]
         keep: Option<NonZeroUsize>,
     },
@@ -86,17 +90,57 @@ async fn create(
 ) -> Result<(), CommandError> {
     let target = Target::open(target, true)?;
     let admin = globals.client()?.admin();
-    let created = kontiki_archive::create(&admin, &target).await?;
+    let (mut first, mut second) = (Signals::new()?, Signals::new()?);
+    let created = tokio::select! {
+        created = Box::pin(kontiki_archive::create(&admin, &target, first.recv())) => created?,
+        () = async { second.recv().await; second.recv().await } => {
+            let text = "interrupted twice; `kontiki backup list` may show an incomplete backup";
+            return Err(CommandError::failed(text));
+        }
+    };
+    tokio::select! {
+        biased;
+        () = first.recv() => {
+            Err(CommandError::failed(format!("interrupted after creating backup {}", created.name)))
+        }
+        result = Box::pin(finish(&admin, &target, &created, keep, globals)) => result,
+    }
+}
+
+/// SIGINT and SIGTERM. Every instance receives each signal.
+struct Signals(Signal, Signal);
+
+impl Signals {
+    fn new() -> std::io::Result<Self> {
+        Ok(Self(signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?))
+    }
+
+    async fn recv(&mut self) {
+        tokio::select! {
+            _ = self.0.recv() => {}
+            _ = self.1.recv() => {}
+        }
+    }
+}
+
+/// Records a complete backup in the cluster, deletes old ones, and prints the result.
+async fn finish(
+    admin: &Admin,
+    target: &Target,
+    created: &CreatedBackup,
+    keep: Option<NonZeroUsize>,
+    globals: &Globals,
+) -> Result<(), CommandError> {
     let (name, manifest) = (&created.name, &created.manifest);
     if manifest.feature_level >= FeatureLevel::LAST_BACKUP.0
-        && let Err(error) = kontiki_archive::record(&admin, manifest).await
+        && let Err(error) = kontiki_archive::record(admin, manifest).await
     {
         output::notice(&format!("warning: the metrics do not show backup {name}: {error}"));
     }
     let mut document = manifest_json(name, manifest);
     let mut note = format!("; writes paused for {} ms", manifest.paused_ms);
     if let Some(keep) = keep {
-        let report = kontiki_archive::prune(&target, &created, keep).await;
+        let report = kontiki_archive::prune(target, created, keep).await;
         let errors: Vec<String> = report.errors.iter().map(ToString::to_string).collect();
         for error in &errors {
             output::notice(&format!("warning: failed to delete an old backup: {error}"));
@@ -199,7 +243,9 @@ impl From<Error> for CommandError {
             Error::Cluster(error) => error.into(),
             Error::Target(_) => Self::usage(error.to_string()),
             Error::NotFound(_) => Self::not_found(error.to_string()),
-            Error::Corrupt(_) | Error::Store { .. } => Self::failed(error.to_string()),
+            Error::Corrupt(_) | Error::Store { .. } | Error::Interrupted => {
+                Self::failed(error.to_string())
+            }
         }
     }
 }

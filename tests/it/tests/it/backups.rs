@@ -8,6 +8,7 @@ use std::sync::Arc;
 use kontiki_client::{Admin, Client, NewRecord, Options, ProducerOptions, SubscribeOptions, v1};
 use kontiki_it::s3::{BUCKET, MockS3, SECRET};
 use kontiki_it::{Cluster, LaunchConfig, process, read_all, wait};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use kontiki_it::fixture::{Fixture, TOPIC};
@@ -214,7 +215,7 @@ async fn live_cluster_is_backed_up_and_restored_into_new_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn interrupted_backup_is_listed_as_incomplete() {
+async fn killed_backup_is_listed_as_incomplete() {
     let store = MockS3::start().await;
     let cluster = Cluster::launch("interrupted", 1, LaunchConfig::default()).await;
     cluster.create_topic(TOPIC, 4).await;
@@ -277,4 +278,25 @@ async fn retention_leaves_a_locked_backup_intact_until_it_is_unlocked() {
     assert_eq!(third["deleted"], json!([first["backup"], second["backup"]]));
     let list = run_json(backup(&store, None, "list")).await;
     assert_eq!((&list[0]["backup"], &list[1]), (&third["backup"], &Value::Null));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_signal_deletes_the_unfinished_backup() {
+    let cluster = Cluster::launch("signaled", 1, LaunchConfig::default()).await;
+    cluster.create_topic(TOPIC, 4).await;
+    let interrupt = async |signal| {
+        let store = MockS3::start().await;
+        store.stall_puts(Some("shard-1/000000.zst"));
+        let mut command = backup(&store, Some(&cluster), "create");
+        let child = command.stderr(Stdio::piped()).spawn().expect("the command starts");
+        store.wait_for_stalled_put().await;
+        assert_eq!(run_json(backup(&store, None, "list")).await[0]["state"], "incomplete");
+        kill_process(Pid::from_child(&child), signal).expect("the process is running");
+        let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await;
+        let output = output.unwrap().expect("the child's status can be read");
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(1) && error.contains("interrupted"), "{output:?}");
+        assert_eq!(run_json(backup(&store, None, "list")).await, json!([]));
+    };
+    tokio::join!(interrupt(Signal::INT), interrupt(Signal::TERM));
 }

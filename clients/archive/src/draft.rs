@@ -1,0 +1,158 @@
+//! A backup that is being written. It is either completed with its manifest, or deleted.
+//!
+//! A marker file names the backup's cluster meanwhile, so that `prune` can recognize the files of a
+//! command that was killed.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_client::v1::BeginBackupResponse;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::create::{CreatedBackup, format_timestamp};
+use crate::manifest::{self, Manifest, ShardFiles};
+use crate::{Error, Target};
+
+/// Maximum wait for a request whose result does not affect the backup.
+pub(crate) const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum time to delete a failed backup. The store's unavailability may have caused the failure.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns the path of the marker, which is a manifest without files.
+pub(crate) fn marker_path(name: &str) -> String {
+    format!("{name}/creating.json")
+}
+
+/// The directory of a backup that has no manifest yet.
+pub(crate) struct Draft<'a> {
+    target: &'a Target,
+    header: &'a BeginBackupResponse,
+    id: String,
+    pub(crate) name: String,
+    /// A canceled write can still create its file, so each runs as a task that can be awaited.
+    writes: Mutex<JoinSet<()>>,
+}
+
+impl<'a> Draft<'a> {
+    /// Creates the directory of the backup with the id and time of `header`.
+    pub(crate) async fn begin(
+        target: &'a Target,
+        header: &'a BeginBackupResponse,
+    ) -> Result<Self, Error> {
+        let id: String = header.backup_id.iter().map(|byte| format!("{byte:02x}")).collect();
+        let name = format!("{}-{}", format_timestamp(header.time_ms), &id[..8.min(id.len())]);
+        let (_, marker) = Manifest::new(id.clone(), header, Vec::new()).seal();
+        let draft = Self { target, header, id, name, writes: Mutex::default() };
+        if let Err(error) = target.put(&marker_path(&draft.name), marker.into()).await {
+            if target.is_directory() {
+                draft.discard().await;
+            }
+            return Err(error);
+        }
+        Ok(draft)
+    }
+
+    /// Writes one of the backup's files.
+    pub(crate) async fn put(&self, path: String, bytes: Bytes) -> Result<(), Error> {
+        let (target, (sender, result)) = (self.target.clone(), oneshot::channel());
+        {
+            let mut writes = self.writes.lock().unwrap_or_else(PoisonError::into_inner);
+            while writes.try_join_next().is_some() {}
+            // The receiver is gone if the backup has failed meanwhile.
+            writes.spawn(async move { drop(sender.send(target.put(&path, bytes).await)) });
+        }
+        result.await.expect("the task is aborted only when the draft is consumed")
+    }
+
+    /// Completes the backup with the files in `shards`, or deletes it after an error.
+    pub(crate) async fn finish<E: From<Error>>(
+        self,
+        shards: Result<Vec<ShardFiles>, E>,
+    ) -> Result<CreatedBackup, E> {
+        let error = match shards {
+            Err(error) => error,
+            Ok(shards) => match self.commit(shards).await {
+                Ok(manifest) => return Ok(CreatedBackup { name: self.name, manifest }),
+                // The manifest may still arrive, and must then find its files.
+                Err(error) if error.is_store_unavailable() => return Err(error.into()),
+                Err(error) => error.into(),
+            },
+        };
+        self.discard().await;
+        Err(error)
+    }
+
+    async fn commit(&self, shards: Vec<ShardFiles>) -> Result<Manifest, Error> {
+        let (target, marker) = (self.target, marker_path(&self.name));
+        let (manifest, bytes) = Manifest::new(self.id.clone(), self.header, shards).seal();
+        target.sync().await?;
+        // Ignore an error: the credentials may allow only writes.
+        if let Ok(None) = target.get(&marker).await {
+            let name = &self.name;
+            let text = format!("backup {name} was deleted while it was written: create it again");
+            return Err(Error::NotFound(text));
+        }
+        target.put(&manifest::path(&self.name), bytes.into()).await?;
+        target.sync().await?;
+        // Best effort: the marker has no meaning beside a manifest.
+        let _ = timeout(BEST_EFFORT_TIMEOUT, target.delete(&marker)).await;
+        Ok(manifest)
+    }
+
+    async fn discard(self) {
+        let Self { target, name, writes, .. } = self;
+        let writes = writes.into_inner().unwrap_or_else(PoisonError::into_inner);
+        // The timeout aborts the writes that are stalled or being retried.
+        let _ = timeout(BEST_EFFORT_TIMEOUT, writes.join_all()).await;
+        let deletion = async {
+            // A backup must never appear complete while files are missing.
+            target.delete(&manifest::path(&name)).await?;
+            target.delete_directory(&name).await
+        };
+        let error = match timeout(DISCARD_TIMEOUT, deletion).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("timed out after {} s", DISCARD_TIMEOUT.as_secs()),
+        };
+        tracing::warn!(%error, "failed to delete the incomplete backup {name}; delete it manually");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    fn target() -> (tempfile::TempDir, Target, BeginBackupResponse) {
+        let directory = tempfile::tempdir().unwrap();
+        let target = Target::open(directory.path().to_str().unwrap(), false).unwrap();
+        let header = BeginBackupResponse { backup_id: vec![7; 16].into(), ..Default::default() };
+        (directory, target, header)
+    }
+
+    #[tokio::test]
+    async fn a_failed_backup_is_deleted_with_the_files_that_were_being_written() {
+        let (_directory, target, header) = target();
+        target.put("other/file", "rows".into()).await.unwrap();
+        let draft = Draft::begin(&target, &header).await.unwrap();
+        let path = |file| crate::file::path(&draft.name, 1, file);
+        draft.put(path(0), "rows".into()).await.unwrap();
+        assert!(draft.put(path(1), vec![0; 8 << 20].into()).now_or_never().is_none());
+        assert!(matches!(draft.finish(Err(Error::Interrupted)).await, Err(Error::Interrupted)));
+        assert_eq!(target.list_directories().await.unwrap(), ["other"]);
+    }
+
+    #[tokio::test]
+    async fn a_backup_whose_files_were_deleted_gets_no_manifest() {
+        let (_directory, target, header) = target();
+        let draft = Draft::begin(&target, &header).await.unwrap();
+        target.delete_directory(&draft.name).await.unwrap();
+        let error = draft.finish::<Error>(Ok(Vec::new())).await.unwrap_err();
+        assert!(error.to_string().contains("was deleted while it was written"), "{error}");
+        assert_eq!(target.list_directories().await.unwrap(), [""; 0]);
+    }
+}
