@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard};
 use bytes::Bytes;
 
 use crate::batch::{Reference, WriteBatch};
-use crate::engine::{Engine, Family, Order, ScanLimit, Sequence, View};
+use crate::engine::{Engine, Family, Order, Row, ScanLimit, Sequence, View};
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
 use crate::key::{self, Space};
@@ -258,16 +258,8 @@ impl Accounting {
                 break;
             }
             let mut batch = WriteBatch::new();
-            for (owner, value) in rows {
-                // If the row is corrupt, its payload's location is unknown. Compaction frees that
-                // payload later.
-                if let Ok(BatchRow { payload: PayloadRef::Stored(at), .. }) =
-                    BatchRow::decode(&value)
-                    && self.is_owned_by(engine, at, &owner)?
-                {
-                    batch.release(at);
-                }
-                batch.delete(Family::State, owner);
+            for row in rows {
+                self.delete_row(engine, row, &mut batch)?;
             }
             self.write(engine, space, batch)?;
         }
@@ -284,6 +276,25 @@ impl Accounting {
         for at in removed {
             totals.remove(&at);
         }
+        Ok(())
+    }
+
+    /// Adds the deletion of a state row to `batch`, and the release of its payload if it has one.
+    pub(crate) fn delete_row(
+        &self,
+        engine: &dyn Engine,
+        (owner, value): Row,
+        batch: &mut WriteBatch,
+    ) -> Result<(), Error> {
+        // If the row is corrupt, its payload's location is unknown. Compaction frees that payload
+        // later.
+        if key::owns_payload(&owner)
+            && let Ok(BatchRow { payload: PayloadRef::Stored(at), .. }) = BatchRow::decode(&value)
+            && self.is_owned_by(engine, at, &owner)?
+        {
+            batch.release(at);
+        }
+        batch.delete(Family::State, owner);
         Ok(())
     }
 

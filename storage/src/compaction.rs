@@ -51,7 +51,7 @@ pub struct Progress {
     pub moved_bytes: u64,
     /// Number of segments removed.
     pub removed_segments: u64,
-    /// Shards with a corrupt or unreadable payload.
+    /// Shards with corrupt or unreadable data, other than [`Error::DamagedPayload`].
     pub corrupt_shards: Vec<ShardId>,
 }
 
@@ -267,6 +267,8 @@ impl Compactor {
                 let current = self.engine.get(Family::State, &key::payload_ref(segment, offset))?;
                 Ok(current.is_some_and(|current| current != owner))
             }
+            // The payload stays in place until it is repaired or deleted.
+            Err(Error::DamagedPayload { .. }) => Ok(true),
             Err(error) if error.is_corrupt() => {
                 tracing::error!(shard = %space.shard, %error, "cannot compact corrupt payload");
                 work.corrupt_shards.insert(space.shard);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rustix::io::Errno;
 
 use crate::id::{SegmentId, ShardId};
+use crate::payload::PayloadLocation;
 
 /// Error numbers of failed reads that indicate a faulty device or file, not a problem of the
 /// process. The last four come from SCSI, NVMe and NFS.
@@ -68,6 +69,15 @@ pub enum Error {
         /// Byte offset in the segment.
         offset: u32,
     },
+    /// One payload is corrupt, unreadable or missing. It can be repaired from another replica,
+    /// and the rest of its own replica stays usable.
+    #[error("{source}")]
+    DamagedPayload {
+        /// The location that was read.
+        location: PayloadLocation,
+        /// The failure of the read.
+        source: Box<Self>,
+    },
     /// An earlier write or sync failed. The kernel may have dropped data, so all further writes
     /// fail until the process restarts.
     #[error("storage stopped after an earlier failure ({0}); restart the node")]
@@ -128,16 +138,25 @@ impl Error {
         Self::corrupt(format!("{row} row of shard {shard}"), reason)
     }
 
-    /// Whether stored data is corrupt, unreadable or missing, so that its replica must be rebuilt.
+    /// Whether stored data is corrupt, unreadable or missing. Its replica must then be rebuilt,
+    /// unless only a [payload](Self::damaged_payload) is damaged.
     #[must_use]
     pub fn is_corrupt(&self) -> bool {
         matches!(self, Self::Corrupt { .. } | Self::NoPayload { .. } | Self::Unreadable { .. })
+            || self.damaged_payload().is_some()
+    }
+
+    /// Returns the location of the payload, if the damage is limited to one.
+    #[must_use]
+    pub fn damaged_payload(&self) -> Option<PayloadLocation> {
+        if let Self::DamagedPayload { location, .. } = self { Some(*location) } else { None }
     }
 
     /// Whether this is a failed read, which may succeed later.
     #[must_use]
     pub fn is_unreadable(&self) -> bool {
         matches!(self, Self::Unreadable { .. })
+            || matches!(self, Self::DamagedPayload { source, .. } if source.is_unreadable())
     }
 
     /// Whether the disk has too little free space.

@@ -55,6 +55,7 @@
 //!   66 payload_ref [segment u64][offset u32] key of the row that refers to the payload
 //!   67 live        [segment u64][shard u32][generation u32] live bytes in the segment
 //!   68 promise     [] duration for which local replicas vote only for their leader
+//!   69 scrub       [] position of the background scrub, and the time of its last complete pass
 //! ```
 
 pub mod access;
@@ -79,7 +80,7 @@ pub use self::catalog::{
 };
 pub use self::local::{
     identity, payload_ref, payload_ref_of, payload_refs, promise, replica, replica_shard, replicas,
-    segment_live, segment_live_of, segments_live,
+    scrub, segment_live, segment_live_of, segments_live,
 };
 pub use self::log::{raft_entries, raft_entry, raft_purged, raft_reverted, raft_rows, raft_vote};
 pub use self::partition::{
@@ -135,6 +136,7 @@ const REPLICA: u8 = 65;
 const PAYLOAD_REF: u8 = 66;
 const LIVE: u8 = 67;
 const PROMISE: u8 = 68;
+const SCRUB: u8 = 69;
 
 /// Length of the [`Space`] prefix of a key, in bytes.
 const SPACE_BYTES: usize = 8;
@@ -243,6 +245,12 @@ pub fn is_backed_up(key: &[u8]) -> bool {
 #[must_use]
 pub fn snapshot_ranges(space: Space) -> Vec<KeyRange> {
     vec![space_rows(space)]
+}
+
+/// The keys that a range copy compares, without a [`Space`] prefix: all except [`applied`].
+#[must_use]
+pub fn copied_rows() -> KeyRange {
+    KeyRange::new(Bytes::from_static(&[APPLIED + 1]), Bytes::from_static(&[u8::MAX]))
 }
 
 /// Key range of all rows in one copy of a shard's state.

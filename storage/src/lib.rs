@@ -19,6 +19,7 @@ pub mod key;
 pub mod memory;
 pub mod payload;
 mod pins;
+pub mod range;
 pub mod row;
 
 pub use accounting::Accounting;

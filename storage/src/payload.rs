@@ -41,6 +41,15 @@ impl PayloadRef {
         }
     }
 
+    /// Returns the CRC32C of the payload.
+    #[must_use]
+    pub fn crc(&self) -> u32 {
+        match self {
+            Self::Inline(bytes) => crc32c::crc32c(bytes),
+            Self::Stored(location) => location.crc,
+        }
+    }
+
     /// Whether the payload is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut as _, Bytes};
 
-use super::{IDENTITY, LIVE, PAYLOAD_REF, PROMISE, REPLICA, Space, space_of, state_key};
+use super::{IDENTITY, LIVE, PAYLOAD_REF, PROMISE, REPLICA, SCRUB, Space, space_of, state_key};
 use crate::engine::KeyRange;
 use crate::id::{SegmentId, ShardId};
 
@@ -19,6 +19,12 @@ pub fn identity() -> Bytes {
 #[must_use]
 pub fn promise() -> Bytes {
     state_key(LOCAL_SPACE, PROMISE, 0).freeze()
+}
+
+/// Key of the row that stores the progress of the background scrub.
+#[must_use]
+pub fn scrub() -> Bytes {
+    state_key(LOCAL_SPACE, SCRUB, 0).freeze()
 }
 
 /// Key of the row that stores the id of this node's replica of a shard.
