@@ -80,6 +80,8 @@ pub struct SnapshotPart {
     pub last: bool,
     #[prost(uint64, tag = "5")]
     pub rows_total: u64,
+    #[prost(message, repeated, tag = "6")]
+    pub digests: ::prost::alloc::vec::Vec<RangeDigest>,
 }
 /// Nested message and enum types in `SnapshotPart`.
 pub mod snapshot_part {
@@ -100,6 +102,12 @@ pub mod snapshot_part {
         pub vote: ::prost::bytes::Bytes,
         #[prost(bytes = "bytes", tag = "7")]
         pub meta: ::prost::bytes::Bytes,
+        /// In a range copy: the value of the snapshot's `applied` row, which is in no range.
+        #[prost(bytes = "bytes", tag = "8")]
+        pub applied: ::prost::bytes::Bytes,
+        /// In a range copy: whether a replica that is complete should decline it.
+        #[prost(bool, tag = "9")]
+        pub if_incomplete: bool,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Row {
@@ -108,7 +116,8 @@ pub mod snapshot_part {
         pub key: ::prost::bytes::Bytes,
         #[prost(bytes = "bytes", tag = "2")]
         pub value: ::prost::bytes::Bytes,
-        /// The payload that the row refers to; absent for a row without one.
+        /// The payload that the row refers to; absent for a row without one. In a range copy, it is also
+        /// absent if the sender's payload is damaged.
         #[prost(bytes = "bytes", optional, tag = "3")]
         pub payload: ::core::option::Option<::prost::bytes::Bytes>,
     }
@@ -117,6 +126,122 @@ pub mod snapshot_part {
 pub struct SnapshotDone {
     #[prost(bytes = "bytes", tag = "1")]
     pub reply: ::prost::bytes::Bytes,
+}
+/// Keys from `start` up to, not including, `end`, without the prefix that is specific to a replica.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyRange {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub start: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub end: ::prost::bytes::Bytes,
+}
+/// A summary of a range of rows, or of one row.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RangeDigest {
+    /// The exclusive end of a range, which starts where the previous one ends; or the key of a row.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub rows: u64,
+    /// The size of the rows and their payloads.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RangeRequest {
+    #[prost(enumeration = "range_request::Kind", tag = "1")]
+    pub kind: i32,
+    #[prost(message, repeated, tag = "2")]
+    pub ranges: ::prost::alloc::vec::Vec<KeyRange>,
+    /// With ROWS: the size of the rows and payloads that the replica lacks.
+    #[prost(uint64, tag = "3")]
+    pub missing_bytes: u64,
+    /// With DONE: the replica's vote.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub vote: ::prost::bytes::Bytes,
+}
+/// Nested message and enum types in `RangeRequest`.
+pub mod range_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Unspecified = 0,
+        /// One part with the digests of consecutive ranges from the start of the given one.
+        RangeDigests = 1,
+        /// One part with the digest of each row in the ranges.
+        RowDigests = 2,
+        /// The rows of the ranges, in parts up to one that is marked `last`.
+        Rows = 3,
+        /// The copy has ended.
+        Done = 4,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "KIND_UNSPECIFIED",
+                Self::RangeDigests => "KIND_RANGE_DIGESTS",
+                Self::RowDigests => "KIND_ROW_DIGESTS",
+                Self::Rows => "KIND_ROWS",
+                Self::Done => "KIND_DONE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_UNSPECIFIED" => Some(Self::Unspecified),
+                "KIND_RANGE_DIGESTS" => Some(Self::RangeDigests),
+                "KIND_ROW_DIGESTS" => Some(Self::RowDigests),
+                "KIND_ROWS" => Some(Self::Rows),
+                "KIND_DONE" => Some(Self::Done),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadPayloadRequest {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub shard: u32,
+    /// The key of the batch's row, without the prefix that is specific to a replica.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "4")]
+    pub length: u32,
+    #[prost(uint32, tag = "5")]
+    pub crc: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadPayloadResponse {
+    /// Absent unless the node has an intact payload with that length and checksum.
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub payload: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Whether the node has the row, with a damaged payload.
+    #[prost(bool, tag = "2")]
+    pub is_damaged: bool,
+    /// The last log index that the node's replica has applied.
+    #[prost(uint64, tag = "3")]
+    pub applied: u64,
+    /// Whether the replica has log entries that it will still apply.
+    #[prost(bool, tag = "4")]
+    pub has_unapplied: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentifyRequest {
@@ -443,10 +568,22 @@ pub struct StatusResponse {
     /// Whether disk syncs take longer than `raft.sync_stall_ms`.
     #[prost(bool, tag = "9")]
     pub disk_stalled: bool,
+    /// Whether the node is still opening its replicas, so that `shards` is partial.
+    #[prost(bool, tag = "10")]
+    pub opening: bool,
+    /// Whether the node's replicas have not yet caught up since it started.
+    #[prost(bool, tag = "11")]
+    pub catching_up: bool,
+    /// Whether disk space is so low that the node rejects new records even as a follower.
+    #[prost(bool, tag = "12")]
+    pub disk_full: bool,
+    /// The first record batches that the node cannot read, lost ones first.
+    #[prost(message, repeated, tag = "13")]
+    pub damaged_batches: ::prost::alloc::vec::Vec<status_response::DamagedBatch>,
 }
 /// Nested message and enum types in `StatusResponse`.
 pub mod status_response {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Shard {
         #[prost(uint32, tag = "1")]
         pub shard: u32,
@@ -469,13 +606,24 @@ pub mod status_response {
         pub failed: bool,
         #[prost(enumeration = "shard::Role", tag = "10")]
         pub role: i32,
-        /// On a leader: the replication lag of each voter, in entries, in the order of `voters`.
+        /// On a leader: the replication lag of each voter, in entries, in the order of `voters`. For
+        /// older releases, which compare it with 1,000, it is the maximum value if a voter with a smaller
+        /// lag has not caught up.
         #[prost(uint64, repeated, tag = "11")]
         pub behind: ::prost::alloc::vec::Vec<u64>,
         /// If the replica has halted: the index of the entry whose `apply` panicked. `failed` is then
         /// also set, so that older releases do not count the replica towards a quorum.
         #[prost(uint64, optional, tag = "12")]
         pub halted_index: ::core::option::Option<u64>,
+        /// On a leader: the lag of each voter, in the order of `voters`. Not set by older releases.
+        #[prost(message, repeated, tag = "13")]
+        pub lags: ::prost::alloc::vec::Vec<Lag>,
+        /// On a leader: the copies that it is sending.
+        #[prost(message, repeated, tag = "14")]
+        pub copies: ::prost::alloc::vec::Vec<CopyProgress>,
+        /// Whether a copy is changing the replica, so that it accepts no entries.
+        #[prost(bool, tag = "15")]
+        pub incomplete: bool,
     }
     /// Nested message and enum types in `Shard`.
     pub mod shard {
@@ -523,6 +671,37 @@ pub mod status_response {
                 }
             }
         }
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Lag {
+        /// The maximum value if the lag is unknown.
+        #[prost(uint64, tag = "1")]
+        pub entries: u64,
+        #[prost(bool, tag = "2")]
+        pub caught_up: bool,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct CopyProgress {
+        /// Id of the receiving replica.
+        #[prost(uint64, tag = "1")]
+        pub to: u64,
+        #[prost(uint64, tag = "2")]
+        pub sent_bytes: u64,
+        #[prost(uint64, optional, tag = "3")]
+        pub remaining_bytes: ::core::option::Option<u64>,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct DamagedBatch {
+        /// Partition id.
+        #[prost(uint64, tag = "1")]
+        pub partition: u64,
+        #[prost(uint64, tag = "2")]
+        pub base_offset: u64,
+        #[prost(uint64, tag = "3")]
+        pub last_offset: u64,
+        /// Whether no replica has an intact copy.
+        #[prost(bool, tag = "4")]
+        pub lost: bool,
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1121,6 +1300,57 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("kontiki.node.v1.Raft", "Snapshot"));
             self.inner.client_streaming(req, path, codec).await
         }
+        /// Makes a replica equal to a snapshot in place, from feature level 9 on. The caller sends the
+        /// header, and then responds to each request of the replica.
+        pub async fn copy_ranges(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::SnapshotPart>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::RangeRequest>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Raft/CopyRanges",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Raft", "CopyRanges"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Reads the payload of one record batch, to repair the caller's copy.
+        pub async fn read_payload(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadPayloadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadPayloadResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Raft/ReadPayload",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Raft", "ReadPayload"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1150,6 +1380,26 @@ pub mod raft_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::SnapshotPart>>,
         ) -> impl Future<Output = std::result::Result<tonic::Response<super::SnapshotDone>, tonic::Status>> + std::marker::Send;
+        /// Server streaming response type for the CopyRanges method.
+        type CopyRangesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::RangeRequest, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Makes a replica equal to a snapshot in place, from feature level 9 on. The caller sends the
+        /// header, and then responds to each request of the replica.
+        fn copy_ranges(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::SnapshotPart>>,
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::CopyRangesStream>, tonic::Status>> + std::marker::Send;
+        /// Reads the payload of one record batch, to repair the caller's copy.
+        fn read_payload(
+            &self,
+            request: tonic::Request<super::ReadPayloadRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ReadPayloadResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Raft transport between two nodes. All shards share one stream in each direction.
     #[derive(Debug)]
@@ -1315,6 +1565,95 @@ pub mod raft_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.node.v1.Raft/CopyRanges" => {
+                    #[allow(non_camel_case_types)]
+                    struct CopyRangesSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::StreamingService<super::SnapshotPart>
+                    for CopyRangesSvc<T> {
+                        type Response = super::RangeRequest;
+                        type ResponseStream = T::CopyRangesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SnapshotPart>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::copy_ranges(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CopyRangesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.node.v1.Raft/ReadPayload" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadPayloadSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::ReadPayloadRequest>
+                    for ReadPayloadSvc<T> {
+                        type Response = super::ReadPayloadResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadPayloadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::read_payload(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadPayloadSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

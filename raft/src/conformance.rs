@@ -80,7 +80,7 @@ impl<F> Builder<F> {
         tokio::spawn(committer.run());
         let context = LogContext {
             engine: engine.clone(),
-            payloads: payloads.clone(),
+            payloads: crate::damage::DamageMonitor::new(payloads.clone()),
             queue: queue.clone(),
             budget: TailBudget::new(options.tail_bytes_max),
             inline_bytes_max: options.inline_bytes_max,

@@ -56,6 +56,11 @@ impl Drop for HoldGuard {
 }
 
 impl RaftNode {
+    /// Lets followers catch up by range copy. Call this once all nodes support it.
+    pub fn allow_range_copy(&self) {
+        self.0.source.allow_ranges();
+    }
+
     /// Pauses writes to a shard that this node leads, so that it can be copied for a backup. The
     /// pause ends at `until` at the latest.
     ///

@@ -9,7 +9,7 @@ use kontiki_storage::{Error, Family, View};
 
 use crate::codec;
 use crate::digest::{self, Digest};
-use crate::snapshot::current_space;
+use crate::snapshot::{current_space, is_incomplete};
 
 /// A summary of one log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,14 +66,18 @@ pub fn log(view: &dyn View, shard: ShardId) -> Result<Vec<LogEntry>, Error> {
     rows.into_iter().map(decode).collect()
 }
 
-/// Returns a summary of a shard's state machine.
+/// Returns a summary of a shard's state machine; all zeros if the replica is incomplete.
 ///
 /// # Errors
 /// Storage errors, or a row that fails to decode.
 pub fn state(view: &dyn View, shard: ShardId) -> Result<StateSummary, Error> {
     let space = current_space(view, shard)?;
-    let applied = view.get(Family::State, &key::applied(space))?.map(codec::decode_applied);
+    let applied = view.get(Family::State, &key::applied(space))?;
+    if applied.as_ref().is_some_and(|row| is_incomplete(row)) {
+        return Ok(StateSummary { applied: 0, digest: 0 });
+    }
     let applied = applied
+        .map(codec::decode_applied)
         .transpose()
         .map_err(|error| Error::corrupt("an applied row", error.to_string()))?
         .and_then(|applied| applied.log_id)

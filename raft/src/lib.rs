@@ -10,8 +10,10 @@ mod committer;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 mod copy;
+mod damage;
 mod digest;
 mod disk;
+mod election;
 mod error;
 mod failover;
 mod host;
@@ -33,6 +35,7 @@ mod options;
 mod probe;
 mod replica;
 mod reversion;
+mod scrub;
 mod shard;
 mod snapshot;
 mod stall;
@@ -46,12 +49,14 @@ mod types;
 pub use self::clocks::ClockOffset;
 pub use self::committer::{Committer, CompletionQueue};
 pub use self::copy::{CopyRows, HeldShard, HoldError, ShardCopy, checksum};
+pub use self::damage::{DamagedBatch, RepairError};
 pub use self::disk::Disk;
 pub use self::error::{ControlError, FatalError, ProposeError, ReadError, StartError};
 pub use self::host::{Clock, Dialer, FatalHook, LOOKUP_TIMEOUT};
 pub use self::link::{
     ForeignCaller, ForeignCallers, PeerChannel, RaftService, RecipientCheck, is_misdirected,
 };
+pub use self::log::transfers::CopyProgress;
 pub use self::machine::{Machine, MachineFactory, Stamp};
 pub use self::metrics::Metrics;
 pub use self::node::{RaftNode, RaftNodeConfig, Suspension};

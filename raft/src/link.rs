@@ -1,26 +1,33 @@
 //! The Raft transport: one gRPC stream in each direction between two nodes carries the messages of
 //! all shards. Queued frames are batched, so the heartbeats of many shards share a message.
 //!
-//! `client` connects and sends requests; `server` responds. `snapshot` uses a separate stream for
-//! each transfer, so that snapshots do not delay heartbeats.
+//! `client` connects and sends requests; `server` responds. `snapshot` and `ranges` use a separate
+//! connection for each transfer, so that they do not delay heartbeats.
 
 mod client;
+mod copy_source;
 mod foreign;
 mod network;
 mod peers;
 mod quorum_probe;
+mod ranges;
 mod recipient;
 mod server;
 mod snapshot;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures_util::stream::{self, Stream};
+use kontiki_proto::node::raft_client::RaftClient;
 use kontiki_proto::node::{Frame, FrameKind, Frames, Hello};
+use kontiki_storage::id::NodeId;
 use tokio::sync::mpsc;
 
 pub(crate) use self::client::Links;
+pub(crate) use self::copy_source::CopySource;
 pub use self::foreign::{ForeignCaller, ForeignCallers};
 pub(crate) use self::network::NetworkFactory;
 pub(crate) use self::quorum_probe::QuorumProbe;
@@ -35,6 +42,22 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum number of frames in one batch.
 const BATCH_FRAMES_MAX: usize = 512;
+
+impl Links {
+    /// Returns a client with a connection of its own, for large messages. `None` if the node's
+    /// address is unknown.
+    pub(crate) fn dedicated_client(
+        self: &Arc<Self>,
+        node: NodeId,
+    ) -> Option<RaftClient<PeerChannel>> {
+        let link = self.get(node)?;
+        let address = link.address();
+        let channel = self.dialer().dial_for_snapshot(&address);
+        let client = RaftClient::new(PeerChannel::new(self, node, &address, channel));
+        let limit = link.message_bytes_max;
+        Some(client.max_encoding_message_size(limit).max_decoding_message_size(limit))
+    }
+}
 
 fn frame_bytes(frame: &Frame) -> usize {
     64 + frame.body.len() + frame.payloads.iter().map(Bytes::len).sum::<usize>()

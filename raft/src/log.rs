@@ -16,7 +16,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use kontiki_storage::engine::{Engine, KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::id::{SegmentId, ShardId};
-use kontiki_storage::payload::Payloads;
 use kontiki_storage::{Family, View, key};
 use tokio::sync::watch;
 
@@ -25,6 +24,7 @@ pub(crate) use self::store::LogStore;
 pub(crate) use self::tail::TailBudget;
 use crate::codec;
 use crate::committer::CommitQueue;
+use crate::damage::DamageMonitor;
 use crate::types::{Entry, LogId, Vote};
 use tail::Tail;
 use transfers::Transfers;
@@ -36,7 +36,7 @@ const SEARCH_SCANS: usize = 8;
 #[derive(Clone)]
 pub(crate) struct LogContext {
     pub(crate) engine: Arc<dyn Engine>,
-    pub(crate) payloads: Arc<dyn Payloads>,
+    pub(crate) payloads: Arc<DamageMonitor>,
     pub(crate) queue: CommitQueue,
     pub(crate) budget: Arc<TailBudget>,
     pub(crate) inline_bytes_max: usize,
@@ -59,6 +59,8 @@ pub(crate) struct ShardLog {
     pub(crate) transfers: Transfers,
     /// The last index for which a purge was requested from openraft.
     purge_requested: AtomicU64,
+    /// See [`Self::take_unsendable`]: that index plus one, or 0.
+    unsendable: AtomicU64,
     /// Whether corrupt or unreadable log data was found.
     corrupt: AtomicBool,
     /// Whether a read of the log has failed with an I/O error.
@@ -108,6 +110,7 @@ impl ShardLog {
             search_failed: AtomicBool::new(false),
             transfers: Transfers::default(),
             purge_requested: AtomicU64::new(0),
+            unsendable: AtomicU64::new(0),
             corrupt: AtomicBool::new(false),
             unreadable: AtomicBool::new(false),
             flushed,
@@ -165,6 +168,11 @@ impl ShardLog {
         by_count.max(self.lock().tail.index_before(bytes)).min(applied)
     }
 
+    /// See [`Shard::lag_bytes`](crate::Shard::lag_bytes).
+    pub(crate) fn bytes_after(&self, index: u64) -> Option<u64> {
+        self.lock().tail.bytes_after(index)
+    }
+
     /// Returns the index up to which openraft was asked to purge the log. It postpones the purge
     /// while it sends those entries to a follower, so such sends must be stopped.
     pub(crate) fn purge_requested(&self) -> u64 {
@@ -173,6 +181,12 @@ impl ShardLog {
 
     pub(crate) fn set_purge_requested(&self, index: u64) {
         self.purge_requested.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// Returns an index from which entries could not be sent to a follower since the last call,
+    /// because one has a damaged payload that was not repaired.
+    pub(crate) fn take_unsendable(&self) -> Option<u64> {
+        self.unsendable.swap(0, Ordering::Relaxed).checked_sub(1)
     }
 
     /// Drops durable entries up to `index` from memory; no reader is expected to need them.

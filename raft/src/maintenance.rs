@@ -68,6 +68,9 @@ fn update_metrics(node: &RaftNode, shards: &[Shard]) {
     metrics.leaders.set(count(shards.iter().filter(|shard| shard.role().leads).count()));
     metrics.failed.set(count(node.failed().len()));
     metrics.halted.set(count(shards.iter().filter_map(Shard::halted_at).count()));
+    let damaged = node.damaged_batches();
+    metrics.damaged_batches.set(count(damaged.len()));
+    metrics.lost_batches.set(count(damaged.iter().filter(|batch| batch.is_lost).count()));
     metrics.applied.set(shards.iter().map(|shard| shard.applied().0).sum());
 }
 
@@ -79,7 +82,14 @@ async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leader
     let matched = status.members.iter().map(|member| member.matched.unwrap_or(0));
     let slowest = matched.min().filter(|_| status.leads);
     log.trim_tail(slowest.unwrap_or(status.applied).min(status.applied));
-    let decision = retention.decide(&status, &log.transfers, &node.0.options);
+    lift_rate_limits(node, shard, bytes_max.max(node.0.options.log_bytes_keep));
+    let mut decision = retention.decide(&status, &log.transfers, &node.0.options);
+    match log.take_unsendable() {
+        // The follower then gets a snapshot, which needs only the payloads that are still in use.
+        Some(index) if index <= status.applied => decision.purge = status.applied,
+        Some(_) => shard.suspend("a payload of an unapplied log entry is damaged").await,
+        None => {}
+    }
     for follower in &decision.overrun {
         node.0.metrics.catch_up_overruns.inc();
         tracing::warn!(shard = %shard.id(), %follower, bytes_max,
@@ -102,6 +112,21 @@ async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leader
         tracing::debug!(shard = %shard.id(), %error, "log purge skipped: replica is stopping");
     }
     decision.retained
+}
+
+/// Lets a shard's copies ignore the rate limit if writes wait for one, or if the entries that
+/// follow a copy have grown to half of the `log_bytes` that can be retained.
+fn lift_rate_limits(node: &RaftNode, shard: &Shard, log_bytes: u64) {
+    let (log, copies) = (&shard.0.log, shard.copies());
+    if copies.is_empty() {
+        return;
+    }
+    let voters = shard.status().voters;
+    let is_usable =
+        |id: &&ReplicaId| node.reachable(id.node()) && copies.iter().all(|copy| copy.to != **id);
+    let lacks_quorum = voters.iter().filter(is_usable).count() * 2 <= voters.len();
+    let is_long = |index| log.bytes_after(index).is_some_and(|bytes| bytes > log_bytes / 2);
+    log.transfers.mark_urgent(|index| lacks_quorum || is_long(index));
 }
 
 /// Returns how many log bytes each shard led by this node may retain for a lagging follower. The
@@ -135,6 +160,7 @@ fn log_status(node: &RaftNode, shard: &Shard, catch_up_bytes: u64) -> LogStatus 
         window: log.purge_target(applied, entries, bytes),
         bound: log.purge_target(applied, u64::MAX, catch_up_bytes.max(bytes)),
         is_disk_low,
+        allows_ranges: node.0.source.allows_ranges(),
         members,
     }
 }
@@ -200,7 +226,7 @@ async fn compact(node: &RaftNode, compactor: &mut Compactor) {
             node.0.metrics.compacted_bytes.inc_by(progress.moved_bytes);
             for shard in progress.corrupt_shards {
                 if let Some(shard) = node.shard(shard) {
-                    shard.suspend("a payload is corrupt or unreadable").await;
+                    shard.suspend("a row is corrupt or unreadable").await;
                 }
             }
         }

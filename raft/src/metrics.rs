@@ -26,6 +26,12 @@ pub struct Metrics {
     pub(crate) compacted_bytes: Counter,
     pub(crate) catch_up_entries: Gauge<u64, AtomicU64>,
     pub(crate) catch_up_overruns: Counter,
+    pub(crate) copy_sent_bytes: Counter,
+    pub(crate) damaged_batches: Gauge,
+    pub(crate) lost_batches: Gauge,
+    pub(crate) repaired_batches: Counter,
+    pub(crate) scrubbed_bytes: Counter,
+    pub(crate) scrub_completed: Gauge,
     pub(crate) clock_offset: Gauge<f64, AtomicU64>,
     pub(crate) elections_won: Counter,
     pub(crate) leader_changes: Counter,
@@ -50,6 +56,12 @@ impl Default for Metrics {
             compacted_bytes: Counter::default(),
             catch_up_entries: Gauge::default(),
             catch_up_overruns: Counter::default(),
+            copy_sent_bytes: Counter::default(),
+            damaged_batches: Gauge::default(),
+            lost_batches: Gauge::default(),
+            repaired_batches: Counter::default(),
+            scrubbed_bytes: Counter::default(),
+            scrub_completed: Gauge::default(),
             clock_offset: Gauge::default(),
             elections_won: Counter::default(),
             leader_changes: Counter::default(),
@@ -90,6 +102,19 @@ impl Metrics {
         raft.register("catch_up_entries", help, self.catch_up_entries.clone());
         let help = "Times that a follower caught up too slowly and needed a new snapshot";
         raft.register("catch_up_overruns", help, self.catch_up_overruns.clone());
+        let help = "Bytes sent to other replicas in snapshots and range copies";
+        raft.register("copy_sent_bytes", help, self.copy_sent_bytes.clone());
+        let help = "Record batches that are damaged on this node and not repaired yet";
+        raft.register("damaged_batches", help, self.damaged_batches.clone());
+        let help = "Damaged record batches of which no replica has an intact copy";
+        raft.register("lost_batches", help, self.lost_batches.clone());
+        let help = "Damaged record batches that were repaired from another replica";
+        raft.register("repaired_batches", help, self.repaired_batches.clone());
+        let help = "Bytes of rows and payloads that the background scrub has verified";
+        raft.register("scrubbed_bytes", help, self.scrubbed_bytes.clone());
+        let help =
+            "End of the scrub's last complete pass, in seconds since 1970; 0 before the first";
+        raft.register("scrub_completed_timestamp_seconds", help, self.scrub_completed.clone());
         let help = "Seconds that this node's clock is ahead of the cluster time";
         raft.register("clock_offset_seconds", help, self.clock_offset.clone());
         let help = "Elections won by replicas on this node, including leadership transfers";

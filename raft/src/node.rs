@@ -20,11 +20,12 @@ use tokio::time::Instant;
 pub use self::suspension::Suspension;
 use crate::clocks::{self, ClockOffset, Clocks};
 use crate::committer::{CommitQueue, Committer};
+use crate::damage::{self, DamageMonitor};
 use crate::disk::{self, DiskMonitor};
 use crate::error::{ControlError, StartError};
 use crate::host::{Clock, Dialer, FatalHook};
 use crate::lease::{self, VotePromise};
-use crate::link::{ForeignCallers, Links, NetworkFactory, QuorumProbe, RaftService};
+use crate::link::{CopySource, ForeignCallers, Links, NetworkFactory, QuorumProbe, RaftService};
 use crate::log::{LogContext, LogStore, ShardLog, TailBudget};
 use crate::machine::MachineFactory;
 use crate::metrics::Metrics;
@@ -78,6 +79,8 @@ pub(crate) struct NodeInner {
     /// When this node started. Its previous process had stopped by then.
     started: Instant,
     pub(crate) staging: Staging,
+    pub(crate) source: Arc<CopySource>,
+    pub(crate) damage: Arc<DamageMonitor>,
     pub(crate) links: Arc<Links>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) disk: DiskMonitor,
@@ -87,7 +90,7 @@ pub(crate) struct NodeInner {
     pub(crate) clocks: Arc<Clocks>,
     machines: Arc<dyn MachineFactory>,
     pub(crate) foreign_callers: ForeignCallers,
-    supervisor: Supervisor,
+    pub(crate) supervisor: Supervisor,
     probe: Arc<dyn Probe>,
     shards: RwLock<BTreeMap<ShardId, Shard>>,
     /// Replicas whose stored data failed to open.
@@ -103,7 +106,7 @@ impl NodeInner {
     fn log_context(&self) -> LogContext {
         LogContext {
             engine: self.staging.engine.clone(),
-            payloads: self.staging.payloads.clone(),
+            payloads: self.damage.clone(),
             queue: self.staging.queue.clone(),
             budget: self.budget.clone(),
             inline_bytes_max: self.options.inline_bytes_max,
@@ -123,11 +126,11 @@ impl NodeInner {
             shard,
             own,
             links: self.links.clone(),
-            payloads: self.staging.payloads.clone(),
+            source: self.source.clone(),
             window: options.append_window,
+            window_bytes: options.append_window.saturating_mul(options.append_bytes_max),
             timeout: Duration::from_millis(options.append_timeout_ms),
             commit_linger: options.commit_linger(shard),
-            snapshot_part_bytes: options.snapshot_part_bytes,
             log: log.clone(),
             progress: progress.clone(),
             followers: Followers::default(),
@@ -153,7 +156,8 @@ impl RaftNode {
             start.fatal.clone(),
             start.metrics.clone(),
         );
-        let staging = Staging::new(engine, payloads, accounting, queue);
+        let damage = DamageMonitor::new(payloads);
+        let staging = Staging::new(engine, damage.clone(), accounting, queue);
         let clocks = Clocks::new(node, start.clock, &options, start.metrics.clone());
         let admission = Admission::new(node, &options);
         let supervisor = Supervisor::new(start.fatal.clone(), Arc::clone(&admission));
@@ -166,6 +170,13 @@ impl RaftNode {
             disk: DiskMonitor::new(options.free_bytes_propose_min),
             syncs: Arc::clone(&committer.syncs),
             budget: TailBudget::new(options.tail_bytes_max),
+            source: Arc::new(CopySource::new(
+                staging.clone(),
+                damage.clone(),
+                &options,
+                &start.metrics,
+            )),
+            damage,
             staging,
             started: Instant::now(),
             options,
@@ -283,6 +294,8 @@ impl RaftNode {
         }
         inner.supervisor.spawn(crate::maintenance::run(Arc::downgrade(&self.0)));
         inner.supervisor.spawn(disk::run(Arc::downgrade(&self.0)));
+        inner.supervisor.spawn(damage::run(inner.damage.clone(), Arc::downgrade(&self.0)));
+        inner.supervisor.spawn(crate::scrub::run(Arc::downgrade(&self.0)));
         Ok(())
     }
 
@@ -330,7 +343,7 @@ impl RaftNode {
         let inner = &self.0;
         let options = &inner.options;
         let invalid = |reason: String| StartError::Raft { shard, reason };
-        reversion::check(inner.staging.engine.as_ref(), shard, replica)?;
+        let halted = reversion::check(inner.staging.engine.as_ref(), shard, replica)?;
         let supervisor = inner.supervisor.for_shard(shard);
         let log =
             ShardLog::open(shard, inner.log_context()).map_err(|error| open_error(shard, error))?;
@@ -378,6 +391,7 @@ impl RaftNode {
             promise,
             clock: Arc::clone(&clock),
         }));
+        reversion::restore_halt(&opened, halted).await;
         if let Some(promise) = promise {
             supervisor.spawn(elect_after(promise, raft.clone()));
         }

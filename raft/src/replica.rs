@@ -92,9 +92,15 @@ impl StateMachine {
             row.put(Family::State, key::applied(space), codec::encode_applied(&applied));
             context.engine.write(row).map_err(crate::error::io)?;
         }
-        machine.reload(view, space).map_err(crate::error::io)?;
-        machine.written();
-        context.progress.reloaded(space, &applied);
+        let row = view.get(Family::State, &key::applied(space)).map_err(crate::error::io)?;
+        if row.is_some_and(|row| snapshot::is_incomplete(&row)) {
+            context.progress.set_incomplete();
+            context.progress.applied(&applied);
+        } else {
+            machine.reload(view, space).map_err(crate::error::io)?;
+            machine.written();
+            context.progress.reloaded(space, &applied);
+        }
         let next = applied.log_id.map_or(0, |id| id.index + 1);
         context.probe.opened(context.shard, context.replica, next);
         Ok(Self { context, machine, space, applied })
@@ -105,6 +111,10 @@ impl StateMachine {
     fn apply_batch(&mut self, items: Vec<ApplyItem>) -> io::Result<()> {
         let lock = self.context.lock.clone();
         let guard = lock.lock().expect("no code panics while it holds the apply lock");
+        if self.context.progress.is_incomplete() {
+            // These entries were committed before the range copy began, and its result has them.
+            return Ok(());
+        }
         let Unwritten { mut rows, replies, panic } = self.apply_until_panic(&items)?;
         let applied = codec::encode_applied(&self.applied);
         rows.put(Family::State, key::applied(self.space), applied);
@@ -208,6 +218,8 @@ impl StateMachine {
 
 impl Drop for StateMachine {
     fn drop(&mut self) {
+        // A range copy checks the flag under this lock, so it writes nothing afterwards either.
+        let _guard = self.context.lock.lock();
         self.context.progress.machine_closed.send_replace(true);
     }
 }
@@ -232,7 +244,7 @@ fn applied_entry(entry: &Entry, replies: &Replies) -> AppliedEntry {
 
 fn read_applied(view: &dyn View, space: Space) -> io::Result<AppliedState> {
     let row = view.get(Family::State, &key::applied(space)).map_err(crate::error::io)?;
-    let applied = row.map(codec::decode_applied).transpose();
+    let applied = row.map(snapshot::without_mark).map(codec::decode_applied).transpose();
     Ok(applied.map_err(|error| crate::error::corrupt("applied row", &error))?.unwrap_or_default())
 }
 
@@ -282,8 +294,11 @@ impl RaftStateMachine<Types> for StateMachine {
         };
         let old = self.space;
         let new = staged.space();
-        let applied = read_applied(self.context.engine.as_ref(), new)
-            .inspect_err(|error| record_corruption(&self.context.progress, error))?;
+        let applied = match staged.applied.clone() {
+            Some(applied) => applied,
+            None => read_applied(self.context.engine.as_ref(), new)
+                .inspect_err(|error| record_corruption(&self.context.progress, error))?,
+        };
         assert_eq!(applied.log_id, meta.last_log_id, "a snapshot's state matches its metadata");
         let switched = self.context.staging.switch(old, staged).await;
         switched.inspect_err(|error| record_corruption(&self.context.progress, error))?;
@@ -334,7 +349,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     }
 }
 
-fn take_snapshot(staging: &Staging, shard: ShardId) -> io::Result<Snapshot> {
+pub(crate) fn take_snapshot(staging: &Staging, shard: ShardId) -> io::Result<Snapshot> {
     let live = staging.live(shard).map_err(crate::error::io)?;
     let applied = read_applied(live.view.as_ref(), live.space)?;
     let meta = SnapshotMeta { last_log_id: applied.log_id, last_membership: applied.membership };

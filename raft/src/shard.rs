@@ -10,10 +10,11 @@ mod submit;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_storage::View;
-use kontiki_storage::engine::Engine;
+use bytes::Bytes;
+use kontiki_storage::engine::{Engine, KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
-use kontiki_storage::key::Space;
+use kontiki_storage::key::{FIRST_GENERATION, Space};
+use kontiki_storage::{Error, Family, View};
 use tokio::sync::watch;
 
 pub(crate) use self::clock::ShardClock;
@@ -25,6 +26,7 @@ pub use self::submit::{Applied, Pending};
 use crate::lease::VotePromise;
 use crate::link::Links;
 use crate::log::ShardLog;
+use crate::log::transfers::CopyProgress;
 use crate::replica::ApplyLock;
 use crate::replica::Raft;
 
@@ -81,6 +83,19 @@ pub struct Status {
 /// heartbeat interval, to tolerate busy machines.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The view of an incomplete replica.
+struct ClosedView;
+
+impl View for ClosedView {
+    fn get(&self, _: Family, _: &[u8]) -> Result<Option<Bytes>, Error> {
+        Err(Error::stopped())
+    }
+
+    fn scan(&self, _: Family, _: KeyRange, _: Order, _: ScanLimit) -> Result<Vec<Row>, Error> {
+        Err(Error::stopped())
+    }
+}
+
 impl Shard {
     /// Returns the timestamp that a command proposed now would get, in milliseconds since the Unix
     /// epoch. It can differ from the node's wall clock.
@@ -121,16 +136,42 @@ impl Shard {
     }
 
     /// Returns a read view of the key-value store, and the key prefix of the shard's current state.
+    /// All reads fail if the replica is [incomplete](Self::is_incomplete).
     #[must_use]
     pub fn view(&self) -> (Arc<dyn View>, Space) {
-        (self.0.engine.clone().into_view(), self.0.progress.space())
+        let space = self.0.progress.space();
+        if space.generation < FIRST_GENERATION {
+            return (Arc::new(ClosedView), space);
+        }
+        (self.0.engine.clone().into_view(), space)
     }
 
     /// Returns a view of the key-value store that, unlike [`view`](Self::view), later writes do not
     /// affect. Drop it soon: it keeps overwritten rows on disk.
     #[must_use]
     pub fn snapshot_view(&self) -> Arc<dyn View> {
-        self.0.engine.snapshot()
+        let view = self.0.engine.snapshot();
+        if self.is_incomplete() { Arc::new(ClosedView) } else { view }
+    }
+
+    /// Whether a range copy has changed this replica's state in place, and has not finished. The
+    /// replica votes, but accepts no entries, and neither leads nor serves.
+    #[must_use]
+    pub fn is_incomplete(&self) -> bool {
+        self.0.progress.is_incomplete()
+    }
+
+    /// Returns the size of the log entries after `matched`, possibly rounded up by a few MiB.
+    /// `None` if they are purged, or were stored before this replica was started.
+    #[must_use]
+    pub fn lag_bytes(&self, matched: LogIndex) -> Option<u64> {
+        self.0.log.bytes_after(matched.0)
+    }
+
+    /// Returns the progress of the snapshots and range copies that this leader is sending.
+    #[must_use]
+    pub fn copies(&self) -> Vec<CopyProgress> {
+        self.0.log.transfers.progress()
     }
 
     /// Returns the lock that is held while this shard's rows are written; see [`ApplyLock`].
@@ -160,7 +201,8 @@ impl Shard {
     }
 
     /// Returns the index of the entry whose `apply` panicked, if any. The replica has then stored
-    /// all earlier entries and halted. Its data is intact, and must be kept.
+    /// all earlier entries and halted. It also halts at a committed entry that its leader lacks.
+    /// Its data is intact, and must be kept.
     #[must_use]
     pub fn halted_at(&self) -> Option<LogIndex> {
         self.0.progress.halted_at()
@@ -188,7 +230,7 @@ impl Shard {
 
     /// Takes this replica out of service after a failed read. An I/O error may be transient, unlike
     /// corruption, so in that case the replica is only [suspended](crate::RaftNode::suspended).
-    pub async fn quarantine_for(&self, error: &kontiki_storage::Error) {
+    pub async fn quarantine_for(&self, error: &Error) {
         if error.is_unreadable() {
             self.0.progress.suspend();
         }

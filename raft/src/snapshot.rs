@@ -3,6 +3,10 @@
 //!
 //! The old generation keeps serving while a snapshot is received. Switching generations writes one
 //! row. Each part carries a running checksum.
+//!
+//! Data shards use a range copy instead where possible; see `link::ranges`.
+
+mod reader;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,16 +14,18 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use kontiki_proto::node::snapshot_part::Row;
-use kontiki_storage::engine::{Engine, KeyRange, Order, ScanLimit};
+pub(crate) use kontiki_storage::accounting::current_space;
+use kontiki_storage::engine::{Engine, Order, ScanLimit};
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::{PayloadRef, Payloads, SegmentPin};
 use kontiki_storage::row::BatchRow;
-use kontiki_storage::{Accounting, Error, Family, View, WriteBatch};
+use kontiki_storage::{Accounting, Error, Family, View, WriteBatch, range};
 use openraft::impls::EmptyNode;
 
+pub(crate) use self::reader::{RowReader, size, stored_payload};
+use crate::codec::{self, AppliedState};
 use crate::committer::CommitQueue;
-use crate::mutant::{self, Mutant};
 use crate::types::CommittedLeaderId;
 
 pub(crate) type Snapshot =
@@ -30,7 +36,7 @@ pub(crate) enum SnapshotData {
     /// On the sender: a point-in-time view of the rows, whose payload files are protected from
     /// deletion.
     Live(LiveSnapshot),
-    /// On the receiver: rows that are stored under a separate key prefix and not yet installed.
+    /// On the receiver: rows that are stored and not yet installed.
     Staged(StagedSnapshot),
 }
 
@@ -46,6 +52,8 @@ pub(crate) struct LiveSnapshot {
 /// snapshot of the shard can be received, because both would use the same key prefix.
 pub(crate) struct StagedSnapshot {
     space: Space,
+    /// After a range copy, which changes the current state in place: the new `applied` row.
+    pub(crate) applied: Option<AppliedState>,
     _reservation: Reservation,
 }
 
@@ -70,78 +78,18 @@ impl Drop for Reservation {
     }
 }
 
-/// Returns the key prefix under which the shard's current state is stored. It changes with each
-/// installed snapshot.
-pub(crate) fn current_space(view: &dyn View, shard: ShardId) -> Result<Space, Error> {
-    let row = view.get(Family::State, &key::generation(shard))?;
-    let generation = match row {
-        None => key::FIRST_GENERATION,
-        Some(row) => key::decode_generation(&row)?,
-    };
-    Ok(Space { shard, generation })
+/// The first byte of the `applied` row of an incomplete replica, before the row's former value. It
+/// is no valid format version, so a release without range copy finds the replica corrupt.
+const INCOMPLETE_MARK: u8 = 0xff;
+
+/// Whether this value of an `applied` row belongs to an incomplete replica.
+pub(crate) fn is_incomplete(applied: &[u8]) -> bool {
+    applied.first() == Some(&INCOMPLETE_MARK)
 }
 
-/// Reads the rows of an outgoing snapshot, part by part.
-pub(crate) struct RowReader {
-    live: LiveSnapshot,
-    payloads: Arc<dyn Payloads>,
-    ranges: std::vec::IntoIter<KeyRange>,
-    current: Option<KeyRange>,
-    part_bytes: usize,
-}
-
-impl RowReader {
-    pub(crate) fn new(live: LiveSnapshot, payloads: Arc<dyn Payloads>, part_bytes: usize) -> Self {
-        let mut ranges = key::snapshot_ranges(live.space).into_iter();
-        let current = ranges.next();
-        Self { live, payloads, ranges, current, part_bytes }
-    }
-
-    /// Resumes reading after the row with the key `last`, which omits the shard's key prefix.
-    pub(crate) fn after(mut self, last: &[u8]) -> Self {
-        let last = key::with_space(self.live.space, last);
-        self.current = self.current.map(|range| range.after(&last));
-        self
-    }
-
-    /// Returns the next rows; empty at the end.
-    pub(crate) fn next_part(&mut self) -> Result<Vec<Row>, Error> {
-        let mut part = Vec::new();
-        let mut bytes = 0;
-        while bytes < self.part_bytes {
-            let Some(range) = self.current.clone() else { break };
-            let limit = ScanLimit { rows: 64, bytes: self.part_bytes };
-            let rows = self.live.view.scan(Family::State, range.clone(), Order::Forward, limit)?;
-            let Some((last, _)) = rows.last() else {
-                self.current = self.ranges.next();
-                continue;
-            };
-            self.current = Some(range.after(last));
-            for (row_key, value) in rows {
-                if mutant::is(Mutant::ForgetProducersInSnapshot) && key::is_producer_key(&row_key) {
-                    continue;
-                }
-                let row = self.row(&row_key, value)?;
-                bytes +=
-                    row.key.len() + row.value.len() + row.payload.as_ref().map_or(0, Bytes::len);
-                part.push(row);
-            }
-        }
-        Ok(part)
-    }
-
-    fn row(&self, row_key: &[u8], value: Bytes) -> Result<Row, Error> {
-        let payload = if key::owns_payload(row_key) {
-            match BatchRow::decode(&value)?.payload {
-                PayloadRef::Stored(location) => Some(self.payloads.read(location)?),
-                PayloadRef::Inline(_) => None,
-            }
-        } else {
-            None
-        };
-        let key = Bytes::copy_from_slice(key::strip_space(row_key));
-        Ok(Row { key, value, payload })
-    }
+/// Returns the value of an `applied` row without the mark of an incomplete replica.
+pub(crate) fn without_mark(applied: Bytes) -> Bytes {
+    applied.slice(usize::from(is_incomplete(&applied))..)
 }
 
 /// Extends a running checksum with rows.
@@ -193,6 +141,37 @@ impl Staging {
         Ok(Some(IncomingSnapshot { staging: self.clone(), space, reservation, crc: 0, rows: 0 }))
     }
 
+    /// Like [`begin`](Self::begin), for a range copy that results in the position `applied`.
+    pub(crate) fn begin_in_place(
+        &self,
+        shard: ShardId,
+        applied: AppliedState,
+    ) -> Result<Option<StagedSnapshot>, Error> {
+        let Some(_reservation) = self.reserve(shard) else { return Ok(None) };
+        let space = current_space(self.engine.as_ref(), shard)?;
+        Ok(Some(StagedSnapshot { space, applied: Some(applied), _reservation }))
+    }
+
+    /// Marks a state as incomplete, until a snapshot is installed. The caller holds the apply lock.
+    pub(crate) fn mark_incomplete(&self, space: Space) -> Result<(), Error> {
+        let applied = self.engine.get(Family::State, &key::applied(space))?;
+        let applied = applied.unwrap_or_else(|| codec::encode_applied(&AppliedState::default()));
+        let mut row = WriteBatch::new();
+        let marked = [&[INCOMPLETE_MARK], without_mark(applied).as_ref()].concat();
+        row.put(Family::State, key::applied(space), marked);
+        self.engine.write(row).map(|_| ())
+    }
+
+    /// Reads the payload of the batch with this full key; `None` if there is no such batch.
+    pub(crate) fn read_payload(&self, row_key: &[u8]) -> Result<Option<Bytes>, Error> {
+        let row = self.engine.get(Family::State, row_key)?.filter(|_| key::owns_payload(row_key));
+        let Some(row) = row else { return Ok(None) };
+        match BatchRow::decode(&row)?.payload {
+            PayloadRef::Inline(payload) => Ok(Some(payload)),
+            PayloadRef::Stored(location) => self.payloads.read(location).map(Some),
+        }
+    }
+
     fn reserve(&self, shard: ShardId) -> Option<Reservation> {
         let is_free = self.reserved.lock().expect("nothing panics under this lock").insert(shard);
         is_free.then(|| Reservation { shard, all: Arc::clone(&self.reserved) })
@@ -231,9 +210,13 @@ impl Staging {
 
     /// Installs a received snapshot as the shard's state, durably, and deletes the previous state.
     pub(crate) async fn switch(&self, old: Space, staged: StagedSnapshot) -> io::Result<()> {
-        let new = staged.space;
+        let (new, mut rows) = (staged.space, WriteBatch::new());
+        if let Some(applied) = &staged.applied {
+            assert_eq!(new, old, "a range copy changes the current generation");
+            rows.put(Family::State, key::applied(new), codec::encode_applied(applied));
+            return self.queue.write(rows, true).await.map_err(io::Error::other);
+        }
         assert!(new.generation > old.generation, "the new generation is later than the old one");
-        let mut rows = WriteBatch::new();
         rows.put(Family::State, key::generation(new.shard), key::encode_generation(new.generation));
         // This write switches the shard to the snapshot. Its sync also makes the snapshot's rows
         // and payloads durable.
@@ -279,19 +262,13 @@ impl IncomingSnapshot {
         let _after = self.staging.payloads.pin();
         let mut stored = stored.into_iter();
         let mut batch = WriteBatch::new();
-        for row in rows {
-            let full_key = key::with_space(self.space, &row.key);
-            let value = match row.payload {
-                None => row.value,
-                Some(_) => {
-                    let location = stored.next().expect("every payload has a location");
-                    let mut moved = BatchRow::decode(&row.value)?;
-                    moved.payload = PayloadRef::Stored(location);
-                    batch.acquire(location, full_key.clone());
-                    moved.encode()
-                }
-            };
-            batch.put(Family::State, full_key, value);
+        for Row { key, value, payload } in rows {
+            range::insert(
+                self.space,
+                (key, value),
+                payload.and_then(|_| stored.next()),
+                &mut batch,
+            )?;
         }
         self.staging.accounting.write(self.staging.engine.as_ref(), self.space, batch)?;
         Ok(())
@@ -304,6 +281,7 @@ impl IncomingSnapshot {
         }
         Ok(SnapshotData::Staged(StagedSnapshot {
             space: self.space,
+            applied: None,
             _reservation: self.reservation,
         }))
     }

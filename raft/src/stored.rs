@@ -9,7 +9,7 @@ use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Error, Family, View};
 
 use crate::codec::{self, DecodeError};
-use crate::snapshot::current_space;
+use crate::snapshot::{current_space, is_incomplete};
 use crate::types::{Command, EntryPayload, LogId, Membership, Payload};
 
 /// The id of a log entry. Of two logs, the one whose last id is greater is more up to date.
@@ -62,9 +62,13 @@ impl StoredReplica {
     /// usable without it.
     ///
     /// # Errors
-    /// Storage errors, or the applied position is corrupt.
+    /// Storage errors, the applied position is corrupt, or the replica is incomplete.
     pub fn read(view: &dyn View, shard: ShardId, id: ReplicaId) -> Result<Self, Error> {
         let space = current_space(view, shard)?;
+        if view.get(Family::State, &key::applied(space))?.is_some_and(|row| is_incomplete(&row)) {
+            let reason = "it is incomplete, because it was being copied from its leader";
+            return Err(Error::corrupt(format!("the replica of shard {shard}"), reason));
+        }
         let state = get(view, Family::State, &key::applied(space), codec::decode_applied)?;
         let state = state.unwrap_or_default();
         let applied = state.log_id.map(entry_id);

@@ -1,5 +1,7 @@
 //! Test fixtures: nodes with in-memory storage and real connections.
 
+pub(crate) mod cluster;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

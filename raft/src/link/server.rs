@@ -9,17 +9,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{BoxStream, FuturesOrdered, FuturesUnordered, StreamExt};
+use futures_util::stream::{self, BoxStream, FuturesOrdered, FuturesUnordered, StreamExt};
 use kontiki_proto::node::raft_server::Raft as RaftRpc;
-use kontiki_proto::node::{Frame, FrameKind, Frames, Hello, SnapshotDone, SnapshotPart};
+use kontiki_proto::node::{
+    Frame, FrameKind, Frames, Hello, RangeRequest, ReadPayloadRequest, ReadPayloadResponse,
+    SnapshotDone, SnapshotPart,
+};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
-use openraft::errors::RaftError;
-use openraft::raft::StreamAppendError;
+use openraft::raft::{AppendEntriesResponse, StreamAppendError};
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{VERSION, response_to};
+use super::{VERSION, ranges, response_to};
 use crate::codec;
+use crate::election::VOTE_TIMEOUT_FACTOR;
 use crate::mutant::{self, Mutant};
 use crate::node::RaftNode;
 use crate::reversion;
@@ -27,7 +30,9 @@ use crate::shard::Shard;
 use crate::snapshot::ReceiveError;
 use crate::snapshot::Snapshot;
 use crate::syncs;
-use crate::types::{AppendRequest, AppendResult, SpaceNeed, Types, append_need};
+use crate::types::{
+    AppendRequest, AppendResult, SnapshotMeta, SpaceNeed, Types, Vote, append_need,
+};
 
 /// The time that a peer may take to send its `Hello`.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,6 +47,21 @@ const CALLS_MAX: usize = 4_096;
 
 /// A snapshot that is being received is synced to disk after every this many chunks.
 const SNAPSHOT_PARTS_UNSYNCED: u32 = 32;
+
+/// Part of the error text with which a replica rejects entries for lack of disk space. Leaders
+/// recognize a full follower by it.
+pub(super) const FULL_ERROR: &str = "bytes are free on the disk of node";
+
+/// The header of a snapshot or range copy.
+pub(super) struct SnapshotOffer {
+    pub(super) shard: Shard,
+    pub(super) vote: Vote,
+    pub(super) meta: SnapshotMeta,
+    /// The snapshot's encoded `applied` row; empty from older releases.
+    pub(super) applied: Bytes,
+    /// Whether the offer is only for an incomplete replica.
+    pub(super) if_incomplete: bool,
+}
 
 /// Node-to-node Raft over gRPC.
 #[derive(Clone)]
@@ -111,10 +131,39 @@ impl RaftService {
         }
         Ok(found)
     }
+
+    /// Reads and validates the first message of a snapshot or range copy.
+    async fn offer(
+        &self,
+        request: Request<Streaming<SnapshotPart>>,
+    ) -> Result<(SnapshotOffer, Streaming<SnapshotPart>), Status> {
+        self.node.recipient_check().check(request.metadata())?;
+        let mut parts = request.into_inner();
+        let head = parts.message().await?.and_then(|part| part.head);
+        let head =
+            head.ok_or_else(|| Status::invalid_argument("first snapshot part has no header"))?;
+        if head.version != VERSION {
+            return Err(Status::failed_precondition("unsupported snapshot protocol version"));
+        }
+        self.check_cluster(&head.cluster_id)?;
+        let shard = self.shard_of(head.shard, head.to).map_err(Status::failed_precondition)?;
+        if shard.0.progress.is_rejecting() {
+            return Err(Status::unavailable(syncs::STALLED_ERROR));
+        }
+        let invalid = |error: codec::DecodeError| Status::invalid_argument(error.to_string());
+        let vote = codec::decode_vote(head.vote).map_err(invalid)?;
+        let meta = codec::decode_meta(head.meta).map_err(invalid)?;
+        if reversion::halt_if_leader_reverted(&shard, vote, meta.last_log_id.into_iter()) {
+            return Err(Status::failed_precondition("the replica has halted"));
+        }
+        let (applied, if_incomplete) = (head.applied, head.if_incomplete);
+        Ok((SnapshotOffer { shard, vote, meta, applied, if_incomplete }, parts))
+    }
 }
 
 impl RaftRpc for RaftService {
     type LinkStream = BoxStream<'static, Result<Frames, Status>>;
+    type CopyRangesStream = BoxStream<'static, Result<RangeRequest, Status>>;
 
     async fn link(
         &self,
@@ -154,22 +203,7 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<Streaming<SnapshotPart>>,
     ) -> Result<Response<SnapshotDone>, Status> {
-        self.node.recipient_check().check(request.metadata())?;
-        let mut parts = request.into_inner();
-        let head = parts.message().await?.and_then(|part| part.head);
-        let head =
-            head.ok_or_else(|| Status::invalid_argument("first snapshot part has no header"))?;
-        if head.version != VERSION {
-            return Err(Status::failed_precondition("unsupported snapshot protocol version"));
-        }
-        self.check_cluster(&head.cluster_id)?;
-        let shard = self.shard_of(head.shard, head.to).map_err(Status::failed_precondition)?;
-        if shard.0.progress.is_rejecting() {
-            return Err(Status::unavailable(syncs::STALLED_ERROR));
-        }
-        let invalid = |error: codec::DecodeError| Status::invalid_argument(error.to_string());
-        let vote = codec::decode_vote(head.vote).map_err(invalid)?;
-        let meta = codec::decode_meta(head.meta).map_err(invalid)?;
+        let (SnapshotOffer { shard, vote, meta, .. }, mut parts) = self.offer(request).await?;
         if self.node.0.admission.free_bytes() < self.node.0.options.free_bytes_append_min {
             return Err(Status::resource_exhausted("disk is nearly full"));
         }
@@ -181,7 +215,7 @@ impl RaftRpc for RaftService {
         let mut receiver = staged
             .map_err(|error| Status::internal(error.to_string()))?
             .ok_or_else(|| Status::aborted("another snapshot of the shard is in progress"))?;
-        tracing::info!(shard = %shard.id(), from = %ReplicaId(head.from), at = ?meta.last_log_id,
+        tracing::info!(shard = %shard.id(), at = ?meta.last_log_id,
             "receiving snapshot");
         let receive_error = |error: ReceiveError| Status::internal(error.to_string());
         let mut unsynced = 0;
@@ -205,6 +239,27 @@ impl RaftRpc for RaftService {
         let response = installed.map_err(|error| Status::unavailable(error.to_string()))?;
         tracing::info!(shard = %shard.id(), rows = total, "snapshot installed");
         Ok(Response::new(SnapshotDone { reply: codec::encode_vote(&response.vote) }))
+    }
+
+    async fn copy_ranges(
+        &self,
+        request: Request<Streaming<SnapshotPart>>,
+    ) -> Result<Response<Self::CopyRangesStream>, Status> {
+        let (offer, parts) = self.offer(request).await?;
+        let (requests, mut outgoing) = mpsc::channel(1);
+        let supervisor = self.node.0.supervisor.for_shard(offer.shard.id());
+        supervisor.spawn(Box::pin(ranges::receive(self.node.clone(), offer, parts, requests)));
+        Ok(Response::new(stream::poll_fn(move |context| outgoing.poll_recv(context)).boxed()))
+    }
+
+    async fn read_payload(
+        &self,
+        request: Request<ReadPayloadRequest>,
+    ) -> Result<Response<ReadPayloadResponse>, Status> {
+        self.node.recipient_check().check(request.metadata())?;
+        self.check_cluster(&request.get_ref().cluster_id)?;
+        let read = kontiki_storage::blocking::run(|| self.node.read_for_repair(request.get_ref()));
+        read.map(Response::new).map_err(|error| Status::internal(error.to_string()))
     }
 }
 
@@ -293,7 +348,8 @@ impl LinkReader {
     where
         F: Future<Output = Frame> + Send + 'static,
     {
-        let limit = Duration::from_millis(self.service.node.0.options.append_timeout_ms);
+        let factor = if frame.kind == FrameKind::Vote as i32 { VOTE_TIMEOUT_FACTOR } else { 1 };
+        let limit = Duration::from_millis(self.service.node.0.options.append_timeout_ms) * factor;
         let timed_out = response_to(&frame, FrameKind::Error, Bytes::from_static(b"timed out"));
         self.call(
             tokio::time::timeout(limit, call(frame)).map(|response| response.unwrap_or(timed_out)),
@@ -318,24 +374,6 @@ impl LinkReader {
         self.call(std::future::ready(rejection));
     }
 
-    /// Rejects entries if the disk has too little free space for them.
-    fn check_disk(&self, need: SpaceNeed) -> Result<(), String> {
-        let node = &self.service.node.0;
-        let limit = match need {
-            SpaceNeed::Minimal => return Ok(()),
-            SpaceNeed::Rows => node.options.free_bytes_rows_min(),
-            SpaceNeed::Payloads => node.options.free_bytes_append_min,
-        };
-        let free = node.admission.free_bytes();
-        if free >= limit {
-            return Ok(());
-        }
-        let node = node.node;
-        Err(format!(
-            "only {free} bytes are free on the disk of node {node}; {limit} must stay free"
-        ))
-    }
-
     /// Queues an AppendEntries request behind the earlier ones of its replication stream.
     fn append(&mut self, shard: Shard, mut frame: Frame) {
         let payloads = std::mem::take(&mut frame.payloads);
@@ -343,7 +381,11 @@ impl LinkReader {
             Ok(request) => request,
             Err(reason) => return self.reject(&frame, reason.to_string()),
         };
-        if let Err(reason) = self.check_disk(append_need(&request)) {
+        // An incomplete replica reports that instead, because it needs a copy in any case.
+        let need = append_need(&request, shard.0.log.bounds().1);
+        if !shard.is_incomplete()
+            && let Err(reason) = check_disk(&self.service.node, need)
+        {
             return self.reject(&frame, reason);
         }
         frame.body = Bytes::new();
@@ -358,6 +400,20 @@ impl LinkReader {
             self.reject(&frame, "append session has ended".to_owned());
         }
     }
+}
+
+/// Fails if the disk has too little free space for entries or copied rows.
+pub(super) fn check_disk(node: &RaftNode, need: SpaceNeed) -> Result<(), String> {
+    let node = &node.0;
+    let (free, limit) = match need {
+        SpaceNeed::Minimal => return Ok(()),
+        SpaceNeed::Rows => (node.admission.rows_free_bytes(), node.options.free_bytes_rows_min()),
+        SpaceNeed::Payloads => (node.admission.free_bytes(), node.options.free_bytes_append_min),
+    };
+    if free >= limit {
+        return Ok(());
+    }
+    Err(format!("only {free} {FULL_ERROR} {}; {limit} must stay free", node.node))
 }
 
 /// Serves the AppendEntries requests of one replication stream and responds in order.
@@ -385,7 +441,7 @@ async fn serve_session(
                     open = false;
                     continue;
                 };
-                let mut appended = append(shard.clone(), request).boxed();
+                let mut appended = append(shard.clone(), request, false).boxed();
                 // Poll the future once now, so that requests reach openraft in the order in which
                 // they arrived.
                 in_flight.push_back(match futures_util::poll!(appended.as_mut()) {
@@ -397,15 +453,30 @@ async fn serve_session(
     }
 }
 
-type AppendOutcome = Result<AppendResult, RaftError<Types>>;
+type AppendOutcome = Result<AppendResult, String>;
 
 /// Passes an AppendEntries request to openraft. Its streaming API is not used, because that would
 /// add another task.
-async fn append(shard: Shard, request: AppendRequest) -> AppendOutcome {
+async fn append(shard: Shard, mut request: AppendRequest, is_heartbeat: bool) -> AppendOutcome {
+    // A range copy can be installed only beyond the replica's log and commit index, so neither may
+    // advance. Heartbeats still tell the replica who leads.
+    let permit = shard.0.progress.appends.try_read().ok().filter(|_| !shard.is_incomplete());
+    if permit.is_none() {
+        if !is_heartbeat {
+            return Err(ranges::INCOMPLETE_ERROR.to_owned());
+        }
+        request.leader_commit = None;
+    }
     let prev = request.prev_log_id;
     let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-    let response = shard.0.raft.append_entries(request).await?;
-    Ok(response.into_stream_result(prev, last))
+    Ok(append_entries(&shard, request).await?.into_stream_result(prev, last))
+}
+
+pub(super) async fn append_entries(
+    shard: &Shard,
+    request: AppendRequest,
+) -> Result<AppendEntriesResponse<Types>, String> {
+    shard.append(request).await.map_err(|error| error.to_string())
 }
 
 fn append_response(frame: &Frame, result: &AppendOutcome) -> Frame {
@@ -413,7 +484,7 @@ fn append_response(frame: &Frame, result: &AppendOutcome) -> Frame {
         Ok(result) => {
             response_to(frame, FrameKind::AppendReply, codec::encode_append_result(result))
         }
-        Err(reason) => error_response(frame, &reason.to_string()),
+        Err(reason) => error_response(frame, reason),
     }
 }
 
@@ -428,7 +499,12 @@ async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame) -> Frame {
         Ok(request) => request,
         Err(reason) => return error_response(&frame, &reason.to_string()),
     };
-    let result = append(shard.clone(), request).await;
+    let early = shard.acknowledge_early(&request);
+    let result = tokio::select! {
+        biased;
+        result = append(shard.clone(), request, true) => result,
+        Some(result) = early, if !node.is_disk_stalled() => Ok(result),
+    };
     if matches!(result, Ok(Err(StreamAppendError::Conflict(_))))
         && !mutant::is(Mutant::TrustOlderDisk)
     {

@@ -116,6 +116,7 @@ async fn a_replica_too_corrupt_to_receive_a_snapshot_fails_and_can_be_replaced()
         to: old.0,
         vote: codec::encode_vote(&Vote::new_committed(1, 1)),
         meta: codec::encode_meta(&SnapshotMeta::default()),
+        ..Head::default()
     };
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
     let mut client = RaftClient::new(endpoint.connect_lazy());

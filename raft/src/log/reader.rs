@@ -5,10 +5,12 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::stream::{self, Stream};
 use kontiki_storage::engine::{Order, ScanLimit};
-use kontiki_storage::{Family, View, key};
+use kontiki_storage::payload::Payloads as _;
+use kontiki_storage::{Error, Family, View, key};
 use openraft::{OptionalSend, RaftLogReader};
 
 use super::{Entries, ShardLog};
@@ -17,6 +19,9 @@ use crate::types::{Entry, EntryPayload, Types, Vote, entry_size};
 
 /// The maximum number of entries per read when applying.
 const APPLY_ENTRIES: usize = 512;
+
+/// The pause after a follower's next entries could not be read, because a payload is damaged.
+const UNSENDABLE_BACKOFF: Duration = Duration::from_millis(250);
 
 #[derive(Clone)]
 pub(crate) struct LogReader(pub(crate) Arc<ShardLog>);
@@ -95,7 +100,10 @@ impl LogReader {
         for payload in proposal.commands.iter_mut().flat_map(|command| &mut command.payloads) {
             if let (None, Some(location)) = (&payload.bytes, payload.location) {
                 let bytes = self.0.context.payloads.read(location);
-                let bytes = bytes.map_err(|error| self.0.storage_error(error))?;
+                let bytes = bytes.map_err(|error| match error.damaged_payload() {
+                    Some(_) => crate::error::io(error),
+                    None => self.0.storage_error(error),
+                })?;
                 payload.bytes = Some(bytes);
             }
         }
@@ -139,7 +147,8 @@ impl RaftLogReader<Types> for LogReader {
         let limit = Limit { entries: APPLY_ENTRIES, bytes: usize::MAX };
         let mut all = Vec::new();
         while from < to {
-            let entries = self.read(from, to, limit, true)?;
+            // openraft uses this method only to find log ids and memberships.
+            let entries = self.read(from, to, limit, false)?;
             let Some(last) = entries.last() else { break };
             from = last.log_id.index + 1;
             all.extend(entries);
@@ -184,6 +193,22 @@ impl RaftLogReader<Types> for LogReader {
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
         let bytes = self.0.context.append_bytes_max;
-        self.read(start, end, Limit { entries: 1024, bytes }, true)
+        let mut repaired = None;
+        loop {
+            let error = match self.read(start, end, Limit { entries: 1024, bytes }, true) {
+                Ok(entries) => return Ok(entries),
+                Err(error) => error.downcast::<Error>()?,
+            };
+            let Some(location) = error.damaged_payload() else {
+                return Err(crate::error::io(error));
+            };
+            let is_new = repaired.replace(location) != Some(location);
+            if !is_new || self.0.context.payloads.repair(location).await.is_err() {
+                // openraft sends a heartbeat instead, and asks again until the entry is purged.
+                self.0.unsendable.fetch_max(start + 1, Ordering::Relaxed);
+                tokio::time::sleep(UNSENDABLE_BACKOFF).await;
+                return Ok(Vec::new());
+            }
+        }
     }
 }

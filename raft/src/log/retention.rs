@@ -43,6 +43,8 @@ pub(crate) struct LogStatus {
     /// Entries up to this index may be purged even if a lagging follower still needs them.
     pub(crate) bound: u64,
     pub(crate) is_disk_low: bool,
+    /// Whether followers catch up by range copy.
+    pub(crate) allows_ranges: bool,
     pub(crate) members: Vec<Member>,
 }
 
@@ -109,7 +111,10 @@ impl Retention {
                 // it needs a snapshot anyway.
                 continue;
             }
-            if is_active || idle < Duration::from_millis(absent_keep) {
+            // A full follower rejects records, and so never gets to the entries that delete them.
+            // A range copy removes the deleted rows first.
+            let needs_copy = log.allows_ranges && transfers.is_full(member.id);
+            if is_active || (idle < Duration::from_millis(absent_keep) && !needs_copy) {
                 shared = shared.min(member_index);
             }
             if log.leads && is_active && !mutant::is(Mutant::PurgeDuringSnapshot) {

@@ -44,6 +44,8 @@ pub(crate) struct Tail {
     /// total)`.
     appended_bytes: u64,
     samples: VecDeque<(u64, u64)>,
+    /// Like a sample, for the index before the first known entry. Its total may be too low.
+    base: (u64, u64),
     /// For each payload segment file: the index of the last entry in the whole log that refers to
     /// it.
     segments: BTreeMap<SegmentId, u64>,
@@ -52,7 +54,8 @@ pub(crate) struct Tail {
 impl Tail {
     pub(crate) fn new(budget: Arc<TailBudget>, next: u64) -> Self {
         let (samples, segments) = (VecDeque::new(), BTreeMap::new());
-        Self { budget, entries: VecDeque::new(), first: next, appended_bytes: 0, samples, segments }
+        let (entries, base) = (VecDeque::new(), (next.saturating_sub(1), 0));
+        Self { budget, entries, first: next, appended_bytes: 0, samples, base, segments }
     }
 
     pub(crate) fn first(&self) -> u64 {
@@ -139,6 +142,7 @@ impl Tail {
         while self.samples.back().is_some_and(|(index, _)| *index >= from) {
             self.samples.pop_back();
         }
+        self.base.0 = self.base.0.min(from.saturating_sub(1));
         // Truncated entries no longer refer to their payload segments. Without this update, a
         // segment would be kept until the log is purged past them, which may never happen.
         for last in self.segments.values_mut() {
@@ -150,9 +154,21 @@ impl Tail {
     /// that index.
     pub(crate) fn purged(&mut self, upto: u64) {
         self.trim(upto);
-        while self.samples.front().is_some_and(|(index, _)| *index <= upto) {
-            self.samples.pop_front();
+        while let Some((_, total)) = self.samples.pop_front_if(|(index, _)| *index <= upto) {
+            self.base.1 = total;
         }
+        self.base.0 = self.base.0.max(upto);
+    }
+
+    /// Returns the size of the entries after `index`: exactly if they are cached, and otherwise
+    /// from the sample before them. `None` if they are purged or were appended before this cache.
+    pub(crate) fn bytes_after(&self, index: u64) -> Option<u64> {
+        if index + 1 >= self.first && index >= self.base.0 {
+            return Some(self.range(index + 1, u64::MAX).map(entry_bytes).sum());
+        }
+        let after = self.samples.partition_point(|(at, _)| *at <= index);
+        let (at, total) = after.checked_sub(1).map_or(self.base, |sample| self.samples[sample]);
+        (at <= index).then(|| self.appended_bytes - total)
     }
 
     /// Returns the index that lies roughly `bytes` before the end of the log, rounded down to a

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{RaftNode, stop};
 use crate::error::{ControlError, StartError};
 use crate::log::ShardLog;
-use crate::shard::Progress;
+use crate::shard::{Progress, Shard};
 
 /// A replica that is out of service after a failed read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +73,32 @@ impl RaftNode {
         let _turn = self.lock_lifecycle().await.ok_or(ControlError::Stopped)?;
         let found = self.suspended().into_iter().find(|it| it.shard == shard);
         let Some(Suspension { replica, .. }) = found else { return Ok(()) };
+        self.reopen(shard, replica, |_| {}).await
+    }
+
+    /// Stops a running replica, writes the rows that `change` adds, and reopens it. Does nothing if
+    /// the replica has failed or was replaced. Not cancel-safe.
+    pub(crate) async fn restart_replica(
+        &self,
+        running: &Shard,
+        change: impl FnOnce(&mut WriteBatch),
+    ) -> Result<(), ControlError> {
+        let _turn = self.lock_lifecycle().await.ok_or(ControlError::Stopped)?;
+        let progress = &running.0.progress;
+        if running.has_failed() || *progress.machine_closed.borrow() {
+            return Ok(());
+        }
+        progress.suspend();
+        progress.stop_serving();
+        self.reopen(running.id(), running.replica(), change).await
+    }
+
+    async fn reopen(
+        &self,
+        shard: ShardId,
+        replica: ReplicaId,
+        change: impl FnOnce(&mut WriteBatch),
+    ) -> Result<(), ControlError> {
         // Stop the old replica, but keep it registered until it is replaced. Otherwise the segment
         // files that its log needs could be deleted.
         if let Some(old) = self.shard(shard) {
@@ -82,7 +108,9 @@ impl RaftNode {
         }
         // Wait for pending Raft log writes: the old replica's last votes and entries may still be
         // queued.
-        self.commits().write(WriteBatch::new(), true).await.map_err(ControlError::Storage)?;
+        let mut rows = WriteBatch::new();
+        change(&mut rows);
+        self.commits().write(rows, true).await.map_err(ControlError::Storage)?;
         let bound_until = Instant::now() + Duration::from_millis(self.0.options.promise_ms());
         match self.open(shard, replica, bound_until).await {
             Ok(_) => {

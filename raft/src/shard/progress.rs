@@ -10,6 +10,10 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::codec::AppliedState;
+use crate::election::Election;
+
+/// Stands for the generation while a range copy changes the state. No state has this generation.
+const INCOMPLETE: u32 = 0;
 
 /// A shard's leader and this replica's role in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +63,7 @@ pub(crate) struct Progress {
     shard: ShardId,
     pub(crate) role: watch::Sender<Role>,
     leadership: Mutex<Leadership>,
+    pub(crate) election: Election,
     /// Whether this replica has stopped taking part in Raft because its disk is stalled; see
     /// [`crate::stall`].
     withdrawn: AtomicBool,
@@ -72,7 +77,12 @@ pub(crate) struct Progress {
     /// Add this to the milliseconds elapsed since `origin` to get the shard's time. `i64::MIN`
     /// until a command has been applied.
     ahead_ms: AtomicI64,
+    /// The generation of the current state, or [`INCOMPLETE`].
     generation: AtomicU32,
+    /// Shared by AppendEntries requests, and held exclusively during a range copy.
+    pub(crate) appends: tokio::sync::RwLock<()>,
+    /// The term of the latest range copy that a leader has offered.
+    copy_term: watch::Sender<u64>,
     failed: AtomicBool,
     /// Whether this replica failed because its data is corrupt. Such a failure does not stop the
     /// rest of the node.
@@ -122,6 +132,7 @@ impl Progress {
             shard,
             role: watch::channel(role).0,
             leadership: Mutex::default(),
+            election: Election::default(),
             withdrawn: AtomicBool::new(false),
             rejecting: AtomicBool::new(false),
             applied_index: watch::channel(0).0,
@@ -130,6 +141,8 @@ impl Progress {
             origin: Instant::now(),
             ahead_ms: AtomicI64::new(i64::MIN),
             generation: AtomicU32::new(kontiki_storage::key::FIRST_GENERATION),
+            appends: tokio::sync::RwLock::new(()),
+            copy_term: watch::channel(0).0,
             failed: AtomicBool::new(false),
             corrupt: AtomicBool::new(false),
             halted_at: OnceLock::new(),
@@ -142,6 +155,24 @@ impl Progress {
 
     pub(crate) fn space(&self) -> Space {
         Space { shard: self.shard, generation: self.generation.load(Ordering::Acquire) }
+    }
+
+    /// Marks the state as incomplete until it is [reloaded](Self::reloaded). This changes the
+    /// [space](Self::space), by which reads in progress notice it.
+    pub(crate) fn set_incomplete(&self) {
+        self.generation.store(INCOMPLETE, Ordering::Release);
+    }
+
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.space().generation == INCOMPLETE
+    }
+
+    /// Asks a range copy in progress to end, unless it is from a later term. The returned receiver
+    /// changes when the caller's own copy is superseded.
+    pub(crate) fn supersede_copies(&self, term: u64) -> watch::Receiver<u64> {
+        self.copy_term
+            .send_if_modified(|latest| std::mem::replace(latest, term.max(*latest)) <= term);
+        self.copy_term.subscribe()
     }
 
     pub(crate) fn applied(&self, applied: &AppliedState) {
@@ -261,6 +292,11 @@ impl Progress {
     pub(crate) fn halt(&self, index: LogIndex, panic: &str) {
         tracing::error!(shard = %self.shard, index = index.0, panic,
             "replica halted, because applying a log entry panicked; its data is kept");
+        self.set_halted(index);
+    }
+
+    /// Takes the replica out of service, and keeps it from being rebuilt.
+    pub(crate) fn set_halted(&self, index: LogIndex) {
         // Set before `failed`: a replica that has failed without halting is rebuilt.
         self.halted_at.get_or_init(|| index);
         self.stop_serving();

@@ -22,6 +22,7 @@ impl Fixture {
             window: 0,
             bound: 0,
             is_disk_low: false,
+            allows_ranges: true,
             members: vec![Member { id: FOLLOWER, matched, reachable }],
         };
         Self { retention: Retention::default(), transfers: Transfers::default(), log }
@@ -45,7 +46,7 @@ async fn log_is_retained_during_a_snapshot_and_until_the_follower_catches_up() {
     let transfer = fixture.transfers.begin(FOLLOWER, 500);
     fixture.log.window = 900;
     for _ in 0..100 {
-        transfer.advance();
+        transfer.advance(1);
         let decision = fixture.run_for(30).await;
         assert_eq!((decision.purge, decision.retained), (500, 400));
     }
@@ -120,7 +121,7 @@ async fn a_transfer_stalls_only_without_progress() {
     let send = async {
         for _ in 0..5 {
             tokio::time::sleep(Duration::from_secs(9)).await;
-            transfer.advance();
+            transfer.advance(1);
         }
     };
     tokio::join!(send, transfer.stalled(timeout));

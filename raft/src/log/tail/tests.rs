@@ -91,3 +91,21 @@ fn large_entries_are_purged_by_bytes_too() {
     }
     assert!((25..=30).contains(&tail.index_before(10 << 20)));
 }
+
+#[test]
+fn the_size_of_a_lag_is_never_understated_and_is_unknown_before_the_first_entry() {
+    let mut tail = Tail::new(TailBudget::new(usize::MAX), 11);
+    assert_eq!((tail.bytes_after(9), tail.bytes_after(10)), (None, Some(0)));
+    (11..=30).for_each(|index| tail.push(entry(index, (1 << 20) - 64)));
+    tail.trim(27);
+    assert_eq!(
+        [30, 28, 27].map(|index| tail.bytes_after(index)),
+        [0, 2, 3].map(|it| Some(it << 20))
+    );
+    for index in 10..27 {
+        let exact = (30 - index) << 20;
+        assert!((exact..exact + SAMPLE_BYTES).contains(&tail.bytes_after(index).unwrap()));
+    }
+    tail.purged(20);
+    assert_eq!((tail.bytes_after(19), tail.bytes_after(20)), (None, Some(12 << 20)));
+}

@@ -1,0 +1,107 @@
+//! Tests of the repair of payloads between in-memory nodes with real connections.
+
+use super::*;
+use crate::Options;
+use crate::tests::cluster::{Cluster, PAYLOAD_BYTES, SHARD, payload, until};
+
+async fn cluster_with_batches(options: Options) -> Cluster {
+    let cluster = Cluster::new(options).await;
+    cluster.store(0..10, PAYLOAD_BYTES).await;
+    cluster.wait_equal(1, 0).await;
+    cluster.wait_equal(2, 0).await;
+    cluster
+}
+
+#[tokio::test]
+async fn replicas_with_different_damaged_batches_repair_each_other() {
+    let cluster = cluster_with_batches(Cluster::options()).await;
+    let location = cluster.corrupt(0, 1);
+    cluster.corrupt(1, 1);
+    cluster.corrupt(1, 2);
+    let node = &cluster.nodes[0];
+    let error = node.payloads().read(location).err();
+    assert_eq!(error.and_then(|error| error.damaged_payload()), Some(location));
+    node.repair(location).await.unwrap();
+    assert!(node.payloads().read(location).unwrap() == payload(1, PAYLOAD_BYTES));
+    assert_ne!(cluster.location(0, 1), Some(location));
+
+    // A failed read is enough to repair all batches of its segment.
+    let _ = cluster.read(1, 1);
+    until("the repairs", || cluster.nodes[1].0.metrics.repaired_batches.get() == 2).await;
+    for index in 0..3 {
+        cluster.assert_readable(index, 0..10);
+        assert!(cluster.nodes[index].failed().is_empty() && cluster.sent_payloads(index) == 0);
+    }
+}
+
+#[tokio::test]
+async fn a_batch_is_lost_only_if_every_replica_has_reported_damage() {
+    let mut cluster = cluster_with_batches(Cluster::options()).await;
+    let location = cluster.corrupt(0, 4);
+    cluster.corrupt(1, 4);
+    cluster.corrupt(2, 4);
+    cluster.crash(2).await;
+    let node = cluster.nodes[0].clone();
+    assert_eq!(node.repair(location).await, Err(RepairError::Unavailable));
+
+    cluster.start(2).await;
+    until("the loss", || node.damaged_batches().iter().any(|batch| batch.is_lost)).await;
+    let partition = PartitionId(1);
+    let lost =
+        DamagedBatch { shard: SHARD, partition, base_offset: 4, last_offset: 4, is_lost: true };
+    assert_eq!(node.repair(location).await, Err(RepairError::Lost(lost)));
+    cluster.assert_readable(0, 5..10);
+    cluster.store(10..11, PAYLOAD_BYTES).await;
+}
+
+#[tokio::test]
+async fn a_leader_repairs_the_payload_of_an_entry_that_a_follower_needs() {
+    let options =
+        Options { log_absent_keep_ms: 3_600_000, tail_bytes_max: 1 << 20, ..Cluster::options() };
+    let mut cluster = Cluster::new(options).await;
+    cluster.store(0..1, PAYLOAD_BYTES).await;
+    cluster.wait_equal(2, 0).await;
+    cluster.crash(2).await;
+    cluster.store(1..60, PAYLOAD_BYTES).await;
+    cluster.wait_equal(1, 0).await;
+    cluster.corrupt(0, 2);
+    cluster.start(2).await;
+    cluster.wait_equal(2, 1).await;
+    cluster.assert_readable(2, 0..60);
+    let node = &cluster.nodes[0];
+    assert_eq!((node.failed().len(), node.0.metrics.repaired_batches.get()), (0, 1));
+}
+
+#[tokio::test]
+async fn a_leader_sends_a_copy_instead_of_an_entry_that_it_cannot_repair() {
+    let options =
+        Options { log_absent_keep_ms: 3_600_000, tail_bytes_max: 1 << 20, ..Cluster::options() };
+    let mut cluster = Cluster::new(options).await;
+    cluster.store(0..1, PAYLOAD_BYTES).await;
+    cluster.wait_equal(2, 0).await;
+    cluster.crash(2).await;
+    cluster.store(1..60, PAYLOAD_BYTES).await;
+    cluster.corrupt(0, 1);
+    cluster.delete(1..2).await;
+    cluster.start(2).await;
+    cluster.wait_equal(2, 0).await;
+    cluster.assert_readable(2, 2..60);
+    assert!(cluster.shard(0).role().ready && cluster.sent_payloads(0) >= 58);
+}
+
+#[tokio::test]
+async fn the_scrub_repairs_a_batch_that_nobody_reads_and_remembers_its_last_pass() {
+    let mut cluster = cluster_with_batches(Cluster::options()).await;
+    let location = cluster.corrupt(2, 9);
+    let metrics = cluster.nodes[2].0.metrics.clone();
+    until("a complete pass", || metrics.scrub_completed.get() > 0).await;
+    assert_ne!(cluster.location(2, 9), Some(location));
+    assert!(metrics.scrubbed_bytes.get() > 10 * PAYLOAD_BYTES as u64);
+
+    cluster.crash(2).await;
+    cluster.start(2).await;
+    let restarted = &cluster.nodes[2].0.metrics;
+    until("the stored time", || restarted.scrub_completed.get() > 0).await;
+    assert_eq!(restarted.scrubbed_bytes.get(), 0);
+    cluster.assert_readable(2, 0..10);
+}

@@ -1,0 +1,104 @@
+//! What all snapshots and range copies that a node sends have in common: its storage and one rate
+//! limit.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kontiki_storage::id::NodeId;
+use prometheus_client::metrics::counter::Counter;
+use tokio::time::Instant;
+
+use crate::damage::DamageMonitor;
+use crate::log::transfers::Transfer;
+use crate::metrics::Metrics;
+use crate::options::Options;
+use crate::snapshot::{LiveSnapshot, RowReader, Staging};
+
+/// How often a delayed part checks whether its copy has become urgent.
+const URGENCY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The limits of the pause after a copy has failed for a reason that lasts.
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// The sending side of a node's copies.
+pub(crate) struct CopySource {
+    pub(crate) staging: Staging,
+    pub(crate) damage: Arc<DamageMonitor>,
+    part_bytes: usize,
+    bytes_per_second: u64,
+    /// When the rate limit allows the next part.
+    next_part_at: Mutex<Instant>,
+    /// When copies to each node may start again.
+    paused_until: Mutex<BTreeMap<NodeId, Instant>>,
+    allows_ranges: AtomicBool,
+    sent_bytes: Counter,
+}
+
+impl CopySource {
+    pub(crate) fn new(
+        staging: Staging,
+        damage: Arc<DamageMonitor>,
+        options: &Options,
+        metrics: &Metrics,
+    ) -> Self {
+        Self {
+            staging,
+            damage,
+            part_bytes: options.snapshot_part_bytes,
+            bytes_per_second: options.copy_bytes_per_second,
+            next_part_at: Mutex::new(Instant::now()),
+            paused_until: Mutex::default(),
+            allows_ranges: AtomicBool::new(false),
+            sent_bytes: metrics.copy_sent_bytes.clone(),
+        }
+    }
+
+    pub(crate) fn allow_ranges(&self) {
+        self.allows_ranges.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn allows_ranges(&self) -> bool {
+        self.allows_ranges.load(Ordering::Relaxed)
+    }
+
+    /// Delays the next copies of all shards to `node`, after one has failed that took `attempt`.
+    /// This node can remove segments only while none of its shards has a snapshot open.
+    pub(crate) fn pause(&self, node: NodeId, attempt: Duration) {
+        let until = Instant::now() + (attempt * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        let mut paused = self.paused_until.lock().expect("nothing panics under this lock");
+        paused.retain(|_, until| *until > Instant::now());
+        paused.entry(node).and_modify(|at| *at = until.max(*at)).or_insert(until);
+    }
+
+    /// Returns the end of the [pause](Self::pause) of copies to `node`, if one is in effect.
+    pub(crate) fn paused_until(&self, node: NodeId) -> Option<Instant> {
+        let paused = self.paused_until.lock().expect("nothing panics under this lock");
+        paused.get(&node).copied().filter(|until| *until > Instant::now())
+    }
+
+    pub(crate) fn reader(&self, live: LiveSnapshot) -> RowReader {
+        RowReader::new(live, self.staging.payloads.clone(), self.part_bytes)
+    }
+
+    /// Waits until the rate limit allows a part of `bytes`, and counts it as sent.
+    pub(crate) async fn admit(&self, transfer: &Transfer, bytes: u64) {
+        if self.bytes_per_second > 0 && !transfer.is_urgent() {
+            let duration = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
+            let due = {
+                let mut next = self.next_part_at.lock().expect("nothing panics under this lock");
+                let due = (*next).max(Instant::now());
+                *next = due + duration;
+                due
+            };
+            while Instant::now() < due && !transfer.is_urgent() {
+                transfer.advance(0);
+                tokio::time::sleep_until(due.min(Instant::now() + URGENCY_CHECK_INTERVAL)).await;
+            }
+        }
+        transfer.advance(bytes);
+        self.sent_bytes.inc_by(bytes);
+    }
+}
