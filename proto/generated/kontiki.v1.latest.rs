@@ -782,6 +782,16 @@ pub mod log_server {
             tonic::Response<crate::v1::DeleteRecordsResponse>,
             tonic::Status,
         >> + std::marker::Send;
+        /// Gives up a record batch of a topic, queue or event store of which no replica has an intact
+        /// copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
+        /// have a copy does not respond. Requires feature level 9.
+        fn skip_damaged(
+            &self,
+            request: tonic::Request<crate::v1::SkipDamagedRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SkipDamagedResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Produces and fetches records, and looks up offsets.
     ///
@@ -1227,6 +1237,51 @@ pub mod log_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteRecordsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Log/SkipDamaged" => {
+                    #[allow(non_camel_case_types)]
+                    struct SkipDamagedSvc<T: Log>(pub Arc<T>);
+                    impl<
+                        T: Log,
+                    > tonic::server::UnaryService<crate::v1::SkipDamagedRequest>
+                    for SkipDamagedSvc<T> {
+                        type Response = crate::v1::SkipDamagedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::SkipDamagedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::skip_damaged(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SkipDamagedSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -8540,6 +8595,9 @@ pub struct ShardHealth {
     /// The voting replicas.
     #[prost(message, repeated, tag = "5")]
     pub replicas: ::prost::alloc::vec::Vec<ReplicaDescription>,
+    /// The copies in progress, to voters and to replicas that are being added.
+    #[prost(message, repeated, tag = "6")]
+    pub copies: ::prost::alloc::vec::Vec<crate::v1::ReplicaCopy>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardDescription {
@@ -9512,6 +9570,33 @@ pub mod log_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("kontiki.v1.Log", "DeleteRecords"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Gives up a record batch of a topic, queue or event store of which no replica has an intact
+        /// copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
+        /// have a copy does not respond. Requires feature level 9.
+        pub async fn skip_damaged(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::SkipDamagedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SkipDamagedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Log/SkipDamaged",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Log", "SkipDamaged"));
             self.inner.unary(req, path, codec).await
         }
     }

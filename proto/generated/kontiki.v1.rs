@@ -1468,6 +1468,32 @@ pub mod delete_records_response {
         pub log_start_offset: u64,
     }
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkipDamagedRequest {
+    /// The name of a topic, queue or event store.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// 0 for a queue or an event store.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Any offset in the batch.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkipDamagedResponse {
+    /// The first offset of the batch.
+    #[prost(uint64, tag = "1")]
+    pub first_offset: u64,
+    /// The last offset of the batch.
+    #[prost(uint64, tag = "2")]
+    pub last_offset: u64,
+    /// The number of records that were given up. Settled messages of a queue do not count.
+    #[prost(uint64, tag = "3")]
+    pub records: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MetadataRequest {
     /// Topics to describe, at most 10,000. If empty and `all_topics` is false, only nodes are
@@ -17680,6 +17706,19 @@ pub struct ReplicaDescription {
     #[prost(uint64, tag = "3")]
     pub behind_entries: u64,
 }
+/// The progress of a copy from a shard's leader to a replica that cannot catch up from the log.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicaCopy {
+    /// Id of the receiving node.
+    #[prost(uint32, tag = "1")]
+    pub node_id: u32,
+    #[prost(uint64, tag = "2")]
+    pub sent_bytes: u64,
+    /// Absent while the replicas are being compared, or if it is unknown.
+    #[prost(uint64, optional, tag = "3")]
+    pub remaining_bytes: ::core::option::Option<u64>,
+}
 /// Availability and redundancy of a shard.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardHealth {
@@ -17745,6 +17784,7 @@ pub struct Problem {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterHealth {
     /// Whether every shard has a leader and all its replicas are caught up, with no move in progress.
+    /// False also if a record batch is lost, or the responding node's copy of the catalog is stale.
     #[prost(bool, tag = "1")]
     pub whole: bool,
     /// Current problems, most severe first.
@@ -17942,7 +17982,8 @@ pub enum ReplicaState {
     Unspecified = 0,
     /// The replica has the shard's log, except possibly the latest entries.
     CaughtUp = 1,
-    /// The replica lags by `behind_entries` log entries.
+    /// The replica lags by `behind_entries` log entries. That field has its maximum value if the lag is
+    /// unknown, for example while the replica is being opened or is receiving a copy.
     Behind = 2,
     /// The replica's node is unreachable.
     Unreachable = 3,

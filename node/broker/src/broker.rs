@@ -145,6 +145,7 @@ impl Broker {
         let identity = Identity::open(engine.as_ref(), start.spec.node, || random()).await?;
         let seed = random()[..8].try_into().expect("the slice has 8 bytes");
         let events = Events::new(u64::from_be_bytes(seed));
+        let free_bytes_append_min = start.raft.free_bytes_append_min;
         let (node, committer) = Node::start(kontiki_shards::Start {
             node: start.spec.node,
             engine: Arc::clone(&engine),
@@ -164,6 +165,7 @@ impl Broker {
             initial_members: start.initial_members,
             join: start.join,
             options: start.cluster,
+            free_bytes_append_min,
             shards: Arc::clone(&node),
             engine,
             dialer: start.dialer,
@@ -360,6 +362,12 @@ impl Broker {
         log.collectors().into_iter().for_each(|collector| registry.register_collector(collector));
         registry.register_collector(Box::new(self.cluster.metrics()));
         registry.register_collector(Box::new(RequestCollector(Arc::clone(&self.counters))));
+    }
+
+    /// Returns this node's replication layer, for the simulation's checks.
+    #[must_use]
+    pub fn raft(&self) -> &kontiki_raft::RaftNode {
+        &self.node().raft
     }
 
     /// Returns the current status of this node's replicas.

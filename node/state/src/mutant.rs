@@ -64,6 +64,8 @@ pub enum Mutant {
     /// A node with an empty disk starts a new cluster even though nodes of an existing cluster
     /// contact it.
     EmptyDiskFoundsAgain,
+    /// A cluster is reported as healthy although replicas are missing or lagging.
+    HealthIgnoresReplicas,
     /// Deleting a queue discards the dead letters that it has not yet moved to their target.
     QueueDeleteDropsOutbox,
     /// A restored cluster reissues the receipts and producer ids of the old one.

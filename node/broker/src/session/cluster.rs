@@ -21,7 +21,11 @@ impl Session {
     /// The client lacks permission to describe the cluster.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
         let call = self.caller.start(Verb::DescribeCluster, "")?;
-        let described = self.cluster.describe().await;
+        let mut described = self.cluster.describe().await;
+        described.name_damaged_batches(|batch| {
+            let kind = if batch.is_queue { Kind::Queue } else { Kind::Topic };
+            self.caller.may_see(kind, &batch.topic)
+        });
         call.finish(Ok(described))
     }
 
@@ -46,7 +50,10 @@ impl Session {
             for replica in &shard.replicas {
                 if matches!(
                     replica.state,
-                    ReplicaState::Behind(_) | ReplicaState::Rebuilding | ReplicaState::Halted
+                    ReplicaState::Behind(_)
+                        | ReplicaState::Opening
+                        | ReplicaState::Rebuilding
+                        | ReplicaState::Halted
                 ) {
                     lagging.insert((shard.shard.0, replica.node.0));
                 }

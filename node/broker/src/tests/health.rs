@@ -1,13 +1,14 @@
-//! Health reports of a cluster in which some nodes are unreachable.
+//! Health reports of a cluster in which nodes are unreachable, lagging, starting or damaged.
 
 use std::time::Duration;
 
+use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::Device;
 
 use super::cluster::{TestCluster, three_nodes};
-use super::node::eventually;
-use crate::cluster::{ClusterDescription, ProblemKind, ReplicaState};
-use crate::{Broker, Options};
+use super::node::{BEGIN_MS, eventually, node, record};
+use crate::cluster::{ClusterDescription, Problem, ProblemKind, ReplicaState};
+use crate::{Broker, Options, testing};
 
 impl TestCluster {
     fn broker(&self, node: u32) -> &Broker {
@@ -94,4 +95,89 @@ async fn a_node_with_a_stalled_disk_is_reported_and_leads_nothing() {
     }
     let reports_stall = || stalled.is_ready().is_err_and(|reason| reason.contains("stalled"));
     eventually("the node reports its stalled disk", reports_stall).await;
+}
+
+#[tokio::test]
+async fn a_follower_that_lacks_a_few_large_entries_is_behind_and_cannot_take_over() {
+    let cluster = three_nodes(Options::default()).await;
+    cluster.nodes[&1].create("large", 1, Overrides::default()).await;
+    let (follower, leader) = (cluster.follower("large"), &cluster.nodes[&cluster.leader("large")]);
+    let id = follower.session.node();
+    let shard = leader.broker.node().catalog.locate("large", 0).unwrap().shard;
+    // The follower stays connected, but stores no further records.
+    follower.disk.faults().set_full(Device::Payloads, true);
+    for _ in 0..3 {
+        leader.produce("large", 0, vec![record(&vec![7; 900_000])]).await.unwrap();
+    }
+    let is_behind = || {
+        let health = leader.broker.overview();
+        let mut replicas = health.shards[shard.0 as usize].replicas.iter();
+        replicas.any(|it| it.node == id && matches!(it.state, ReplicaState::Behind(1..100)))
+    };
+    eventually("the follower is reported as lagging", is_behind).await;
+    let refused = leader.session.transfer_leadership(shard, id).await.unwrap_err();
+    assert!(refused.detail.contains("has not caught up on"), "{refused}");
+
+    follower.disk.faults().set_full(Device::Payloads, false);
+    eventually("the cluster is healthy", || leader.broker.overview().is_healthy()).await;
+}
+
+#[tokio::test]
+async fn an_idle_cluster_with_a_full_disk_is_at_risk() {
+    let cluster = three_nodes(Options::default()).await;
+    let broker = cluster.broker(1);
+    eventually("the cluster is healthy", || broker.overview().is_healthy()).await;
+    cluster.nodes[&2].disk.faults().set_full(Device::Payloads, true);
+    let is_reported = || {
+        let health = broker.overview();
+        !health.is_healthy() && kinds(&health) == [ProblemKind::AtRisk, ProblemKind::LowDisk]
+    };
+    eventually("the full disk counts as a failure", is_reported).await;
+}
+
+#[tokio::test]
+async fn a_restarted_node_does_not_report_unopened_replicas_as_corrupt() {
+    let first = node().await;
+    first.broker.shutdown().await;
+    let restarted = testing::TestNode::prepare(testing::start(&first.disk, BEGIN_MS)).await;
+    // Replicas are opened one by one. Imitate the moment at which one is still missing.
+    let raft = restarted.broker.raft();
+    raft.open_replicas().await.unwrap();
+    let last = raft.shards().pop().unwrap();
+    raft.drop_replica(last.id(), last.replica()).await.unwrap();
+    let health = restarted.broker.cluster.describe().await;
+    let kinds = kinds(&health);
+    assert!(kinds.contains(&ProblemKind::Opening), "{health:?}");
+    assert!(!kinds.contains(&ProblemKind::Rebuilding) && !health.is_healthy(), "{health:?}");
+}
+
+#[tokio::test]
+async fn a_node_that_has_just_fallen_silent_is_not_vouched_for() {
+    let cluster = three_nodes(Options::default()).await;
+    eventually("the cluster is healthy", || cluster.broker(1).overview().is_healthy()).await;
+    cluster.stall(2);
+    let health = cluster.nodes[&1].session.describe_cluster().await.unwrap();
+    assert!(!health.is_healthy(), "{health:?}");
+}
+
+#[tokio::test]
+async fn a_lost_batch_is_reported_with_its_offsets_and_the_next_step() {
+    let node = node().await;
+    node.create("orders", 2, Overrides::default()).await;
+    node.produce("orders", 1, vec![record(b"intact")]).await.unwrap();
+    node.produce("orders", 1, vec![record(&[7; 5_000]); 3]).await.unwrap();
+    let faults = node.disk.faults();
+    let location = *faults.payload_locations().last().unwrap();
+    assert!(faults.corrupt_payload(location));
+    node.broker.raft().payloads().read(location).unwrap_err();
+    let is_lost = || kinds(&node.broker.overview()) == [ProblemKind::BatchLost];
+    eventually("the batch is reported as lost", is_lost).await;
+
+    let health = node.session.describe_cluster().await.unwrap();
+    let Problem { text, advice, .. } = &health.problems[0];
+    assert!(text.contains("offsets 1 to 3 of topic orders, partition 1 is lost"), "{text}");
+    assert!(advice.contains("skip-damaged orders --partition 1 --offset 1`"), "{advice}");
+    assert!(!health.is_healthy());
+    assert!(node.broker.warning().is_some_and(|public| !public.contains("orders")));
+    assert_eq!(node.broker.is_ready(), Ok(()));
 }

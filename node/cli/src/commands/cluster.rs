@@ -22,8 +22,8 @@ pub enum ClusterCommand {
     /// Check cluster health and suggest a fix for each problem
     ///
     /// Exits with status 0 only if every shard has a leader and all its replicas are caught up,
-    /// which means that it is safe to stop one node. Otherwise exits with 4, or with 5 if `--wait`
-    /// times out.
+    /// which means that it is safe to stop one node, and no record batch is lost. Otherwise exits
+    /// with 4, or with 5 if `--wait` times out.
     Health(health::HealthArgs),
     /// Add a node to the cluster; a node started with --join adds itself
     AddNode(AddNodeArgs),

@@ -2,8 +2,8 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::cluster::{
-    AddShards, ClusterDescription, NodeDescription, Problem, Rebalance, ReplicaDescription,
-    ReplicaState, Severity, ShardDescription,
+    AddShards, ClusterDescription, CopyDescription, NodeDescription, Problem, Rebalance,
+    ReplicaDescription, ReplicaState, Severity, ShardDescription,
 };
 use kontiki_proto::latest as v1;
 use kontiki_proto::latest::cluster_server::Cluster;
@@ -194,7 +194,7 @@ fn shard_health_to_wire(shard: &ShardDescription) -> v1::ShardHealth {
             ReplicaState::Unreachable => (v1::ReplicaState::Unreachable, 0),
             ReplicaState::Rebuilding => (v1::ReplicaState::Rebuilding, 0),
             // Released clients would take a new state for a healthy replica.
-            ReplicaState::Halted => (v1::ReplicaState::Behind, u64::MAX),
+            ReplicaState::Halted | ReplicaState::Opening => (v1::ReplicaState::Behind, u64::MAX),
         };
         v1::ReplicaDescription {
             node_id: replica.node.0,
@@ -203,12 +203,19 @@ fn shard_health_to_wire(shard: &ShardDescription) -> v1::ShardHealth {
             halted: matches!(replica.state, ReplicaState::Halted),
         }
     };
+    let copy = |copy: &CopyDescription| {
+        let mut wire = v1::ReplicaCopy::default();
+        wire.node_id = copy.node.0;
+        (wire.sent_bytes, wire.remaining_bytes) = (copy.sent_bytes, copy.remaining_bytes);
+        wire
+    };
     v1::ShardHealth {
         has_quorum: shard.has_quorum,
         at_risk: shard.at_risk,
         under_replicated: shard.under_replicated,
         replicas_wanted: shard.replicas_wanted,
         replicas: shard.replicas.iter().map(replica).collect(),
+        copies: shard.copies.iter().map(copy).collect(),
     }
 }
 
@@ -270,6 +277,11 @@ mod tests {
                 node: NodeId(2),
                 state: ReplicaState::Behind(5_000),
             }],
+            copies: vec![CopyDescription {
+                node: NodeId(2),
+                sent_bytes: 7,
+                remaining_bytes: Some(8),
+            }],
             replicas_wanted: 3,
             has_quorum: true,
             at_risk: false,
@@ -308,6 +320,7 @@ mod tests {
             shards: vec![shard(None), shard(Some(NodeId(2)))],
             observer: NodeId(1),
             problems: vec![problem],
+            damaged_batches: Vec::new(),
             time_ms: 9,
         });
         assert_eq!(response.shards.iter().map(|s| s.leader).collect::<Vec<_>>(), [0, 2]);
@@ -321,6 +334,8 @@ mod tests {
         assert_eq!(of_shard.replicas[0].state(), v1::ReplicaState::Behind);
         assert_eq!(of_shard.replicas[0].behind_entries, 5_000);
         assert!(!of_shard.replicas[0].halted);
+        let copy = of_shard.copies[0];
+        assert_eq!((copy.node_id, copy.sent_bytes, copy.remaining_bytes), (2, 7, Some(8)));
     }
 
     #[test]

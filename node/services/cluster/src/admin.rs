@@ -261,6 +261,14 @@ impl Cluster {
                     let reason = format!("{subject} has halted on node {}", replica.node());
                     return Err(failed(ControlError::Rejected(reason)));
                 }
+                if !self.wait_for_successor(&shard, replica).await {
+                    let reason = format!(
+                        "node {} has not caught up on {subject}: wait until `kontiki cluster \
+                         health` succeeds, then retry",
+                        replica.node()
+                    );
+                    return Err(failed(ControlError::Rejected(reason)));
+                }
                 let mut role = shard.watch();
                 shard.transfer_leader(replica).await.map_err(failed)?;
                 let transferred = role.wait_for(|role| role.leader == Some(replica));

@@ -1,12 +1,13 @@
 //! A description of the cluster, built from the catalog and each node's status report. Readiness,
 //! metrics, the log and `kontiki cluster` all use it.
 
+use kontiki_proto::node::status_response;
 use kontiki_raft::ClockOffset;
 use kontiki_state::catalog::{Catalog, Node, NodeState, Placement};
+use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
-use crate::health::{ClusterView, Leaders, Leadership, Problem};
-use crate::leader::CAUGHT_UP_LAG_MAX;
+use crate::health::{ClusterView, DamagedBatch, Leaders, Leadership, Problem, ProblemKind};
 
 /// The state of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,6 +81,8 @@ pub struct ShardDescription {
     pub partitions: u32,
     /// The state of each voting replica.
     pub replicas: Vec<ReplicaDescription>,
+    /// The copies that the leader is sending, to voters and to replicas that are being added.
+    pub copies: Vec<CopyDescription>,
     /// The target number of replicas: the replication factor, capped at the number of active nodes.
     pub replicas_wanted: u32,
     /// Whether enough voters are available to commit entries.
@@ -87,7 +90,7 @@ pub struct ShardDescription {
     /// Whether one more node failure would cost the shard its quorum, although it is configured to
     /// survive one.
     pub at_risk: bool,
-    /// Whether any replica is missing, unreachable, stalled or lagging.
+    /// Whether any replica is missing, unreachable, stalled, full or lagging.
     pub under_replicated: bool,
 }
 
@@ -100,13 +103,26 @@ pub struct ReplicaDescription {
     pub state: ReplicaState,
 }
 
+/// The progress of a copy to a replica that cannot catch up from the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CopyDescription {
+    /// The receiving node.
+    pub node: NodeId,
+    /// The bytes sent so far.
+    pub sent_bytes: u64,
+    /// The bytes still to send, if known.
+    pub remaining_bytes: Option<u64>,
+}
+
 /// The replication state of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaState {
     /// The replica has the shard's log, except possibly the most recent entries.
     CaughtUp,
-    /// The replica lags by this number of entries.
+    /// The replica lags by this number of entries; `u64::MAX` if that is unknown.
     Behind(u64),
+    /// The replica's node has just started, and has not opened the replica yet.
+    Opening,
     /// The replica's node is unreachable.
     Unreachable,
     /// The replica's data is lost or corrupt, and is rebuilt from the other replicas.
@@ -130,6 +146,8 @@ pub struct ClusterDescription {
     pub observer: NodeId,
     /// Current problems with advice for operators, most severe first.
     pub problems: Vec<Problem>,
+    /// The record batches that nodes cannot read. Not every client may see their topics' names.
+    pub damaged_batches: Vec<DamagedBatch>,
     /// The time at which this description was made, in milliseconds since 1970.
     pub time_ms: i64,
 }
@@ -139,7 +157,17 @@ impl ClusterDescription {
     pub(crate) fn unknown(observer: NodeId) -> Self {
         let (cluster_id, feature_level) = (String::new(), 0);
         let (nodes, shards, problems) = (Vec::new(), Vec::new(), Vec::new());
-        Self { cluster_id, feature_level, nodes, shards, observer, problems, time_ms: 0 }
+        let (damaged_batches, time_ms) = (Vec::new(), 0);
+        Self {
+            cluster_id,
+            feature_level,
+            nodes,
+            shards,
+            observer,
+            problems,
+            damaged_batches,
+            time_ms,
+        }
     }
 
     /// Whether this shard [has halted](ShardDescription::is_halted).
@@ -147,10 +175,19 @@ impl ClusterDescription {
         self.shards.iter().any(|one| one.shard == shard && one.is_halted())
     }
 
-    /// Whether every shard has a leader, is fully replicated, and is not being moved.
+    /// Whether every shard is known to have a leader, to be fully replicated, and not to be moving,
+    /// and no record batch is lost.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
-        !self.shards.is_empty() && self.shards.iter().all(ShardDescription::is_healthy)
+        let mut kinds = self.problems.iter().map(|problem| problem.kind);
+        !self.shards.is_empty()
+            && self.shards.iter().all(ShardDescription::is_healthy)
+            && !kinds.any(|kind| {
+                matches!(
+                    kind,
+                    ProblemKind::StaleCatalog | ProblemKind::NoResponse | ProblemKind::BatchLost
+                )
+            })
     }
 }
 
@@ -158,7 +195,8 @@ impl ShardDescription {
     /// Whether the shard has a leader, is fully replicated, and is not being moved.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
-        self.leader.is_some() && !self.under_replicated && self.moving.is_empty()
+        let is_replicated = !self.under_replicated || mutant::is(Mutant::HealthIgnoresReplicas);
+        self.leader.is_some() && is_replicated && self.moving.is_empty()
     }
 
     /// Whether so many replicas have halted that the others cannot form a quorum.
@@ -208,6 +246,7 @@ pub(crate) fn describe(
         shards,
         observer: view.observer,
         problems: Vec::new(),
+        damaged_batches: Vec::new(),
         time_ms: 0,
     }
 }
@@ -260,12 +299,16 @@ fn describe_shard(
         |is: fn(ReplicaState) -> bool| replicas.iter().filter(|r| is(r.state)).count();
     let reachable =
         count_where(|state| !matches!(state, ReplicaState::Unreachable | ReplicaState::Halted));
-    let is_stalled =
-        |node: NodeId| view.reports.get(&node).is_some_and(|report| report.disk_stalled);
+    let is_blocked =
+        |node: NodeId| view.reports.get(&node).is_some_and(|it| it.disk_stalled || it.disk_full);
     let is_in_sync =
-        |r: &&ReplicaDescription| r.state == ReplicaState::CaughtUp && !is_stalled(r.node);
-    let in_sync = replicas.iter().filter(is_in_sync).count();
+        |r: &&ReplicaDescription| r.state == ReplicaState::CaughtUp && !is_blocked(r.node);
     let quorum = replicas.len() / 2 + 1;
+    // A leader rejects records unless a quorum has space.
+    let is_low = |r: &&ReplicaDescription| view.reports.get(&r.node).is_some_and(|it| it.low_disk);
+    let lacks_space = replicas.len() - replicas.iter().filter(is_low).count() < quorum;
+    let in_sync =
+        replicas.iter().filter(is_in_sync).filter(|r| !(lacks_space && is_low(r))).count();
     // If another node leads the shard, trust its report on whether it has a quorum: it may reach
     // nodes that this one cannot.
     let leads_elsewhere = leadership.leader != Some(view.observer);
@@ -280,12 +323,18 @@ fn describe_shard(
         voters: nodes(&placement.voters),
         moving: nodes(&moving),
         partitions: 0,
+        copies: leadership.status.iter().flat_map(|it| &it.copies).map(describe_copy).collect(),
         replicas_wanted: wanted,
         has_quorum,
         at_risk: has_quorum && wanted > 2 && in_sync <= quorum,
         under_replicated: in_sync < replicas.len() || count(replicas.len()) < wanted,
         replicas,
     }
+}
+
+fn describe_copy(copy: &status_response::CopyProgress) -> CopyDescription {
+    let status_response::CopyProgress { to, sent_bytes, remaining_bytes } = *copy;
+    CopyDescription { node: ReplicaId(to).node(), sent_bytes, remaining_bytes }
 }
 
 fn replica_state(
@@ -299,14 +348,16 @@ fn replica_state(
     if here.is_some_and(|here| here.replica == voter.0 && here.halted_index.is_some()) {
         return ReplicaState::Halted;
     }
+    // The first replicas of a shard are created after the catalog lists them.
+    let is_expected = report.opening || !placement.initialized;
+    if here.is_none() && is_expected && !placement.lost.contains(&voter) {
+        return ReplicaState::Opening;
+    }
     let here = here.filter(|here| here.replica == voter.0 && !here.failed);
     let Some(here) = here.filter(|_| !placement.lost.contains(&voter)) else {
         return ReplicaState::Rebuilding;
     };
-    match leadership.lag(voter, here) {
-        Some(lag) if lag > CAUGHT_UP_LAG_MAX => ReplicaState::Behind(lag),
-        Some(_) | None => ReplicaState::CaughtUp,
-    }
+    leadership.lag(here, report.catching_up).map_or(ReplicaState::CaughtUp, ReplicaState::Behind)
 }
 
 fn count(number: usize) -> u32 {

@@ -8,10 +8,12 @@
 //! * `leaders`: determines each shard's leader from the status reports
 //! * `problems`: problem descriptions and advice for operators
 //! * `halted`: the problems of replicas that have halted after a panic
+//! * `damage`: the problems of damaged record batches
 //! * `readiness`: decides whether this node is ready
 //! * `problem_log`: tracks how long problems last, and logs them
 //! * `metrics`: Prometheus metrics
 
+mod damage;
 mod halted;
 mod leaders;
 mod metrics;
@@ -28,6 +30,7 @@ use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
 
+pub use self::damage::DamagedBatch;
 pub(crate) use self::leaders::{Leaders, Leadership};
 pub use self::metrics::HealthMetrics;
 use self::problem_log::ProblemLog;
@@ -54,6 +57,7 @@ struct CheckState {
 struct CheckResult {
     description: Arc<ClusterDescription>,
     ready: Result<(), String>,
+    has_caught_up: bool,
 }
 
 impl Health {
@@ -67,7 +71,7 @@ impl Health {
                 readiness: Readiness::new(now),
                 problem_log: ProblemLog::default(),
             }),
-            latest: Mutex::new(CheckResult { description, ready }),
+            latest: Mutex::new(CheckResult { description, ready, has_caught_up: false }),
         }
     }
 
@@ -75,7 +79,9 @@ impl Health {
     pub(crate) fn reset(&self) {
         let mut checks = self.checks.lock().expect("nothing panics under this lock");
         checks.readiness = Readiness::new(Instant::now());
-        self.latest().ready = Err("the node is rejoining its cluster".to_owned());
+        let mut latest = self.latest();
+        latest.ready = Err("the node is rejoining its cluster".to_owned());
+        latest.has_caught_up = false;
     }
 
     fn latest(&self) -> MutexGuard<'_, CheckResult> {
@@ -93,8 +99,22 @@ impl Cluster {
 
     /// Polls all nodes and returns a current description of the cluster.
     pub async fn describe(&self) -> ClusterDescription {
+        let started = Instant::now();
         self.poll_peers().await;
-        Arc::unwrap_or_clone(self.check_health())
+        let mut description = self.check_health();
+        // A node that has lost power stays connected for a while. Its cached report must not make
+        // the cluster look healthy, but neither must a slow response make it look unhealthy.
+        if description.is_healthy() && !self.silent_since(started).is_empty() {
+            self.poll_peers_within(self.0.options.call_timeout()).await;
+            description = self.check_health();
+        }
+        let mut description = Arc::unwrap_or_clone(description);
+        if description.is_healthy() {
+            let problem = problems::no_response(self.silent_since(started), description.time_ms);
+            description.problems.extend(problem);
+            description.problems.sort_by_key(|problem| problem.kind);
+        }
+        description
     }
 
     /// Checks that this node can serve clients. Its replicas must have caught up since it started.
@@ -158,6 +178,7 @@ impl Cluster {
         let leaders = leaders::leaders(&view.reports);
         let halted = halted::replicas(&view.reports);
         self.0.shards.router.set_halted(halted.iter().map(|one| (one.shard, one.replica)));
+        let is_current = self.0.shards.catalog.is_current();
         let health = &self.0.health;
         let mut checks = health.checks.lock().expect("nothing panics under this lock");
         let CheckState { readiness, problem_log } = &mut *checks;
@@ -173,6 +194,11 @@ impl Cluster {
             seen.problems.extend(slow);
             seen.problems.extend(problems::not_encrypted(catalog.untrue_encryption_claims()));
             seen.problems.extend(halted::problems(&seen.shards, &starting, &halted));
+            seen.damaged_batches = damage::batches(catalog, &view.reports);
+            seen.problems.extend(damage::summaries(&seen.damaged_batches));
+            if !is_current {
+                seen.problems.extend(problems::stale_catalog(&seen));
+            }
             seen.problems.sort_by_key(|problem| problem.kind);
             seen.time_ms = now_ms;
             for line in problem_log.update(&mut seen.problems, now, now_ms) {
@@ -189,7 +215,9 @@ impl Cluster {
             seen.shards.sort_by_key(|shard| shard.shard);
             (Arc::new(seen), ready)
         });
-        *health.latest() = CheckResult { description: Arc::clone(&description), ready };
+        let has_caught_up = readiness.is_caught_up();
+        *health.latest() =
+            CheckResult { description: Arc::clone(&description), ready, has_caught_up };
         description
     }
 }

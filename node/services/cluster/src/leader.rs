@@ -14,8 +14,7 @@ use super::{Cluster, is_follower, peers};
 /// How long a membership change waits for a new replica to catch up before it starts over.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// A replica that is at most this many log entries behind is up to date enough to take over as
-/// leader.
+/// The most log entries that a caught-up replica lacks; see [`crate::lag`] for the other limits.
 pub(super) const CAUGHT_UP_LAG_MAX: u64 = 1_000;
 
 impl Cluster {
@@ -186,9 +185,7 @@ impl Cluster {
         let started = tokio::time::Instant::now();
         loop {
             let status = shard.status();
-            let behind = wanted.iter().find(|replica| {
-                **replica != shard.replica() && lag(&status, **replica) > CAUGHT_UP_LAG_MAX
-            });
+            let behind = wanted.iter().find(|it| !self.may_vote(shard, &status, **it));
             let Some(behind) = behind else { return Ok(()) };
             if !status.learners.contains(behind) && !status.voters.contains(behind) {
                 return Err(format!("replica {behind} is no longer a member"));
@@ -201,6 +198,17 @@ impl Cluster {
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
+    }
+
+    /// Whether a replica is up to date enough to be among the new voters.
+    fn may_vote(&self, shard: &Shard, status: &Status, replica: ReplicaId) -> bool {
+        let lag = self.lag_of(shard, status, replica);
+        if !status.voters.contains(&replica) {
+            return lag.is_caught_up();
+        }
+        // Waiting does not help a voter that is down, so a short outage does not block the change.
+        let is_down = !self.0.raft.reachable(replica.node());
+        lag.is_small() || (is_down && lag.entries <= CAUGHT_UP_LAG_MAX)
     }
 
     /// Reports a Raft group's voters to the catalog, after confirming that this node still leads
@@ -241,7 +249,7 @@ impl Cluster {
             let Some(replica) = status.voters.iter().copied().find(|r| r.node() == to) else {
                 continue;
             };
-            if lag(&status, replica) > CAUGHT_UP_LAG_MAX || self.has_halted(&status, replica) {
+            if !self.is_caught_up(&shard, &status, replica) || self.has_halted(&status, replica) {
                 continue;
             }
             match shard.transfer_leader(replica).await {
@@ -254,6 +262,23 @@ impl Cluster {
             if moved == self.0.options.leader_moves_max {
                 return;
             }
+        }
+    }
+
+    /// Waits briefly until the target of a leadership transfer has caught up, because writes pause
+    /// until it has all entries. Returns false if this replica leads and that voter still lags.
+    pub(super) async fn wait_for_successor(&self, shard: &Shard, to: ReplicaId) -> bool {
+        let deadline = tokio::time::Instant::now() + self.0.options.call_timeout() / 2;
+        loop {
+            let status = shard.status();
+            let is_follower = shard.role().leads && status.voters.contains(&to);
+            if !is_follower || self.is_caught_up(shard, &status, to) {
+                return true;
+            }
+            if tokio::time::Instant::now() >= deadline {
+                return false;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 

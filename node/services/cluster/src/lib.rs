@@ -10,6 +10,7 @@
 //! * `admission`: prevents a second cluster, and duplicate node ids
 //! * `replicas`: creates and drops the node's replicas
 //! * `leader`: changes the Raft groups that the node leads
+//! * `lag`: decides whether a follower has caught up
 //! * `disks`: reacts to low disk space
 //! * `admin`: operator commands
 //! * `add_shards`: adds shards to a running cluster
@@ -30,6 +31,7 @@ mod disks;
 mod format;
 mod health;
 mod identity;
+mod lag;
 mod leader;
 mod member_state;
 mod peers;
@@ -37,7 +39,7 @@ mod replicas;
 mod suspended;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -54,10 +56,10 @@ use tokio::time::Instant;
 pub use self::add_shards::{AddShards, AddedShards};
 pub use self::admin::{Move, Rebalance, Transfer};
 pub use self::describe::{
-    ClusterDescription, DiskSpace, NodeDescription, ReplicaDescription, ReplicaState,
-    ShardDescription,
+    ClusterDescription, CopyDescription, DiskSpace, NodeDescription, ReplicaDescription,
+    ReplicaState, ShardDescription,
 };
-pub use self::health::{HealthMetrics, Problem, ProblemKind, Severity};
+pub use self::health::{DamagedBatch, HealthMetrics, Problem, ProblemKind, Severity};
 pub use self::identity::{Identity, IdentityError};
 pub(crate) use self::member_state::MemberState;
 use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions};
@@ -160,6 +162,8 @@ pub struct Start {
     pub join: Vec<String>,
     /// Membership settings.
     pub options: Options,
+    /// The setting `raft.free_bytes_append_min`.
+    pub free_bytes_append_min: u64,
     /// The node's replicas, and its copy of the catalog.
     pub shards: Arc<Node>,
     /// The storage engine that holds the node's identity.
@@ -181,6 +185,7 @@ struct Inner {
     spec: NodeSpec,
     initial_members: BTreeMap<NodeId, String>,
     options: Options,
+    free_bytes_append_min: u64,
     raft: RaftNode,
     engine: Arc<dyn Engine>,
     dialer: Arc<dyn Dialer>,
@@ -199,12 +204,15 @@ struct Inner {
     /// Since when the catalog's leader has not listed this node's catalog replica as a member.
     unlisted_since: Mutex<Option<Instant>>,
     disks: disks::Disks,
+    applied: lag::AppliedHistory,
     health: health::Health,
     member_state: Mutex<MemberState>,
     /// The reason why the node has not joined a cluster yet.
     wait_reason: Mutex<String>,
-    /// Whether the replicas on disk have been opened.
+    /// Whether the replicas on disk have been opened, or are being opened.
     opened: AtomicBool,
+    /// Whether all of them are open, so that a missing replica has lost its data.
+    started: AtomicBool,
 }
 
 impl Cluster {
@@ -220,6 +228,7 @@ impl Cluster {
             spec: start.spec,
             initial_members: start.initial_members,
             options: start.options,
+            free_bytes_append_min: start.free_bytes_append_min,
             raft: start.shards.raft.clone(),
             engine: start.engine,
             dialer: start.dialer,
@@ -233,10 +242,12 @@ impl Cluster {
             resuming: Mutex::default(),
             unlisted_since: Mutex::default(),
             disks: disks::Disks::default(),
+            applied: lag::AppliedHistory::default(),
             health: health::Health::new(node),
             member_state: Mutex::new(MemberState::Unknown),
             wait_reason: Mutex::new("the node has just started".to_owned()),
             opened: AtomicBool::new(false),
+            started: AtomicBool::new(false),
         })))
     }
 
@@ -265,6 +276,7 @@ impl Cluster {
     /// Returns `true` if the node must delete its data and join again.
     async fn run_as_member(&self) -> Result<bool, Error> {
         self.bootstrap_or_join().await?;
+        self.0.started.store(true, Ordering::Release);
         let mut version = self.0.shards.catalog.watch();
         let mut peers = peers::PeerTracker::default();
         let mut disk = self.0.raft.watch_disk();
@@ -296,6 +308,9 @@ impl Cluster {
     async fn check(&self, peers: &mut peers::PeerTracker) {
         if self.0.shards.supports(FeatureLevel::JOURNAL) {
             self.0.engine.allow_journal();
+        }
+        if self.0.shards.supports(FeatureLevel::RANGE_COPY) {
+            self.0.raft.allow_range_copy();
         }
         self.record_feature_level().await;
         self.update_peers(peers);

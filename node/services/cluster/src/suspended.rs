@@ -97,7 +97,10 @@ pub(super) fn works_without(
     others: &[status_response::Shard],
 ) -> bool {
     let is_healthy = |it: &&status_response::Shard| {
-        it.shard == shard.0 && !it.failed && !lost.contains(&ReplicaId(it.replica))
+        it.shard == shard.0
+            && !it.failed
+            && !it.incomplete
+            && !lost.contains(&ReplicaId(it.replica))
     };
     let healthy: Vec<&status_response::Shard> = others.iter().filter(is_healthy).collect();
     let leaders = healthy.iter().filter(|it| it.role == i32::from(Role::Leader));
@@ -136,6 +139,7 @@ mod tests {
         assert!(!works(&[follower(2), follower(3)]), "no leader");
         assert!(!works(&[leader(), report(3, Role::Follower, true)]), "two fail at once");
         assert!(!works(&[leader(), follower(4)]), "the other is still being rebuilt");
+        assert!(!works(&[leader(), status_response::Shard { incomplete: true, ..follower(3) }]));
         assert!(!works_without(ShardId(1), &[ReplicaId(3)], &[leader(), follower(3)]));
         assert!(!works_without(ShardId(2), &[], &[leader(), follower(3)]));
     }

@@ -50,7 +50,9 @@ class _ReplicaStateEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._E
     REPLICA_STATE_CAUGHT_UP: _ReplicaState.ValueType  # 1
     """The replica has the shard's log, except possibly the latest entries."""
     REPLICA_STATE_BEHIND: _ReplicaState.ValueType  # 2
-    """The replica lags by `behind_entries` log entries."""
+    """The replica lags by `behind_entries` log entries. That field has its maximum value if the lag is
+    unknown, for example while the replica is being opened or is receiving a copy.
+    """
     REPLICA_STATE_UNREACHABLE: _ReplicaState.ValueType  # 3
     """The replica's node is unreachable."""
     REPLICA_STATE_REBUILDING: _ReplicaState.ValueType  # 4
@@ -62,7 +64,9 @@ REPLICA_STATE_UNSPECIFIED: ReplicaState.ValueType  # 0
 REPLICA_STATE_CAUGHT_UP: ReplicaState.ValueType  # 1
 """The replica has the shard's log, except possibly the latest entries."""
 REPLICA_STATE_BEHIND: ReplicaState.ValueType  # 2
-"""The replica lags by `behind_entries` log entries."""
+"""The replica lags by `behind_entries` log entries. That field has its maximum value if the lag is
+unknown, for example while the replica is being opened or is receiving a copy.
+"""
 REPLICA_STATE_UNREACHABLE: ReplicaState.ValueType  # 3
 """The replica's node is unreachable."""
 REPLICA_STATE_REBUILDING: ReplicaState.ValueType  # 4
@@ -197,6 +201,33 @@ class ReplicaDescription(google.protobuf.message.Message):
 global___ReplicaDescription = ReplicaDescription
 
 @typing.final
+class ReplicaCopy(google.protobuf.message.Message):
+    """The progress of a copy from a shard's leader to a replica that cannot catch up from the log."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: builtins.int
+    SENT_BYTES_FIELD_NUMBER: builtins.int
+    REMAINING_BYTES_FIELD_NUMBER: builtins.int
+    node_id: builtins.int
+    """Id of the receiving node."""
+    sent_bytes: builtins.int
+    remaining_bytes: builtins.int
+    """Absent while the replicas are being compared, or if it is unknown."""
+    def __init__(
+        self,
+        *,
+        node_id: builtins.int = ...,
+        sent_bytes: builtins.int = ...,
+        remaining_bytes: builtins.int | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_remaining_bytes", b"_remaining_bytes", "remaining_bytes", b"remaining_bytes"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_remaining_bytes", b"_remaining_bytes", "node_id", b"node_id", "remaining_bytes", b"remaining_bytes", "sent_bytes", b"sent_bytes"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_remaining_bytes", b"_remaining_bytes"]) -> typing.Literal["remaining_bytes"] | None: ...
+
+global___ReplicaCopy = ReplicaCopy
+
+@typing.final
 class ShardHealth(google.protobuf.message.Message):
     """Availability and redundancy of a shard."""
 
@@ -207,6 +238,7 @@ class ShardHealth(google.protobuf.message.Message):
     UNDER_REPLICATED_FIELD_NUMBER: builtins.int
     REPLICAS_WANTED_FIELD_NUMBER: builtins.int
     REPLICAS_FIELD_NUMBER: builtins.int
+    COPIES_FIELD_NUMBER: builtins.int
     has_quorum: builtins.bool
     """Whether the shard has a quorum, which is required for reads and writes."""
     at_risk: builtins.bool
@@ -219,6 +251,10 @@ class ShardHealth(google.protobuf.message.Message):
     def replicas(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ReplicaDescription]:
         """The voting replicas."""
 
+    @property
+    def copies(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ReplicaCopy]:
+        """The copies in progress, to voters and to replicas that are being added."""
+
     def __init__(
         self,
         *,
@@ -227,8 +263,9 @@ class ShardHealth(google.protobuf.message.Message):
         under_replicated: builtins.bool = ...,
         replicas_wanted: builtins.int = ...,
         replicas: collections.abc.Iterable[global___ReplicaDescription] | None = ...,
+        copies: collections.abc.Iterable[global___ReplicaCopy] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["at_risk", b"at_risk", "has_quorum", b"has_quorum", "replicas", b"replicas", "replicas_wanted", b"replicas_wanted", "under_replicated", b"under_replicated"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["at_risk", b"at_risk", "copies", b"copies", "has_quorum", b"has_quorum", "replicas", b"replicas", "replicas_wanted", b"replicas_wanted", "under_replicated", b"under_replicated"]) -> None: ...
 
 global___ShardHealth = ShardHealth
 
@@ -324,7 +361,9 @@ class ClusterHealth(google.protobuf.message.Message):
     PROBLEMS_FIELD_NUMBER: builtins.int
     TIME_MS_FIELD_NUMBER: builtins.int
     whole: builtins.bool
-    """Whether every shard has a leader and all its replicas are caught up, with no move in progress."""
+    """Whether every shard has a leader and all its replicas are caught up, with no move in progress.
+    False also if a record batch is lost, or the responding node's copy of the catalog is stale.
+    """
     time_ms: builtins.int
     """The cluster's current time, in milliseconds since 1970. Subtract a problem's `since_ms` from it
     to get the problem's age.

@@ -80,11 +80,21 @@ fn shard_health(shard: &v1::ShardDescription) -> String {
             v1::ReplicaState::Rebuilding => problems.push(format!("node {node} rebuilding")),
         }
     }
+    problems.extend(health.copies.iter().map(copy_progress));
     let target = health.replicas_wanted as usize;
     if health.replicas.len() < target {
         problems.push(format!("{} of {target} replicas", health.replicas.len()));
     }
     if problems.is_empty() { "ok".to_owned() } else { problems.join(", ") }
+}
+
+fn copy_progress(copy: &v1::ReplicaCopy) -> String {
+    let format_bytes = |bytes: u64| format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20));
+    let (node, sent) = (copy.node_id, format_bytes(copy.sent_bytes));
+    match copy.remaining_bytes.map(format_bytes) {
+        Some(remaining) => format!("copying to node {node} ({sent} sent, {remaining} left)"),
+        None => format!("copying to node {node} ({sent} sent)"),
+    }
 }
 
 pub(super) fn state_name(state: v1::NodeState) -> &'static str {
@@ -132,6 +142,13 @@ fn cluster_json(cluster: &v1::DescribeClusterResponse) -> Value {
 
 fn shard_json(shard: &v1::ShardDescription) -> Value {
     let health = shard.health.clone().unwrap_or_default();
+    let copies = health.copies.iter().map(|copy| {
+        json!({
+            "node_id": copy.node_id,
+            "sent_bytes": copy.sent_bytes,
+            "remaining_bytes": copy.remaining_bytes,
+        })
+    });
     json!({
         "shard": shard.shard,
         "leader": shard.leader,
@@ -143,6 +160,7 @@ fn shard_json(shard: &v1::ShardDescription) -> Value {
         "at_risk": health.at_risk,
         "under_replicated": health.under_replicated,
         "replicas_wanted": health.replicas_wanted,
+        "copies": copies.collect::<Value>(),
         "health": shard_health(shard),
     })
 }
@@ -180,5 +198,19 @@ mod tests {
         let healthy = v1::ShardHealth { has_quorum: true, ..Default::default() };
         let shard = v1::ShardDescription { leader: 1, health: Some(healthy), ..Default::default() };
         assert_eq!(shard_health(&shard), "ok");
+    }
+
+    #[test]
+    fn the_progress_of_copies_is_shown() {
+        let mut copy = v1::ReplicaCopy::default();
+        (copy.node_id, copy.sent_bytes) = (3, 5 << 20);
+        assert_eq!(copy_progress(&copy), "copying to node 3 (5.0 MiB sent)");
+        copy.remaining_bytes = Some(2 << 30);
+        let health = v1::ShardHealth { has_quorum: true, copies: vec![copy], ..Default::default() };
+        let shard = v1::ShardDescription { leader: 1, health: Some(health), ..Default::default() };
+        assert_eq!(shard_health(&shard), "copying to node 3 (5.0 MiB sent, 2048.0 MiB left)");
+        let expected =
+            json!([{"node_id": 3, "sent_bytes": 5 << 20, "remaining_bytes": 1_u64 << 31}]);
+        assert_eq!(shard_json(&shard)["copies"], expected);
     }
 }

@@ -69,6 +69,7 @@ fn replica(replica: &ReplicaDescription) -> Badge {
         ReplicaState::Behind(entries) => {
             Badge::new("notice", format!("{node} behind by {entries}"))
         }
+        ReplicaState::Opening => Badge::new("notice", format!("{node} starting")),
         ReplicaState::Rebuilding => Badge::new("warning", format!("{node} rebuilding")),
         ReplicaState::Halted => Badge::new("critical", format!("{node} halted")),
         ReplicaState::Unreachable => Badge::new("critical", format!("{node} unreachable")),

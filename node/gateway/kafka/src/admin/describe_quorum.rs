@@ -82,9 +82,10 @@ fn quorum(cluster: &ClusterDescription, end: u64, version: i16) -> Option<Partit
             ReplicaState::Behind(lag) => {
                 (end.saturating_sub(lag).cast_signed(), cluster.time_ms, -1)
             }
-            ReplicaState::Unreachable | ReplicaState::Rebuilding | ReplicaState::Halted => {
-                (-1, -1, -1)
-            }
+            ReplicaState::Unreachable
+            | ReplicaState::Opening
+            | ReplicaState::Rebuilding
+            | ReplicaState::Halted => (-1, -1, -1),
         };
         let replica =
             QuorumReplica::default().with_replica_id(broker_id(node.0)).with_log_end_offset(offset);

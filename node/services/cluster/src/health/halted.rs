@@ -1,4 +1,5 @@
-//! The problems of replicas that have halted, because applying a log entry panicked.
+//! The problems of replicas that have halted, because applying a log entry panicked, or because
+//! their leader lacks entries that they have applied.
 
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
@@ -11,6 +12,11 @@ const STARTING: &str = "report the log line `replica halted` as a bug, and upgra
                         by one to a fixed version. The shard is starting and stores nothing yet, \
                         but backups wait for it";
 
+/// The advice for a replica that may have the only copy of acknowledged records.
+const ONLY_COPY: &str = "do not delete or rebuild this replica: the other nodes were probably \
+                         started from older copies of their disks. Stop the node, and save its \
+                         records with `kontiki recover` on its data directory alone";
+
 /// A replica that its node reports as halted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct HaltedReplica {
@@ -18,6 +24,8 @@ pub(super) struct HaltedReplica {
     pub(super) replica: ReplicaId,
     /// The index of the entry that panicked.
     index: u64,
+    /// Whether the replica has applied that entry, so that it cannot have panicked.
+    is_applied: bool,
 }
 
 /// Returns the halted replicas of all reachable nodes, ordered by shard.
@@ -25,7 +33,8 @@ pub(super) fn replicas(reports: &Reports) -> Vec<HaltedReplica> {
     let statuses = reports.values().flat_map(|report| &report.shards);
     let halted = statuses.filter_map(|status| {
         let (shard, replica) = (ShardId(status.shard), ReplicaId(status.replica));
-        Some(HaltedReplica { shard, replica, index: status.halted_index? })
+        let index = status.halted_index?;
+        Some(HaltedReplica { shard, replica, index, is_applied: status.applied_index >= index })
     });
     let mut halted: Vec<HaltedReplica> = halted.collect();
     halted.sort_unstable();
@@ -44,13 +53,18 @@ pub(super) fn problems(
         let shard = serving.iter().chain(starting).find(|shard| shard.shard == id)?;
         let index = replicas.iter().map(|one| one.index).min()?;
         let nodes: Vec<NodeId> = replicas.iter().map(|one| one.replica.node()).collect();
-        let text = format!(
-            "shard {id} has halted on {}: applying log entry {index} panicked",
-            format_list("node", &nodes)
-        );
+        let is_only_copy = replicas.iter().any(|one| one.is_applied);
+        let cause = if is_only_copy {
+            format!("its leader lacks the committed log entry {index}")
+        } else {
+            format!("applying log entry {index} panicked")
+        };
+        let text = format!("shard {id} has halted on {}: {cause}", format_list("node", &nodes));
         let kind =
             if shard.is_halted() { ProblemKind::ShardHalted } else { ProblemKind::ReplicaHalted };
-        let advice = if starting.contains(shard) {
+        let advice = if is_only_copy {
+            ONLY_COPY.to_owned()
+        } else if starting.contains(shard) {
             STARTING.to_owned()
         } else {
             advice(shard, &nodes, serving)
@@ -85,6 +99,11 @@ fn advice(shard: &ShardDescription, halted: &[NodeId], all: &[ShardDescription])
     if shard.leader.is_none() || is_needed {
         return format!("{restart}; do not delete any data directory");
     }
+    // A replica may also halt for its leader's missing entries before it has applied them.
+    let restart = format!(
+        "{restart}; if that line says that the leader lacks records, first save them with \
+         `kontiki recover`"
+    );
     // A node whose catalog has halted never learns of a move.
     if is_catalog {
         return format!("{restart}; to rebuild the replica, restart with an empty data directory");
@@ -120,6 +139,7 @@ mod tests {
             moving: Vec::new(),
             partitions: 0,
             replicas,
+            copies: Vec::new(),
             replicas_wanted: 3,
             has_quorum: true,
             at_risk: false,
@@ -130,12 +150,21 @@ mod tests {
     #[test]
     fn a_starting_shard_that_has_halted_is_reported() {
         let replica = ReplicaId::new(NodeId(1), 1);
-        let halted = [HaltedReplica { shard: ShardId(5), replica, index: 2 }];
+        let halted = [HaltedReplica { shard: ShardId(5), replica, index: 2, is_applied: false }];
         let found = problems(&[shard(0, &[CaughtUp])], &[shard(5, &[Halted])], &halted);
         assert_eq!(found.len(), 1, "{found:?}");
         assert_eq!(found[0].kind, ProblemKind::ShardHalted);
         assert_eq!(found[0].text, "shard 5 has halted on node 1: applying log entry 2 panicked");
         assert_eq!(found[0].advice, STARTING);
+    }
+
+    #[test]
+    fn a_replica_with_entries_that_its_leader_lacks_is_not_to_be_rebuilt() {
+        let replica = ReplicaId::new(NodeId(1), 1);
+        let halted = [HaltedReplica { shard: ShardId(0), replica, index: 9, is_applied: true }];
+        let found = problems(&[shard(0, &[Halted, CaughtUp, CaughtUp])], &[], &halted);
+        assert!(found[0].text.ends_with("lacks the committed log entry 9"), "{found:?}");
+        assert_eq!(found[0].advice, ONLY_COPY);
     }
 
     #[test]

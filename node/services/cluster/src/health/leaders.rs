@@ -6,6 +6,7 @@ use kontiki_proto::node::status_response::{self, shard::Role};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::survey::Reports;
+use crate::leader::CAUGHT_UP_LAG_MAX;
 
 /// A node's report on its replica of a shard.
 type ReplicaReport<'a> = (NodeId, &'a status_response::Shard);
@@ -28,20 +29,29 @@ pub(crate) struct Leadership<'a> {
 }
 
 impl Leadership<'_> {
-    /// Returns how many log entries a voter is behind the leader, if known. `here` is the status
-    /// that the voter itself reported.
-    pub(crate) fn lag(&self, voter: ReplicaId, here: &status_response::Shard) -> Option<u64> {
-        let status = self.status?;
-        if status.replica == voter.0 {
-            return Some(0);
+    /// Returns the number of entries that a voter lacks, or `None` if it has caught up or there is
+    /// no leader. `u64::MAX` is an unknown lag. `here` is the status that the voter reported, and
+    /// `is_catching_up` whether its node has yet to catch up after a start.
+    pub(crate) fn lag(&self, here: &status_response::Shard, is_catching_up: bool) -> Option<u64> {
+        if here.incomplete {
+            return Some(u64::MAX);
         }
-        if status.behind.is_empty() {
-            // The leader runs an earlier release that does not report each voter's lag, so compute
-            // it here.
-            return Some(status.last_index.saturating_sub(here.last_index));
+        if self.leader? == ReplicaId(here.replica).node() {
+            return None;
         }
-        let at = status.voters.iter().position(|known| *known == voter.0)?;
-        status.behind.get(at).copied()
+        let Some(status) = self.status else { return Some(u64::MAX) };
+        let at = status.voters.iter().position(|voter| *voter == here.replica)?;
+        if let Some(lag) = status.lags.get(at) {
+            return (!lag.caught_up).then_some(lag.entries);
+        }
+        // A leader of an earlier release counts only entries, or reports no lag at all. Only the
+        // voter's node knows whether it is still receiving a few large ones.
+        let computed = status.last_index.saturating_sub(here.last_index);
+        let entries = status.behind.get(at).copied().unwrap_or(computed);
+        if entries > CAUGHT_UP_LAG_MAX {
+            return Some(entries);
+        }
+        (is_catching_up && entries > 0).then_some(entries)
     }
 }
 
@@ -162,20 +172,42 @@ mod tests {
         assert_eq!(leader_of(&[old, status(2, Role::Unspecified, 5, 1)]), (Some(1), None));
     }
 
+    /// Returns the lags of nodes 1 to 3, whose logs end at index 60.
+    fn lags(leader: Option<&status_response::Shard>, is_catching_up: bool) -> [Option<u64>; 3] {
+        let leadership =
+            Leadership { leader: Some(NodeId(1)), status: leader, ..Leadership::default() };
+        [1, 2, 3].map(|node| {
+            let here =
+                status_response::Shard { last_index: 60, ..status(node, Role::Follower, 5, 1) };
+            leadership.lag(&here, is_catching_up)
+        })
+    }
+
+    fn leader() -> status_response::Shard {
+        let voters = vec![replica(1), replica(2), replica(3)];
+        status_response::Shard { voters, last_index: 2_000, ..status(1, Role::Leader, 5, 1) }
+    }
+
     #[test]
-    fn a_leader_reports_the_lag_of_each_voter() {
-        let leader = status_response::Shard {
-            voters: vec![replica(1), replica(2), replica(3)],
-            behind: vec![0, 7, u64::MAX],
-            last_index: 100,
-            ..status(1, Role::Leader, 5, 1)
-        };
-        let here = status_response::Shard { last_index: 60, ..Default::default() };
-        let leadership = Leadership { status: Some(&leader), ..Leadership::default() };
-        let lag = |node| leadership.lag(ReplicaId(replica(node)), &here);
-        assert_eq!([lag(1), lag(2), lag(3), lag(4)], [Some(0), Some(7), Some(u64::MAX), None]);
-        let old = status_response::Shard { behind: Vec::new(), ..leader.clone() };
-        let leadership = Leadership { status: Some(&old), ..Leadership::default() };
-        assert_eq!(leadership.lag(ReplicaId(replica(2)), &here), Some(40));
+    fn the_leader_decides_which_voters_have_caught_up() {
+        let lag = |entries, caught_up| status_response::Lag { entries, caught_up };
+        let all = vec![lag(0, true), lag(900, true), lag(7, false)];
+        let leader = status_response::Shard { lags: all, ..leader() };
+        assert_eq!(lags(Some(&leader), false), [None, None, Some(7)]);
+        assert_eq!(lags(None, false), [None, Some(u64::MAX), Some(u64::MAX)], "not reported yet");
+    }
+
+    #[test]
+    fn under_a_leader_of_an_earlier_release_a_starting_node_must_catch_up_first() {
+        let old = status_response::Shard { behind: vec![0, 7, u64::MAX], ..leader() };
+        assert_eq!(lags(Some(&old), false), [None, None, Some(u64::MAX)]);
+        assert_eq!(lags(Some(&old), true), [None, Some(7), Some(u64::MAX)]);
+        assert_eq!(lags(Some(&leader()), false), [None, Some(1_940), Some(1_940)]);
+    }
+
+    #[test]
+    fn an_incomplete_replica_has_not_caught_up() {
+        let here = status_response::Shard { incomplete: true, ..status(2, Role::Follower, 5, 1) };
+        assert_eq!(Leadership::default().lag(&here, false), Some(u64::MAX));
     }
 }

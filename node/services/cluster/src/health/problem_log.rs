@@ -80,15 +80,20 @@ fn key(problem: &Problem) -> ProblemKey {
             (*kind, Vec::new(), shards.clone())
         }
         ProblemKind::NodeUnreachable
+        | ProblemKind::NoResponse
         | ProblemKind::DiskStalled
         | ProblemKind::LowDisk
         | ProblemKind::Rebuilding
+        | ProblemKind::Opening
         | ProblemKind::Behind
+        | ProblemKind::StaleCatalog
         | ProblemKind::SlowLink
         | ProblemKind::Leaving => (*kind, nodes.clone(), Vec::new()),
         // These problems are identified by their kind alone, because the set of affected shards may
         // change constantly.
         ProblemKind::NoLeader
+        | ProblemKind::BatchLost
+        | ProblemKind::BatchDamaged
         | ProblemKind::AtRisk
         | ProblemKind::Starting
         | ProblemKind::TooFewReplicas
@@ -120,7 +125,8 @@ impl LogLine {
 pub(super) fn summary(problems: &[Problem], now_ms: i64) -> String {
     let is_cause = |problem: &&Problem| {
         problem.kind == ProblemKind::NodeUnreachable
-            || problem.kind.severity() == Severity::Critical
+            || (problem.kind.severity() == Severity::Critical
+                && problem.kind != ProblemKind::BatchLost)
     };
     let causes = problems.iter().filter(is_cause);
     let causes =

@@ -34,8 +34,12 @@ pub enum ProblemKind {
     NoQuorum,
     /// Shards have a quorum but no leader.
     NoLeader,
+    /// No replica has an intact copy of a record batch.
+    BatchLost,
     /// A node is unreachable.
     NodeUnreachable,
+    /// A connected node has not responded to a request for its current status.
+    NoResponse,
     /// A node's disk syncs take longer than `raft.sync_stall_ms`.
     DiskStalled,
     /// A minority of a shard's replicas has halted after a panic.
@@ -46,8 +50,14 @@ pub enum ProblemKind {
     LowDisk,
     /// A node has lost the data of some replicas.
     Rebuilding,
+    /// A node cannot read a record batch, and is repairing it from another replica.
+    BatchDamaged,
+    /// A node has not opened some of its replicas yet.
+    Opening,
     /// A node's replicas lag far behind their leaders.
     Behind,
+    /// The reporting node's copy of the catalog may lack shards and nodes.
+    StaleCatalog,
     /// The round-trip time to a node is too long for the configured timeouts.
     SlowLink,
     /// Shards have fewer replicas than the replication factor, although there are active nodes to
@@ -74,13 +84,18 @@ impl ProblemKind {
             Self::ShardHalted => "shard_halted",
             Self::NoQuorum => "no_quorum",
             Self::NoLeader => "no_leader",
+            Self::BatchLost => "batch_lost",
             Self::NodeUnreachable => "node_unreachable",
+            Self::NoResponse => "no_response",
             Self::DiskStalled => "disk_stalled",
             Self::ReplicaHalted => "replica_halted",
             Self::AtRisk => "at_risk",
             Self::LowDisk => "low_disk",
             Self::Rebuilding => "rebuilding",
+            Self::BatchDamaged => "batch_damaged",
+            Self::Opening => "opening",
             Self::Behind => "behind",
+            Self::StaleCatalog => "stale_catalog",
             Self::SlowLink => "slow_link",
             Self::TooFewReplicas => "too_few_replicas",
             Self::NotEncrypted => "not_encrypted",
@@ -95,14 +110,20 @@ impl ProblemKind {
     #[must_use]
     pub fn severity(self) -> Severity {
         match self {
-            Self::ShardHalted | Self::NoQuorum | Self::NoLeader => Severity::Critical,
+            Self::ShardHalted | Self::NoQuorum | Self::NoLeader | Self::BatchLost => {
+                Severity::Critical
+            }
             Self::NodeUnreachable
+            | Self::NoResponse
             | Self::DiskStalled
             | Self::ReplicaHalted
             | Self::AtRisk
             | Self::LowDisk
             | Self::Rebuilding
+            | Self::BatchDamaged
+            | Self::Opening
             | Self::Behind
+            | Self::StaleCatalog
             | Self::SlowLink
             | Self::TooFewReplicas
             | Self::NotEncrypted => Severity::Warning,
@@ -159,6 +180,26 @@ pub(super) fn starting_shards(starting: &[ShardDescription]) -> Option<Problem> 
                   disks if theirs are lost. These shards store nothing yet, but backups wait \
                   for them";
     Some(group.problem(ProblemKind::Starting, text, advice))
+}
+
+/// Returns the warning for a reporting node whose copy of the catalog is not known to be current,
+/// unless a catalog without a leader explains that.
+pub(super) fn stale_catalog(description: &ClusterDescription) -> Option<Problem> {
+    description.shards.iter().find(|shard| shard.shard == ShardId::CATALOG)?.leader?;
+    let node = description.observer;
+    let text = format!(
+        "node {node} has not caught up with the catalog, so its report may omit shards and nodes"
+    );
+    let advice = "wait, or ask another node; if this persists, check the node's disk and network";
+    Some(Problem { nodes: vec![node], ..problem(ProblemKind::StaleCatalog, text, advice) })
+}
+
+/// Returns the warning about connected nodes that have sent no current status, if there are any.
+pub(super) fn no_response(nodes: Vec<NodeId>, since_ms: i64) -> Option<Problem> {
+    nodes.first()?;
+    let text = format!("{} did not respond in time", format_list("node", &nodes));
+    let advice = "retry; if this persists, check the network and the load of the nodes";
+    Some(Problem { nodes, since_ms, ..problem(ProblemKind::NoResponse, text, advice) })
 }
 
 /// Returns the warning about `count` untrue encryption attributes. It names no queue or topic,
@@ -311,12 +352,13 @@ fn node_problems(
 /// Adds the problems of lost and lagging replicas on a reachable node.
 fn replica_problems(node: NodeId, description: &ClusterDescription, problems: &mut Vec<Problem>) {
     let (mut lost, mut lagging, mut max_lag) = (Vec::new(), Vec::new(), 0);
-    let mut stuck = Vec::new();
+    let (mut stuck, mut opening) = (Vec::new(), Vec::new());
     for shard in &description.shards {
         let here = shard.replicas.iter().find(|replica| replica.node == node);
         match here.map(|replica| replica.state) {
             Some(ReplicaState::Rebuilding) if !can_rebuild(shard) => stuck.push(shard.shard),
             Some(ReplicaState::Rebuilding) => lost.push(shard.shard),
+            Some(ReplicaState::Opening) => opening.push(shard.shard),
             Some(ReplicaState::Behind(lag)) => {
                 lagging.push(shard.shard);
                 max_lag = lag.max(max_lag);
@@ -346,6 +388,13 @@ fn replica_problems(node: NodeId, description: &ClusterDescription, problems: &m
         let problem = problem(ProblemKind::Rebuilding, text, advice);
         problems.push(Problem { nodes: nodes.clone(), shards: lost, ..problem });
     }
+    if !opening.is_empty() {
+        let shards = format_list("shard", &opening);
+        let text = format!("node {node} is opening its replicas of {shards}");
+        let advice = "wait for the node to start; if this persists, check its log and its disk";
+        let problem = problem(ProblemKind::Opening, text, advice);
+        problems.push(Problem { nodes: nodes.clone(), shards: opening, ..problem });
+    }
     if !lagging.is_empty() {
         let mut text = format!("node {node} is lagging on {}", format_list("shard", &lagging));
         if max_lag != u64::MAX {
@@ -362,8 +411,9 @@ fn replica_problems(node: NodeId, description: &ClusterDescription, problems: &m
 /// majority of replicas must be healthy.
 fn can_rebuild(shard: &ShardDescription) -> bool {
     let states = shard.replicas.iter().map(|replica| replica.state);
-    let healthy =
-        states.filter(|it| matches!(it, ReplicaState::CaughtUp | ReplicaState::Behind(_)));
+    let healthy = states.filter(|it| {
+        matches!(it, ReplicaState::CaughtUp | ReplicaState::Behind(_) | ReplicaState::Opening)
+    });
     healthy.count() * 2 > shard.replicas.len()
 }
 

@@ -52,6 +52,11 @@ impl Readiness {
         Self { started: now, targets: BTreeMap::new(), caught_up: false, last_available: now }
     }
 
+    /// Whether this node's replicas have caught up with their leaders since the node started.
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.caught_up
+    }
+
     /// Checks readiness. The error is the reason why the node is not ready.
     pub(super) fn check(
         &mut self,
@@ -126,7 +131,7 @@ impl Readiness {
     ) -> bool {
         let id = placement.shard;
         let here = own.shards.iter().find(|here| here.shard == id.0 && !here.failed);
-        let Some(here) = here else { return false };
+        let Some(here) = here.filter(|here| !here.incomplete) else { return false };
         let is_wanted = match placement.replica_on(node).filter(|it| placement.is_assigned(*it)) {
             // A new replica counts as caught up only once it is a voter, because until then the
             // shard has one voter too few.

@@ -2,19 +2,21 @@
 //! unreachable.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_proto::node::status_response::{self, shard::Role};
 use kontiki_proto::node::{StatusRequest, StatusResponse};
-use kontiki_raft::Shard;
+use kontiki_raft::{CopyProgress, Shard};
 use kontiki_state::catalog::{DiskId, NodeState};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
 use crate::Cluster;
-use crate::leader::lag;
+use crate::lag::Lag;
+use crate::leader::CAUGHT_UP_LAG_MAX;
 
 /// The latest status report of each node.
 pub(crate) type Reports = BTreeMap<NodeId, Arc<StatusResponse>>;
@@ -46,8 +48,24 @@ pub(crate) struct ClusterView {
 }
 
 impl Cluster {
-    /// Requests a status report from every reachable node.
+    /// Requests a status report from every reachable node, without waiting long for slow ones:
+    /// the other replicas of their shards report on them too.
     pub(super) async fn poll_peers(&self) {
+        self.poll_peers_within(STRAGGLER_TIMEOUT.max(self.0.raft.round_trips(2))).await;
+    }
+
+    /// Returns the nodes whose cached report is older than `since`.
+    pub(super) fn silent_since(&self, since: Instant) -> Vec<NodeId> {
+        let known = self.known_nodes();
+        let reports = self.0.health.survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let silent =
+            reports.iter().filter(|(node, (at, _))| *at < since && known.contains_key(node));
+        silent.map(|(node, _)| *node).collect()
+    }
+
+    /// Like [`poll_peers`](Self::poll_peers). After the first report, awaits each further one for
+    /// at most `patience`.
+    pub(super) async fn poll_peers_within(&self, patience: Duration) {
         let disk = self.disk();
         let request = StatusRequest { from_node: self.0.node.0, disk: disk.0.to_vec().into() };
         let others = self.known_nodes().into_iter().filter(|(node, _)| *node != self.0.node);
@@ -57,11 +75,13 @@ impl Cluster {
                 async move { self.with_timeout(peer.status(self.request(request))).await.ok() }
             });
         let mut requests: FuturesUnordered<_> = requests.collect();
-        // Do not wait long for a slow node: the other replicas of its shards report on them too.
         let mut timeout = self.0.options.call_timeout();
         while let Ok(Some(response)) = tokio::time::timeout(timeout, requests.next()).await {
-            let Some(response) = response else { continue };
-            timeout = timeout.min(STRAGGLER_TIMEOUT.max(self.0.raft.round_trips(2)));
+            let Some(mut response) = response else { continue };
+            timeout = timeout.min(patience);
+            // Earlier releases do not set this field.
+            response.disk_full |=
+                response.low_disk && response.free_bytes < self.0.free_bytes_append_min;
             let survey = &self.0.health.survey;
             if response.removed {
                 *survey.removed.lock().unwrap_or_else(PoisonError::into_inner) = Some(disk);
@@ -135,44 +155,69 @@ impl Cluster {
         let disk = *self.0.raft.watch_disk().borrow();
         let stats = self.0.shards.payloads.stats();
         let known = |bytes: u64| if bytes == u64::MAX { 0 } else { bytes };
+        // Read this before the replicas, so that one that opens in between is not taken for lost.
+        let opening = !self.0.started.load(Ordering::Acquire) && self.cluster_id().is_some();
+        let shards = self.0.raft.shards();
+        self.0.applied.sample(&shards);
+        let catching_up = !self.0.health.latest().has_caught_up;
         StatusResponse {
             node_id: self.0.node.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            shards: self.0.raft.shards().iter().map(shard_report).collect(),
+            shards: shards.iter().map(|shard| self.shard_report(shard)).collect(),
             free_bytes: known(disk.free.min(stats.free_bytes)),
             total_bytes: known(stats.total_bytes),
             low_disk: disk.low,
             removed: false,
             other_disk: false,
             disk_stalled: self.0.raft.is_disk_stalled(),
+            opening,
+            catching_up,
+            disk_full: disk.free < self.0.free_bytes_append_min,
+            damaged_batches: super::damage::report(self.0.raft.damaged_batches()),
         }
     }
-}
 
-fn shard_report(shard: &Shard) -> status_response::Shard {
-    let status = shard.status();
-    let leads = status.leader == Some(status.replica) && status.ready;
-    let role = match (leads, status.has_quorum) {
-        (false, _) => Role::Follower,
-        (true, true) => Role::Leader,
-        (true, false) => Role::LeaderWithoutQuorum,
-    };
-    let behind =
-        |voter: &ReplicaId| if *voter == status.replica { 0 } else { lag(&status, *voter) };
-    let behind = if leads { status.voters.iter().map(behind).collect() } else { Vec::new() };
-    let ids = |replicas: Vec<ReplicaId>| replicas.into_iter().map(|replica| replica.0).collect();
-    status_response::Shard {
-        shard: status.shard.0,
-        replica: status.replica.0,
-        leader: status.leader.map_or(0, |leader| leader.0),
-        term: status.term,
-        last_index: status.last.0,
-        applied_index: status.applied.0,
-        voters: ids(status.voters),
-        learners: ids(status.learners),
-        failed: status.failed,
-        role: role.into(),
-        behind,
-        halted_index: shard.halted_at().filter(|_| status.failed).map(|index| index.0),
+    fn shard_report(&self, shard: &Shard) -> status_response::Shard {
+        let status = shard.status();
+        let leads = status.leader == Some(status.replica) && status.ready;
+        let role = match (leads, status.has_quorum) {
+            (false, _) => Role::Follower,
+            (true, true) => Role::Leader,
+            (true, false) => Role::LeaderWithoutQuorum,
+        };
+        let lag = |voter: &ReplicaId| {
+            // The match index of a follower outlasts its connection.
+            let is_linked = self.0.raft.reachable(voter.node());
+            let lag = if is_linked { self.lag_of(shard, &status, *voter) } else { Lag::UNKNOWN };
+            status_response::Lag { entries: lag.entries, caught_up: lag.is_caught_up() }
+        };
+        let lags: Vec<_> = if leads { status.voters.iter().map(lag).collect() } else { Vec::new() };
+        let behind = |lag: &status_response::Lag| {
+            if lag.caught_up || lag.entries > CAUGHT_UP_LAG_MAX { lag.entries } else { u64::MAX }
+        };
+        let copy = |copy: CopyProgress| status_response::CopyProgress {
+            to: copy.to.0,
+            sent_bytes: copy.sent_bytes,
+            remaining_bytes: copy.remaining_bytes,
+        };
+        let ids =
+            |replicas: Vec<ReplicaId>| replicas.into_iter().map(|replica| replica.0).collect();
+        status_response::Shard {
+            shard: status.shard.0,
+            replica: status.replica.0,
+            leader: status.leader.map_or(0, |leader| leader.0),
+            term: status.term,
+            last_index: status.last.0,
+            applied_index: status.applied.0,
+            voters: ids(status.voters),
+            learners: ids(status.learners),
+            failed: status.failed,
+            role: role.into(),
+            behind: lags.iter().map(behind).collect(),
+            lags,
+            copies: shard.copies().into_iter().map(copy).collect(),
+            incomplete: shard.is_incomplete(),
+            halted_index: shard.halted_at().filter(|_| status.failed).map(|index| index.0),
+        }
     }
 }

@@ -31,6 +31,7 @@ fn shard(shard: u32) -> ShardDescription {
         moving: Vec::new(),
         partitions: 0,
         replicas: nodes.map(replica).to_vec(),
+        copies: Vec::new(),
         replicas_wanted: 3,
         has_quorum: true,
         at_risk: false,
@@ -158,4 +159,29 @@ fn a_round_trip_over_the_limit_names_the_setting() {
     assert_eq!(found.len(), 1);
     assert_eq!(found[0].nodes, [NodeId(3)]);
     assert!(found[0].advice.contains("raft.round_trip_ms_max to 200"), "{}", found[0].advice);
+}
+
+#[test]
+fn replicas_that_are_being_opened_are_not_reported_as_lost() {
+    let mut description = cluster();
+    for shard in &mut description.shards {
+        shard.replicas[0].state = ReplicaState::Opening;
+        shard.replicas[1].state = ReplicaState::Opening;
+    }
+    description.shards[1].replicas[2].state = ReplicaState::Rebuilding;
+    let expected = [
+        "node 3 has no data for shard 1 yet",
+        "node 1 is opening its replicas of shards 0 and 1",
+        "node 2 is opening its replicas of shards 0 and 1",
+    ];
+    assert_eq!(texts(&description), expected);
+}
+
+#[test]
+fn a_node_with_a_stale_catalog_does_not_report_a_healthy_cluster() {
+    let mut description = cluster();
+    description.problems.extend(stale_catalog(&description));
+    assert!(!description.is_healthy());
+    description.shards[0].leader = None;
+    assert_eq!(stale_catalog(&description), None, "the missing leader is the problem");
 }

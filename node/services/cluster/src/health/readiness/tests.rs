@@ -93,6 +93,7 @@ impl Fixture {
             moving: Vec::new(),
             partitions: 0,
             replicas: [1, 2, 3].map(|node| voter(number, node)).to_vec(),
+            copies: Vec::new(),
             replicas_wanted: 3,
             has_quorum: true,
             at_risk: false,
