@@ -116,7 +116,10 @@ groups:
       # A replica is rebuilt within seconds, but a disk that has returned corrupt data is likely to
       # do so again.
       - alert: KontikiReplicaFailed
-        expr: increase(kontiki_raft_damaged_replicas_total[15m]) > 0 or kontiki_raft_failed_replicas > 0
+        expr: |
+          increase(kontiki_raft_damaged_replicas_total[15m]) > 0
+            or kontiki_raft_failed_replicas > 0
+            or kontiki_raft_lost_batches > 0
         labels: {severity: warning}
         annotations:
           summary: Node {{ or $labels.pod $labels.instance }} has detected corrupt data

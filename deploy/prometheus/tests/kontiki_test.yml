@@ -142,6 +142,14 @@ tests:
               runbook_url: docs/runbooks/missing-replicas.md
       - {eval_time: 30m, alertname: KontikiReplicaFailed, exp_alerts: [*waits]}
 
+  - interval: 1m
+    input_series:
+      - {series: 'kontiki_raft_lost_batches{instance="a"}', values: 0x20}
+      - {series: 'kontiki_raft_lost_batches{instance="c"}', values: 0x9 2x10}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: KontikiReplicaFailed, exp_alerts: []}
+      - {eval_time: 11m, alertname: KontikiReplicaFailed, exp_alerts: [*waits]}
+
   # Elections in 15 minutes: 45 in `bad`, 30 in `good`.
   - interval: 1m
     input_series:
