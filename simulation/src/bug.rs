@@ -46,6 +46,7 @@ impl Bug {
                 | StateMutant::QueueDeleteDropsOutbox
                 | StateMutant::CatalogLeaseNeverEnds,
             ) => Profile::Conservation,
+            Self::Queues(StateMutant::HealthIgnoresReplicas) => Profile::Membership,
             Self::Queues(StateMutant::RestoreReusesIds) => Profile::Restore,
             Self::Queues(StateMutant::GrowthRehashesGroups) => Profile::Growth,
             Self::Queues(

@@ -3,10 +3,11 @@
 //!
 //! Modules: `node` (one node), `net` (its connections), `clock` (its clock), `operator` (admin
 //! requests), `links` (network partitions), `health` (health checks), `dump` (disk contents),
-//! `logs` (log capture), `outages` (when nodes were down or cut off) and `addresses` (peer address
-//! resolution).
+//! `logs` (log capture), `outages` (when nodes were down or cut off), `addresses` (peer address
+//! resolution), `capacity` (small disks) and `payloads` (unreadable payloads).
 
 mod addresses;
+mod capacity;
 mod clock;
 mod dump;
 mod health;
@@ -16,6 +17,7 @@ mod net;
 mod node;
 mod operator;
 mod outages;
+mod payloads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -81,8 +83,12 @@ pub struct Cluster {
     /// Nodes that have lost data and must copy it from other nodes. Cleared once the cluster is
     /// healthy again.
     pub rebuilding: BTreeSet<u32>,
-    /// Nodes with corrupted disks, which are excluded from replica comparisons.
+    /// Nodes with corrupted rows, which are excluded from replica comparisons.
     pub corrupted: BTreeSet<u32>,
+    /// The checksums of the payloads that a fault has damaged, each on one node.
+    pub damaged_payloads: BTreeSet<u32>,
+    /// Stops of a node that blocked writes, although the cluster was reported as healthy.
+    pub unsafe_stops: Vec<Incident>,
     /// Incorrect behavior observed on nodes with full disks.
     pub full_disk_incidents: Vec<Incident>,
     /// Facts for the check that only one cluster exists, such as the cluster id that each node
@@ -129,6 +135,8 @@ impl Cluster {
             impaired: BTreeMap::new(),
             rebuilding: BTreeSet::new(),
             corrupted: BTreeSet::new(),
+            damaged_payloads: BTreeSet::new(),
+            unsafe_stops: Vec::new(),
             full_disk_incidents: Vec::new(),
             observations: Vec::new(),
             outages: Vec::new(),
@@ -385,6 +393,7 @@ impl Cluster {
         for node in self.nodes.values() {
             node.clock.correct();
             node.set_stalled(false);
+            node.enlarge_disk();
             self.addresses.restore(node.id);
             node.set_sync_ms(self.params.sync_ms);
             let faults = node.disk().faults();

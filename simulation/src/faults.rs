@@ -6,6 +6,7 @@
 
 mod addresses;
 mod clocks;
+mod copies;
 mod corruption;
 mod crash;
 mod delay;
@@ -15,6 +16,7 @@ mod identity;
 mod leases;
 mod members;
 mod partition;
+mod rolling;
 mod scenario;
 
 use rand::rngs::SmallRng;
@@ -66,6 +68,8 @@ pub struct FaultKind {
     /// Whether this fault conflicts with other faults, and so is injected only if a simulation
     /// profile names it explicitly.
     pub dedicated: bool,
+    /// Whether no other fault may be active at the same time.
+    pub exclusive: bool,
     /// Minimum and maximum duration in milliseconds.
     pub duration_ms: (u64, u64),
     /// Creates a fault of this kind with its own random number generator.
@@ -110,6 +114,9 @@ pub const KINDS: &[FaultKind] = &[
     corruption::READ_ERROR,
     addresses::STALE_ADDRESS,
     partition::PARTIAL,
+    corruption::DAMAGED_BATCHES,
+    copies::INTERRUPTED_COPY,
+    rolling::ROLLING_RESTART,
     SCENARIO,
 ];
 
@@ -122,6 +129,7 @@ const DEFAULTS: FaultKind = FaultKind {
     membership: false,
     leases: false,
     dedicated: false,
+    exclusive: false,
     duration_ms: (500, 6_000),
     create: |_| unreachable!("every fault kind overrides the constructor"),
 };
@@ -129,6 +137,7 @@ const DEFAULTS: FaultKind = FaultKind {
 struct ScheduledFault {
     planned: PlannedFault,
     fault: Box<dyn Fault>,
+    is_exclusive: bool,
     state: FaultState,
 }
 
@@ -168,6 +177,7 @@ impl Nemesis {
                 scheduled.push(ScheduledFault {
                     planned: PlannedFault { number, at, until, name, detail },
                     fault: (kind.create)(SmallRng::seed_from_u64(fault_seed)),
+                    is_exclusive: kind.exclusive,
                     state: FaultState::Pending,
                 });
             }
@@ -188,11 +198,18 @@ impl Nemesis {
     /// Begins, advances and ends faults according to the current simulated time.
     pub fn tick(&mut self, cluster: &mut Cluster) {
         let now = cluster.now();
-        for scheduled in &mut self.scheduled {
+        for index in 0..self.scheduled.len() {
+            let is_blocked = self.is_blocked(&self.scheduled[index], now);
+            let scheduled = &mut self.scheduled[index];
             let planned = &mut scheduled.planned;
             let number = planned.number;
             if scheduled.state == FaultState::Pending && now >= planned.at {
-                match scheduled.fault.begin(cluster, number) {
+                let begun = if is_blocked {
+                    Err("it must not overlap an active fault".to_owned())
+                } else {
+                    scheduled.fault.begin(cluster, number)
+                };
+                match begun {
                     Ok(detail) => {
                         cluster.record_event(Some(number), &planned.name, &detail);
                         planned.detail = detail;
@@ -218,6 +235,14 @@ impl Nemesis {
                 }
             }
         }
+    }
+
+    /// Whether a fault is due, but must wait because it or an active fault is exclusive.
+    fn is_blocked(&self, fault: &ScheduledFault, now: Ms) -> bool {
+        let mut active = self.scheduled.iter().filter(|it| it.state == FaultState::Active);
+        fault.state == FaultState::Pending
+            && now >= fault.planned.at
+            && active.any(|other| other.is_exclusive || fault.is_exclusive)
     }
 
     /// Whether all faults have ended or were skipped.

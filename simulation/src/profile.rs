@@ -5,6 +5,7 @@ mod consumers;
 mod growth;
 mod scenario;
 mod settings;
+mod sizes;
 
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
+pub use self::sizes::MessageSizes;
 use crate::entropy::derive_seed;
 use crate::faults::{KINDS, SCENARIO, Scenario};
 use crate::workload::{Suite, Workload};
@@ -239,6 +241,10 @@ pub struct SeedParams {
     pub sync_ms: u64,
     /// Size of a payload segment.
     pub segment_bytes: u32,
+    /// The mix of message sizes.
+    pub message_sizes: MessageSizes,
+    /// The mean space for records on a disk; `None`: unlimited.
+    pub spare_disk_bytes: Option<u64>,
     /// Lease duration of AMQP deliveries.
     pub amqp_lease_ms: u32,
     /// Raft settings.
@@ -259,6 +265,7 @@ impl SeedParams {
         duration_ms: Option<u64>,
     ) -> Self {
         let params = Self::of_profile(seed, profile.for_seed(seed), node_count, duration_ms);
+        let params = params.with_sizes();
         match profile.only_suite() {
             Some(suite) => Self { clients: suite.clients().to_vec(), ..params },
             None if profile == Profile::Growth => params.with_growth(duration_ms),
@@ -355,6 +362,8 @@ impl SeedParams {
             segment_bytes: *[128 << 10, 256 << 10, 1 << 20]
                 .choose(&mut rng)
                 .expect("the list is not empty"),
+            message_sizes: MessageSizes::Mixed,
+            spare_disk_bytes: None,
             // The shortest allowed lease, so that leases are renewed and expire often.
             amqp_lease_ms: 3_000,
             raft: settings::raft(&mut rng),

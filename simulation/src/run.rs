@@ -303,6 +303,7 @@ impl Run {
             stop: self.stop.subscribe(),
             topics: self.topics.clone(),
             pace_ms: pace(&mut rng),
+            sizes: self.cluster.params.message_sizes,
             restore: self.restore.clone(),
             is_restarted: self.evidence.restore.is_some(),
             has_scenario: self.cluster.params.scenario.is_some(),
@@ -384,6 +385,9 @@ impl Run {
 
     /// Repairs all faults and waits, with a time limit, for the cluster to become healthy.
     fn heal(&mut self) -> Result<(), Violation> {
+        if self.cluster.has_low_disk(0) && self.cluster.params.spare_disk_bytes.is_some() {
+            self.cluster.record_event(None, "small disk filled", "");
+        }
         self.cluster.repair();
         self.cluster.record_event(None, "calm", "all faults have ended");
         let calm_since = self.cluster.now();
@@ -392,6 +396,7 @@ impl Run {
             heal_bound_ms: HEAL_MS,
             client_bound_ms: CLIENTS_MS,
             full_disks: std::mem::take(&mut self.cluster.full_disk_incidents),
+            unsafe_stops: std::mem::take(&mut self.cluster.unsafe_stops),
             ..RunEnd::default()
         };
         while self.cluster.now() < calm_since + HEAL_MS {
@@ -446,14 +451,20 @@ impl Run {
         Ok(())
     }
 
-    /// Waits until every replica has caught up, now that all writes have stopped.
+    /// Waits until every replica has caught up, now that all writes have stopped, and until the
+    /// scrub has repaired every damaged payload.
     fn converge(&mut self) -> Result<(), Violation> {
         if self.evidence.end.whole_at.is_none() {
             return Ok(());
         }
         let end = self.cluster.now() + HEAL_MS;
         loop {
-            let missing = self.cluster.health_problems(0);
+            let mut missing = self.cluster.health_problems(0);
+            let mut pause_ms = 1;
+            if missing.is_empty() {
+                // Reading all payloads is expensive.
+                (missing, pause_ms) = (self.cluster.payload_problems(), 250);
+            }
             if missing.is_empty() {
                 return Ok(());
             }
@@ -462,7 +473,7 @@ impl Run {
                 self.evidence.end.not_whole = missing;
                 return Ok(());
             }
-            self.step()?;
+            (0..pause_ms).try_for_each(|_| self.step())?;
         }
     }
 

@@ -59,6 +59,7 @@ use crate::cluster::Connector;
 use crate::history::{
     Call, ClientId, Ms, OpId, OpRejection, OpResponse, Outcome, PartitionName, Recorder,
 };
+use crate::profile::MessageSizes;
 use crate::trace::{Event, Trace};
 
 /// The workload that a client runs.
@@ -306,6 +307,8 @@ pub struct Context {
     pub topics: Topics,
     /// Minimum and maximum pause between two operations.
     pub pace_ms: (u64, u64),
+    /// The run's mix of message sizes.
+    pub sizes: MessageSizes,
     /// The progress of the run's backup and restore.
     pub restore: RestoreState,
     /// Whether the client was started after a restore.

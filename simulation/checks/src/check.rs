@@ -51,6 +51,7 @@ mod redrives_end;
 mod restore;
 mod routed_as_bound;
 mod routes;
+mod safe_to_stop;
 mod same_entries_applied;
 mod same_state_at_same_index;
 #[cfg(test)]
@@ -186,6 +187,8 @@ pub struct RunEnd {
     pub client_bound_ms: u64,
     /// Incorrect behavior of nodes with full disks.
     pub full_disks: Vec<Incident>,
+    /// Stops of a node that blocked writes, although the cluster was reported as healthy.
+    pub unsafe_stops: Vec<Incident>,
 }
 
 /// A violation that was detected while the run was in progress.

@@ -8,7 +8,7 @@ use crate::check::{LogEntry, Replica};
 
 impl Cluster {
     /// Returns the replicas of all running nodes, optionally with their logs. Skips nodes whose
-    /// disks a fault has corrupted or wiped, because their data cannot be compared.
+    /// rows a fault has corrupted or wiped, because their data cannot be compared.
     #[must_use]
     pub fn replicas(&self, with_logs: bool) -> Vec<Replica> {
         let mut all = Vec::new();
@@ -29,7 +29,7 @@ impl Cluster {
             let state = inspect::state(&view, shard)?;
             if state.applied == 0 {
                 // Skip this replica. An applied index of 0 may mean that it has or has not applied
-                // its first entry, so its state cannot be compared.
+                // its first entry, or that it is incomplete. The run waits for complete replicas.
                 continue;
             }
             let mut log = Vec::new();

@@ -42,9 +42,28 @@ impl Cluster {
             .all(|shard| statuses.iter().any(|it| it.shard.0 == shard && is_replicated(it)))
     }
 
+    /// Whether a running node other than `except` has low disk space.
+    #[must_use]
+    pub fn has_low_disk(&self, except: u32) -> bool {
+        let others = self.running_nodes().filter(|node| *node != except);
+        let mut brokers = others.filter_map(|node| self.nodes[&node].broker());
+        brokers.any(|broker| broker.raft().watch_disk().borrow().low)
+    }
+
+    /// Returns a shard that is being copied to `node`, and the sending node.
+    #[must_use]
+    pub fn copy_to(&self, node: u32) -> Option<(u32, u32)> {
+        self.running_nodes().find_map(|sender| {
+            let mut shards = self.nodes[&sender].broker()?.raft().shards().into_iter();
+            let shard =
+                shards.find(|it| it.copies().iter().any(|copy| copy.to.node().0 == node))?;
+            Some((shard.id().0, sender))
+        })
+    }
+
     /// Returns the reasons why the cluster is unhealthy: a node that is not ready, a shard without
-    /// a leader, or a replica that is missing, failed or more than `lag` entries behind. Empty if
-    /// the cluster is healthy.
+    /// a leader, or a replica that is missing, failed, incomplete or more than `lag` entries
+    /// behind. Empty if the cluster is healthy.
     #[must_use]
     pub fn health_problems(&self, lag: u64) -> Vec<String> {
         let mut health_problems = Vec::new();
@@ -59,6 +78,10 @@ impl Cluster {
             };
             if let Err(reason) = broker.is_ready() {
                 health_problems.push(format!("n{id} is not ready: {reason}"));
+            }
+            for shard in broker.raft().shards().iter().filter(|shard| shard.is_incomplete()) {
+                health_problems
+                    .push(format!("n{id}: replica of shard {} is incomplete", shard.id()));
             }
             for status in broker.shard_statuses() {
                 shards.insert(status.shard);

@@ -16,6 +16,7 @@ use kontiki_storage::memory::{Device, Disk, MemoryEngine, MemoryPayloads};
 use tonic::transport::{Channel, Endpoint, Server};
 
 use super::Addresses;
+use super::capacity::BoundedPayloads;
 use super::clock::NodeClock;
 use super::net::{Connector, TracedStream, listen};
 use crate::check::{Probe, ReplicaEvent};
@@ -51,7 +52,10 @@ pub struct Node {
     exit_reason: Mutex<Option<String>>,
     /// The broker of the running process.
     broker: Mutex<Option<Broker>>,
+    /// The payload store of the running process.
+    payloads: Mutex<Option<Arc<MemoryPayloads>>>,
     disk: Mutex<Disk>,
+    capacity: Arc<AtomicU64>,
     starts: AtomicU64,
     /// Delay, at the node's next start, between accepting peer connections and opening its Raft
     /// replicas.
@@ -89,7 +93,9 @@ impl Node {
             clock: NodeClock::new(trace.clone()),
             exit_reason: Mutex::default(),
             broker: Mutex::default(),
+            payloads: Mutex::default(),
             disk: Mutex::default(),
+            capacity: Arc::new(AtomicU64::new(params.disk_bytes(id))),
             starts: AtomicU64::new(0),
             opening_ms: AtomicU64::new(0),
             params: Arc::clone(params),
@@ -117,6 +123,16 @@ impl Node {
     pub fn set_disk(&self, disk: Disk) {
         *lock(&self.disk) = disk;
         self.set_sync_ms(self.params.sync_ms);
+    }
+
+    /// Removes the limit on the disk's capacity.
+    pub fn enlarge_disk(&self) {
+        self.capacity.store(u64::MAX, Ordering::Relaxed);
+    }
+
+    /// Returns the payload store if the node is running.
+    pub fn payloads(&self) -> Option<Arc<MemoryPayloads>> {
+        lock(&self.payloads).clone()
     }
 
     /// Sets the duration of disk syncs.
@@ -154,6 +170,7 @@ impl Node {
     /// Drops the broker and the fatal error of a stopped process.
     pub fn clear_process_state(&self) {
         lock(&self.broker).take();
+        lock(&self.payloads).take();
         lock(&self.exit_reason).take();
     }
 
@@ -233,10 +250,12 @@ impl Node {
         let connector = Connector::new(&host(self.id), self.trace.clone());
         let bootstrap_nodes =
             self.bootstrap_nodes.iter().map(|id| (NodeId(*id), self.addresses.advertised(*id)));
+        let store = MemoryPayloads::open(&disk, options);
+        *lock(&self.payloads) = Some(Arc::clone(&store));
         BrokerConfig {
             spec: self.spec(),
             engine: MemoryEngine::open(&disk),
-            payloads: MemoryPayloads::open(&disk, options),
+            payloads: Arc::new(BoundedPayloads { store, capacity: Arc::clone(&self.capacity) }),
             dialer: Arc::new(PeerDialer::new(connector.with_addresses(self.addresses.clone()))),
             clock: Arc::new(move || clock.now_ms()),
             random: Arc::new(random),

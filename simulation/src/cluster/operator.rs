@@ -8,6 +8,9 @@ use std::time::Duration;
 use kontiki_client::{Client, v1};
 use tonic::transport::Channel;
 use v1::cluster_client::ClusterClient;
+use v1::log_client::LogClient;
+use v1::partition_records::Data;
+use v1::topics_client::TopicsClient;
 
 use crate::workload::DirectClient;
 
@@ -46,6 +49,20 @@ pub enum AdminCommand {
     },
     /// Distributes the shards evenly across the nodes.
     Rebalance,
+    /// Succeeds if a node reports a healthy cluster, like `kontiki cluster health`.
+    CheckHealth {
+        /// The node to ask.
+        through: u32,
+    },
+    /// Writes to the catalog and to every data shard, within a time limit.
+    WriteToAllShards {
+        /// The topic to create and write to.
+        topic: String,
+        /// The number of data shards.
+        shards: u32,
+        /// The nodes to send the requests to, in turn.
+        through: Vec<u32>,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +70,8 @@ struct Inner {
     commands: VecDeque<AdminCommand>,
     /// Results of completed commands that have not been collected yet.
     results: Vec<(AdminCommand, Result<(), String>)>,
+    /// The error of the last completed command, if it failed.
+    last_error: Option<String>,
     busy: bool,
     stopped: bool,
 }
@@ -66,6 +85,9 @@ pub struct Operator(Arc<Mutex<Inner>>);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Time limit for removing a node, including retries.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time limit for writing to all shards. Covers several elections, and the catalog lease of a
+/// stopped node.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Operator {
     /// Queues a command.
@@ -86,6 +108,12 @@ impl Operator {
         inner.busy || !inner.commands.is_empty()
     }
 
+    /// Returns the result of the last command; `None` while one is queued or running.
+    #[must_use]
+    pub fn last_result(&self) -> Option<Result<(), String>> {
+        (!self.is_busy()).then(|| self.lock().last_error.clone().map_or(Ok(()), Err))
+    }
+
     /// Stops the operator once all queued commands have completed.
     pub fn stop(&self) {
         self.lock().stopped = true;
@@ -102,8 +130,9 @@ impl Operator {
             };
             match command {
                 Some(command) => {
-                    let done = execute(&client, &direct, &command).await;
+                    let done = Box::pin(execute(&client, &direct, &command)).await;
                     let mut inner = self.lock();
+                    inner.last_error = done.clone().err();
                     inner.results.push((command, done));
                     inner.busy = false;
                 }
@@ -149,7 +178,58 @@ async fn execute(
             let request = v1::RebalanceRequest { dry_run: false };
             admin.rebalance(request).await.map(|_| ()).map_err(text)
         }
+        AdminCommand::CheckHealth { through } => {
+            let describe = async |channel: Channel| {
+                ClusterClient::new(channel).describe_cluster(v1::DescribeClusterRequest {}).await
+            };
+            let health = direct.call(through, describe).await.map_err(text)?.health;
+            let health = health.unwrap_or_default();
+            let kinds: Vec<String> = health.problems.into_iter().map(|it| it.kind).collect();
+            if health.whole { Ok(()) } else { Err(format!("not healthy: {kinds:?}")) }
+        }
+        AdminCommand::WriteToAllShards { topic, shards, through } => {
+            let mut error = "no response".to_owned();
+            let attempts = async {
+                for node in through.into_iter().cycle() {
+                    match write_to_all(direct, node, &topic, shards).await {
+                        Ok(()) => return,
+                        Err(failed) => error = failed.to_string(),
+                    }
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+            };
+            let done = tokio::time::timeout(WRITE_TIMEOUT, attempts).await;
+            done.map_err(|_| format!("writes failed for {WRITE_TIMEOUT:?}: {error}"))
+        }
     }
+}
+
+/// Creates a topic, whose partitions are spread over all shards, and appends a record to each.
+async fn write_to_all(
+    direct: &DirectClient,
+    node: u32,
+    topic: &str,
+    shards: u32,
+) -> Result<(), kontiki_client::Error> {
+    let request = v1::CreateTopicRequest {
+        topic: topic.to_owned(),
+        partitions: shards,
+        if_not_exists: true,
+        ..v1::CreateTopicRequest::default()
+    };
+    let create = async |channel: Channel| TopicsClient::new(channel).create_topic(request).await;
+    direct.call(node, create).await?;
+    let records = v1::RecordSet { records: vec![v1::Record::default()], ..Default::default() };
+    let partition = |partition| v1::PartitionRecords {
+        topic: topic.to_owned(),
+        partition,
+        data: Some(Data::Records(records.clone())),
+    };
+    let partitions = (0..shards).map(partition).collect();
+    let request = v1::ProduceRequest { timeout_ms: 1_000, partitions, ..Default::default() };
+    let produce = async |channel: Channel| LogClient::new(channel).produce(request).await;
+    let results = direct.call(node, produce).await?.results;
+    results.into_iter().find_map(|result| result.error).map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// Requests a node's removal, with retries, and waits until the node has left.

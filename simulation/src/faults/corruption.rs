@@ -1,5 +1,5 @@
-//! Disks that corrupt or lose synced data. These faults hit one node at a time, and only while the
-//! others are healthy: no cluster can recover data that two of three replicas have lost.
+//! Disks that corrupt or lose synced data. These faults begin only while the cluster is healthy,
+//! and leave an intact copy of everything. Only payloads are damaged on several nodes at once.
 
 use rand::Rng as _;
 use rand::rngs::SmallRng;
@@ -43,49 +43,90 @@ struct Corruption {
     read_error: Option<ReadError>,
 }
 
-impl Fault for Corruption {
-    fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
-        require_healthy(cluster)?;
+impl Corruption {
+    /// Damages up to `count` payloads on a node, and returns their description.
+    fn damage_payloads(
+        &mut self,
+        cluster: &mut Cluster,
+        node: u32,
+        count: usize,
+    ) -> Result<String, String> {
+        let faults = cluster.nodes[&node].disk().faults();
+        let mut locations = faults.payload_locations();
+        // A payload is damaged on one node only, so that it survives the loss of another disk.
+        locations.retain(|it| it.length > 0 && !cluster.damaged_payloads.contains(&it.crc));
+        let chosen: Vec<_> = locations.choose_multiple(&mut self.rng, count).copied().collect();
+        if chosen.is_empty() {
+            return Err("no intact payload is stored".to_owned());
+        }
+        for location in &chosen {
+            match self.read_error {
+                Some(error) => faults.fail_payload_reads(*location, error),
+                None => faults.corrupt_payload(*location),
+            };
+            cluster.damaged_payloads.insert(location.crc);
+        }
+        Ok(format!("{}, payloads {chosen:?}", host(node)))
+    }
+
+    fn damage_row(&mut self, cluster: &mut Cluster) -> Result<String, String> {
         // Always corrupt the same node: earlier damage may still be undetected, and the other
         // replicas must stay intact.
         let node = match cluster.corrupted.first() {
             Some(node) => *node,
             None => pick_victim(cluster, &mut self.rng)?,
         };
-        if !cluster.running_nodes().any(|up| up == node) {
+        if !cluster.is_up(node) {
             return Err("the node chosen for corruption is not running".to_owned());
         }
         let faults = cluster.nodes[&node].disk().faults();
-        let target = if self.rng.random_bool(0.5) {
-            let locations = faults.payload_locations();
-            let Some(location) = locations.choose(&mut self.rng) else {
-                return Err("no payload is stored".to_owned());
-            };
-            let is_corrupted = match self.read_error {
-                Some(error) => faults.fail_payload_reads(*location, error),
-                None => faults.corrupt_payload(*location),
-            };
-            if !is_corrupted {
-                return Err("the chosen payload is empty".to_owned());
-            }
-            format!("payload {location:?}")
-        } else {
-            let family = if self.rng.random_bool(0.5) { Family::Log } else { Family::State };
-            let mut keys = faults.row_keys(family);
-            // Corrupt only rows of a shard's replica. The node's own rows could not be recovered
-            // from other nodes.
-            keys.retain(|key| kontiki_raft::inspect::is_replica_row(key));
-            let Some(key) = keys.choose(&mut self.rng) else {
-                return Err("no row is stored".to_owned());
-            };
-            match self.read_error {
-                Some(error) => faults.fail_row_reads(family, key, error),
-                None => faults.corrupt_row(family, key),
-            }
-            format!("{family:?} row {}", key.escape_ascii())
-        };
+        let family = if self.rng.random_bool(0.5) { Family::Log } else { Family::State };
+        let mut keys = faults.row_keys(family);
+        // Corrupt only rows of a shard's replica. The node's own rows could not be recovered from
+        // other nodes.
+        keys.retain(|key| kontiki_raft::inspect::is_replica_row(key));
+        let key = keys.choose(&mut self.rng).ok_or("no row is stored")?;
+        match self.read_error {
+            Some(error) => faults.fail_row_reads(family, key, error),
+            None => faults.corrupt_row(family, key),
+        }
         cluster.corrupted.insert(node);
-        Ok(format!("{}, {target}", host(node)))
+        Ok(format!("{}, {family:?} row {}", host(node), key.escape_ascii()))
+    }
+}
+
+impl Fault for Corruption {
+    fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
+        require_healthy(cluster)?;
+        if self.rng.random_bool(0.5) {
+            return self.damage_row(cluster);
+        }
+        let node = pick_victim(cluster, &mut self.rng)?;
+        self.damage_payloads(cluster, node, 1)
+    }
+}
+
+/// Different payloads are damaged on two nodes.
+pub const DAMAGED_BATCHES: FaultKind = FaultKind {
+    name: "damaged-batches",
+    description: "several payloads are corrupted on one node, and different ones on another",
+    create: |rng| Box::new(DamagedBatches(Corruption { rng, read_error: None })),
+    ..BIT_FLIP
+};
+
+struct DamagedBatches(Corruption);
+
+impl Fault for DamagedBatches {
+    fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
+        require_healthy(cluster)?;
+        let (rng, mut others) = (&mut self.0.rng, cluster.running_nodes().collect::<Vec<_>>());
+        let first = pick_victim(cluster, rng)?;
+        others.retain(|node| *node != first);
+        let second = *others.choose(rng).ok_or("no other node is running")?;
+        let count = rng.random_range(1..=8);
+        let one = self.0.damage_payloads(cluster, first, count)?;
+        let other = self.0.damage_payloads(cluster, second, count).unwrap_or_else(|reason| reason);
+        Ok(format!("{one}; {other}"))
     }
 }
 

@@ -48,7 +48,9 @@ impl Fault for DiskFull {
         set_full(cluster, self.node, true);
         let led = (0..=cluster.shards).find(|shard| cluster.leader(*shard) == Some(self.node));
         match led {
-            Some(shard) if cluster.others_are_healthy(self.node) => {
+            Some(shard)
+                if cluster.others_are_healthy(self.node) && !cluster.has_low_disk(self.node) =>
+            {
                 self.leader_ms += POLL_MS;
                 if self.leader_ms == LEADER_MS_MAX {
                     let text = format!(

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use kontiki_raft::{Status, inspect};
-use kontiki_storage::id::{ReplicaId, ShardId};
+use kontiki_storage::id::ShardId;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
 
@@ -128,9 +128,9 @@ struct ActiveScenario {
     scenario: Scenario,
     /// The nodes that the fault hits; the first is the main victim.
     victims: Vec<u32>,
-    /// The replica whose data this fault made unreadable. The cluster has recovered only once it is
-    /// replaced.
-    unreadable: Option<ReplicaId>,
+    /// The number of payloads that this fault made unreadable. The cluster has recovered only once
+    /// their repair has begun.
+    unreadable: Option<usize>,
     record: ScenarioRecord,
     is_held: bool,
     is_done: bool,
@@ -153,8 +153,8 @@ impl Fault for ScenarioFault {
         let mut followers: Vec<u32> = cluster.members().filter(|node| *node != leader).collect();
         followers.shuffle(&mut self.rng);
         let victims = inject(cluster, scenario, leader, &followers, number);
-        let needs_rebuild = matches!(scenario, Scenario::UnreadableLeader);
-        let unreadable = status(cluster, leader).filter(|_| needs_rebuild).map(|it| it.replica);
+        let unreadable =
+            (scenario == Scenario::UnreadableLeader).then(|| unreadable_count(cluster, leader));
         let suites = Topics::of(&cluster.params.clients).suites.into_iter();
         let record = ScenarioRecord {
             name: scenario.name().to_owned(),
@@ -233,10 +233,10 @@ impl ActiveScenario {
 
     fn health_problems(&self, cluster: &Cluster) -> Vec<String> {
         let mut health_problems = cluster.health_problems(LAG_MAX);
-        if let Some(replica) = self.unreadable
-            && status(cluster, replica.node().0).is_none_or(|it| it.replica == replica)
+        if let Some(count) = self.unreadable
+            && unreadable_count(cluster, self.victims[0]) >= count
         {
-            health_problems.push(format!("the unreadable replica {replica} was not replaced"));
+            health_problems.push(format!("none of the {count} unreadable payloads was repaired"));
         }
         health_problems
     }
@@ -261,8 +261,8 @@ impl ActiveScenario {
                 });
                 (!has_installed).then_some("the replica was rebuilt without a snapshot")
             }
-            // Verified elsewhere: a disk stall when it ends, and an unreadable replica by waiting
-            // for its replacement.
+            // Verified elsewhere: a disk stall when it ends, and unreadable payloads by waiting for
+            // their repair.
             Scenario::LeaderStall
             | Scenario::FollowerStall
             | Scenario::LongStall
@@ -370,6 +370,10 @@ fn set_latency(cluster: &mut Cluster, node: u32, latency: Option<Duration>) {
     for other in others {
         cluster.set_fixed_latency(node, other, latency);
     }
+}
+
+fn unreadable_count(cluster: &Cluster, node: u32) -> usize {
+    cluster.unreadable_payloads(node).expect("no scenario corrupts a row").len()
 }
 
 fn status(cluster: &Cluster, node: u32) -> Option<Status> {

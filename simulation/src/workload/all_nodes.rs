@@ -19,6 +19,7 @@ use v1::partition_records::Data;
 use super::direct::failure;
 use super::{Context, record};
 use crate::history::{Call, OpResponse, PartitionName, Producer, RecordName};
+use crate::profile::MessageSizes;
 
 /// Timeout for a request to a node.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
@@ -37,7 +38,7 @@ pub(super) async fn write(context: Context) {
     let (context, at, number) = (&context, &at, &number);
     each_node(context, PAUSE_MS, async |node, rng| {
         let name = RecordName { client: context.id.0, number: number.replace(number.get() + 1) };
-        let value = record::value(name, rng);
+        let value = record::value(name, MessageSizes::Mixed, rng);
         produce(context, node, at, name, value, REQUEST_TIMEOUT).await;
     })
     .await;

@@ -14,6 +14,7 @@ use kontiki_checks::routes;
 
 use super::{Context, record};
 use crate::history::{BindingSpec, Call, OpResponse, RecordName};
+use crate::profile::MessageSizes;
 
 /// The workload switches to a new set of temporary bindings at this interval. Clients thus know the
 /// current set from the clock alone.
@@ -88,7 +89,7 @@ pub(super) async fn publish(mut context: Context) {
     while !context.stopped() {
         let message = RecordName { client: context.id.0, number: count };
         count += 1;
-        let body = record::value(message, &mut context.rng);
+        let body = record::value(message, context.sizes.min(MessageSizes::Mixed), &mut context.rng);
         let rounds_back = context.rng.random_range(0..4);
         let round = (current_round(&context) + 1).saturating_sub(rounds_back);
         let [by_topic, by_key] = routes::temporary_bindings(round);

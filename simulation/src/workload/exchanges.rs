@@ -12,6 +12,7 @@ use v1::content_filter::Filter;
 use super::setup::with_retries;
 use super::{Context, FAILED_EXCHANGE, record};
 use crate::history::{Call, OpResponse, RecordName};
+use crate::profile::MessageSizes;
 use kontiki_checks::routes::{
     self, ALTERNATE, BY_HASH, BY_HEADER, BY_KEY, BY_TOPIC, FANOUT, FIXED, KIND, TINT,
 };
@@ -75,7 +76,7 @@ pub(super) async fn run(mut context: Context) {
     while !context.stopped() {
         let message = RecordName { client: context.id.0, number };
         number += 1;
-        let body = record::value(message, &mut context.rng);
+        let body = record::value(message, context.sizes.min(MessageSizes::Mixed), &mut context.rng);
         let (exchange, key) =
             routes::PUBLISHED.choose(&mut context.rng).expect("the list is not empty");
         for _ in 0..PUBLISH_ATTEMPTS_MAX {

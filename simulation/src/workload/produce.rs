@@ -68,7 +68,7 @@ async fn send_session(
         let at = context.random_partition();
         let name = RecordName { client: context.id.0, number: *number };
         *number += 1;
-        let value = record::value(name, &mut context.rng);
+        let (key, value) = record::key_and_value(name, context.sizes, &mut context.rng);
         let call = Call::Produce {
             at: at.clone(),
             producer: history::Producer { idempotent, session },
@@ -76,7 +76,10 @@ async fn send_session(
             checksum: crc32c::crc32c(&value),
         };
         let op = context.invoke(call);
-        let new = NewRecord::new(at.topic, value).partition(at.partition);
+        let mut new = NewRecord::new(at.topic, value).partition(at.partition);
+        if let Some(key) = key {
+            new = new.key(key);
+        }
         match producer.send(new).await {
             Ok(delivery) => in_flight.push(async move { (op, delivery.await) }),
             Err(error) => failed |= record_outcome(context, op, Err(error)),

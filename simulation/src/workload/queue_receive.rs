@@ -124,7 +124,7 @@ pub(super) fn delivery(message: &v1::IncomingMessage) -> Delivery {
     let lease_ms = i64::try_from(LEASE_MS).expect("the lease duration fits in i64");
     Delivery {
         message_id: message.message_id.clone(),
-        message: record::name(Some(&message.body)),
+        message: record::name_in(message.key.as_ref(), Some(&message.body)),
         number: message.deliveries,
         sent_ms: message.sent_ms,
         granted_ms: message.until_ms - lease_ms,

@@ -26,13 +26,14 @@ pub(super) async fn run(mut context: Context, queues: Vec<Queue>) {
         let queue = queues.choose(&mut context.rng).expect("the list is not empty");
         let message = RecordName { client: context.id.0, number };
         number += 1;
-        let body = record::value(message, &mut context.rng);
+        let (key, body) = record::key_and_value(message, context.sizes, &mut context.rng);
         let group = queue.grouped.then(|| context.rng.random_range(0..GROUPS));
         let priority = context.rng.random_range(0..4);
         let is_delayed = queue.name == JOBS && context.rng.random_bool(0.3);
         let delay_ms = is_delayed.then(|| context.rng.random_range(100..2_000));
         for _ in 0..SEND_ATTEMPTS_MAX {
             let outgoing = v1::OutgoingMessage {
+                key: key.clone(),
                 body: body.clone(),
                 group: group.map(|group| group.to_string()).unwrap_or_default(),
                 deduplication_id: format!("{}/{}", message.client, message.number),

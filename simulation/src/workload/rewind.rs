@@ -61,7 +61,12 @@ pub(super) async fn fetch(
         return Err(error.into());
     }
     let seen = |record: &v1::Record| {
-        record::from_parts(record.offset, record.timestamp_ms, record.value.as_ref())
+        record::from_parts(
+            record.offset,
+            record.timestamp_ms,
+            record.key.as_ref(),
+            record.value.as_ref(),
+        )
     };
     Ok(OpResponse::Fetched {
         records: part.records.iter().map(seen).collect(),

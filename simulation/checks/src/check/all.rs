@@ -55,6 +55,7 @@ use super::redriven_once::REDRIVEN_ONCE;
 use super::redrives_end::REDRIVES_END;
 use super::restore::{self, RESTORE_FENCES_PRODUCERS, RESTORE_KEEPS_PREPARED};
 use super::routed_as_bound::ROUTED_AS_BOUND;
+use super::safe_to_stop::SAFE_TO_STOP;
 use super::same_entries_applied::SAME_ENTRIES_APPLIED;
 use super::same_state_at_same_index::SAME_STATE_AT_SAME_INDEX;
 use super::schemas::{
@@ -151,6 +152,7 @@ pub const ALL: &[&Check] = &[
     &TRACKING_COMPLETE,
     &CATALOG_LINEARIZABLE,
     &FULL_DISKS,
+    &SAFE_TO_STOP,
     &LIVENESS_DURING_FAULTS,
     &LIVENESS,
 ];

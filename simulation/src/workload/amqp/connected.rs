@@ -16,6 +16,7 @@ use tokio::time::sleep;
 
 use super::channel::Channel;
 use crate::history::{Call, ConsumerCall, OpRejection, OpResponse, Outcome, RecordName};
+use crate::profile::MessageSizes;
 use crate::workload::direct::REQUEST_TIMEOUT;
 use crate::workload::{
     AMQP_SILENCE_MS, AUTO_DELETE, Context, DETACHED_WITHIN_MS, EXCLUSIVE, IF_UNUSED, SINGLE_ACTIVE,
@@ -39,7 +40,7 @@ pub(in crate::workload) async fn feed(mut context: Context) {
         message.number += 1;
         let queue = *QUEUES.choose(&mut context.rng).expect("the list is not empty");
         let queue = if context.rng.random_bool(0.3) { SINGLE_ACTIVE } else { queue };
-        let body = record::value(message, &mut context.rng);
+        let body = record::value(message, context.sizes.min(MessageSizes::Mixed), &mut context.rng);
         let messages = vec![v1::OutgoingMessage { body, ..Default::default() }];
         let request = v1::SendRequest { queue: queue.to_owned(), messages, ..Default::default() };
         let work = async { context.client.admin().send(request).await.map(|_| OpResponse::Done) };

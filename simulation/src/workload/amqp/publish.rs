@@ -50,7 +50,7 @@ async fn publish_on_connection(
         for _ in 0..context.rng.random_range(1..6) {
             *number += 1;
             let message = RecordName { client: context.id.0, number: *number };
-            let body = record::value(message, &mut context.rng);
+            let body = record::value(message, context.sizes, &mut context.rng);
             let exchange = if context.rng.random_bool(0.5) { EXCHANGE } else { "" };
             let op = context.invoke(Call::Amqp(AmqpCall::Publish(message)));
             if confirms {
