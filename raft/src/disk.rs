@@ -7,7 +7,6 @@
 //! Also detects poisoned storage, and stalled syncs; see [`crate::stall`].
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -54,14 +53,12 @@ impl Disk {
 /// The result of the last free space check.
 pub(crate) struct DiskMonitor {
     disk: watch::Sender<Disk>,
-    /// Free bytes on the disk of the key-value store. Payload files may be on another disk.
-    rows_free: Arc<AtomicU64>,
 }
 
 impl DiskMonitor {
     pub(crate) fn new(limit: u64) -> Self {
         let disk = Disk { free: u64::MAX, limit, low: false, filling: false };
-        Self { disk: watch::Sender::new(disk), rows_free: Arc::new(AtomicU64::new(u64::MAX)) }
+        Self { disk: watch::Sender::new(disk) }
     }
 }
 
@@ -70,8 +67,8 @@ impl NodeInner {
     /// payload files and the one with the key-value store.
     pub(crate) fn free_bytes(&self) -> impl Fn() -> u64 + Send + use<> {
         let payloads = self.staging.payloads.clone();
-        let rows_free = self.disk.rows_free.clone();
-        move || payloads.stats().free_bytes.min(rows_free.load(Ordering::Relaxed))
+        let admission = self.admission.clone();
+        move || payloads.stats().free_bytes.min(admission.rows_free_bytes())
     }
 }
 
@@ -149,7 +146,7 @@ pub(crate) async fn run(node: Weak<NodeInner>) {
             let Some(node) = node.upgrade().map(RaftNode) else { return };
             if checks % RESERVE_CHECKS == 0 {
                 let free = node.0.staging.engine.maintain_reserve();
-                node.0.disk.rows_free.store(free, Ordering::Relaxed);
+                node.0.admission.set_rows_free_bytes(free);
             }
             let _ = node.check_disk();
         }

@@ -52,7 +52,8 @@ pub struct Options {
     pub tail_bytes_max: usize,
     /// Maximum bytes of log entries in one AppendEntries request (always at least one entry).
     pub append_bytes_max: usize,
-    /// Maximum in-flight AppendEntries requests per shard and follower.
+    /// Maximum in-flight AppendEntries requests per shard and follower. Their total size is limited
+    /// to this many times `append_bytes_max`.
     pub append_window: usize,
     /// Time without a response after which a follower is considered unreachable.
     pub append_timeout_ms: u64,
@@ -81,13 +82,21 @@ pub struct Options {
     /// other nodes' disks work, this node also leaves its shards to them until its syncs are fast
     /// again.
     pub sync_stall_ms: u64,
-    /// Bytes of rows and payloads per snapshot chunk.
+    /// Maximum bytes of rows and payloads per snapshot chunk. A larger record batch is sent alone.
     pub snapshot_part_bytes: usize,
+    /// Maximum rate at which this node sends data to replicas that catch up or are rebuilt. It is
+    /// exceeded if a copy would otherwise not finish under the current load. 0: unlimited.
+    pub copy_bytes_per_second: u64,
+    /// Rate at which this node verifies the checksums of its stored data in the background. 0: no
+    /// scrub.
+    pub scrub_bytes_per_second: u64,
+    /// Time from the end of one pass of the scrub to the start of the next.
+    pub scrub_interval_ms: u64,
     /// Free disk space below which the node rejects new records and transfers leadership to nodes
     /// that have space.
     pub free_bytes_propose_min: u64,
-    /// Free disk space below which the node rejects new records even as a follower. Below half of
-    /// this value, it also rejects commands without records, such as acknowledgments and deletions.
+    /// Free disk space below which the node rejects new records even as a follower. Below a quarter
+    /// of this value, or 64 MiB if that is less, it also rejects acknowledgments and deletions.
     pub free_bytes_append_min: u64,
     /// Maximum difference between two nodes' clocks for them to count as agreeing. Record expiry,
     /// delays and leases use the time on which a quorum of clocks agrees. Other clocks are ignored
@@ -126,6 +135,9 @@ impl Default for Options {
             commit_bytes_max: 16 << 20,
             sync_stall_ms: 3_000,
             snapshot_part_bytes: 1 << 20,
+            copy_bytes_per_second: 0,
+            scrub_bytes_per_second: 4 << 20,
+            scrub_interval_ms: 86_400_000,
             free_bytes_propose_min: 512 << 20,
             free_bytes_append_min: 256 << 20,
             clocks_apart_ms_max: 1_000,
@@ -258,9 +270,10 @@ impl Options {
     }
 
     /// Returns the free disk space below which even commands that carry no records, such as
-    /// acknowledgments, are rejected.
+    /// acknowledgments, are rejected. It is half of the storage engine's default reserve, so that
+    /// the other half can store deletions on a full disk.
     pub(crate) fn free_bytes_rows_min(&self) -> u64 {
-        self.free_bytes_append_min / 2
+        (self.free_bytes_append_min / 4).min(64 << 20)
     }
 
     /// Returns how long a follower refuses to vote for other candidates after responding to its

@@ -82,6 +82,8 @@ pub(crate) struct Admission {
     command_bytes_max: usize,
     /// Free bytes on the disk at the last check.
     free_bytes: AtomicU64,
+    /// Free bytes on the disk of the key-value store. Payload files may be on another disk.
+    rows_free_bytes: AtomicU64,
     free_bytes_min: u64,
     /// Minimum free disk space, in bytes, for accepting a command without payloads, such as one
     /// that frees space.
@@ -97,6 +99,7 @@ impl Admission {
             pending_bytes_max: options.proposals_bytes_max,
             command_bytes_max: options.link_message_bytes_max.saturating_sub(1 << 20),
             free_bytes: AtomicU64::new(u64::MAX),
+            rows_free_bytes: AtomicU64::new(u64::MAX),
             free_bytes_min: options.free_bytes_propose_min,
             free_bytes_small_min: options.free_bytes_rows_min(),
             stopping: AtomicBool::new(false),
@@ -117,6 +120,14 @@ impl Admission {
 
     pub(crate) fn free_bytes(&self) -> u64 {
         self.free_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_rows_free_bytes(&self, free: u64) {
+        self.rows_free_bytes.store(free, Ordering::Relaxed);
+    }
+
+    pub(crate) fn rows_free_bytes(&self) -> u64 {
+        self.rows_free_bytes.load(Ordering::Relaxed)
     }
 
     pub(crate) fn pending_bytes(&self) -> usize {
@@ -142,8 +153,11 @@ impl Admission {
 
     /// Checks that the disk has enough free space for a command with or without payloads.
     fn check_disk(&self, has_payloads: bool) -> Result<(), ProposeError> {
-        let limit = if has_payloads { self.free_bytes_min } else { self.free_bytes_small_min };
-        let free = self.free_bytes();
+        let (free, limit) = if has_payloads {
+            (self.free_bytes(), self.free_bytes_min)
+        } else {
+            (self.rows_free_bytes(), self.free_bytes_small_min)
+        };
         let node = self.node;
         if free < limit { Err(ProposeError::DiskFull { node, free, limit }) } else { Ok(()) }
     }

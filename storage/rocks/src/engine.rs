@@ -19,6 +19,7 @@ use crate::corruption_flag;
 use crate::disk_full::{SpaceWait, is_transient};
 use crate::error::convert;
 use crate::inventory::Inventory;
+use crate::low_space;
 use crate::mark::DurabilityMark;
 use crate::options::Options;
 use crate::range_delete::SmallRanges;
@@ -48,11 +49,13 @@ pub struct RocksEngine {
 pub struct Store {
     pub db: DB,
     dir: PathBuf,
-    options: Options,
+    pub options: Options,
     /// Kept because RocksDB exposes its statistics through this object.
     pub db_options: rocksdb::Options,
     cache: Cache,
     reserve: Reserve,
+    /// Whether RocksDB is configured for a [nearly full disk](low_space).
+    pub is_low: AtomicBool,
     poison: Arc<OnceLock<String>>,
     /// If a corrupt or unreadable file has made the store reject all writes, the error for that
     /// file.
@@ -94,11 +97,12 @@ impl Store {
         reserve.release_for_open()?;
         let mut inventory = Inventory::open(dir, exists)?;
         recovery::prepare(dir, &mut mark, &mut inventory)?;
-        check_space_for_open(dir, &reserve, options.free_bytes_min)?;
+        check_space_for_open(dir, &reserve, &options)?;
         let cache = tuning::cache(&options);
         let db_options = tuning::database(&options);
         continuity::enforce(dir, &db_options)?;
-        let families = tuning::families(&options, &cache, purpose == Purpose::Node);
+        let is_low = low_space::is_low(&options, reserve.free()?, false);
+        let families = tuning::families(&options, &cache, purpose == Purpose::Node, is_low);
         let db =
             DB::open_cf_descriptors(&db_options, dir, families).map_err(|e| convert(&op, &e))?;
         let lost = lost_writes(dir, db.latest_sequence_number(), mark.sequence());
@@ -127,6 +131,7 @@ impl Store {
             wal: Mutex::new(Wal::new(dir, options.journal_bytes, inventory)),
             journal_allowed: AtomicBool::new(false),
             reserve,
+            is_low: AtomicBool::new(is_low),
             options,
             db_options,
             cache,
@@ -186,9 +191,10 @@ impl Drop for RocksEngine {
 }
 
 /// Checks for enough free space to open the store: RocksDB flushes the replayed WAL to an SST file.
-fn check_space_for_open(dir: &Path, reserve: &Reserve, reserved: u64) -> Result<(), Error> {
-    let replayed = wal::bytes(dir);
-    let (free, limit) = (reserve.free()?, replayed.min(reserved).saturating_add(OPENING_BYTES));
+fn check_space_for_open(dir: &Path, reserve: &Reserve, options: &Options) -> Result<(), Error> {
+    // Only the part of the WAL that was still in write buffers is replayed.
+    let replayed = wal::bytes(dir).min(options.write_buffers_bytes as u64);
+    let (free, limit) = (reserve.free()?, replayed.min(options.free_bytes_min) + OPENING_BYTES);
     if free < limit {
         return Err(Error::Full { op: "opening the store", free, limit });
     }
@@ -347,11 +353,14 @@ impl Store {
         }
     }
 
+    /// Returns the sum of a numeric RocksDB property over both column families.
+    pub fn property_sum(&self, name: &properties::PropName) -> u64 {
+        let value = |f| self.db.property_int_value_cf(self.handle(f), name).ok().flatten();
+        Family::ALL.into_iter().filter_map(value).sum()
+    }
+
     fn stats(&self) -> EngineStats {
-        let sum = |name| {
-            let value = |f| self.db.property_int_value_cf(self.handle(f), name).ok().flatten();
-            Family::ALL.into_iter().filter_map(value).sum::<u64>()
-        };
+        let sum = |name| self.property_sum(name);
         let ticker = |t| self.db_options.get_ticker_count(t);
         EngineStats {
             disk_bytes: sum(properties::TOTAL_SST_FILES_SIZE) + wal::bytes(&self.dir),
@@ -425,7 +434,9 @@ impl Engine for RocksEngine {
     }
 
     fn maintain_reserve(&self) -> u64 {
-        self.store.reserve.maintain().unwrap_or(u64::MAX)
+        let Ok(free) = self.store.reserve.maintain() else { return u64::MAX };
+        self.store.adapt_to_free_space(free);
+        free
     }
 
     fn allow_journal(&self) {

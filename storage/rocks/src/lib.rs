@@ -32,6 +32,7 @@ mod engine;
 mod error;
 mod inventory;
 mod journal;
+mod low_space;
 mod options;
 mod overlay;
 mod range_delete;

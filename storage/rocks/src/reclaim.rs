@@ -37,9 +37,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// Disk space is not reclaimed from a WAL or column family smaller than this.
 const SLACK_BYTES: u64 = 16 << 20;
 
-/// Disk space is reclaimed only while this many bytes are free, because flushing and compacting
-/// need temporary space. A compaction must leave at least half of it free.
-pub const FREE_BYTES_MIN: u64 = 128 << 20;
+/// Disk space that a compaction must leave free for concurrent writes and flushes.
+pub const COMPACTION_MARGIN_BYTES: u64 = 32 << 20;
 
 /// Minimum size of a key range that is compacted as a unit. Ranges end at SST file boundaries.
 const SLICE_BYTES: u64 = 32 << 20;
@@ -193,7 +192,7 @@ pub fn run_pass(
     pause: Pause<'_>,
 ) -> Result<(), ReclaimError> {
     let flush = |family: Family| -> Result<(), ReclaimError> {
-        if free() < FREE_BYTES_MIN {
+        if free() < store.flush_bytes() {
             return Err(ReclaimError::Unwritable);
         }
         Ok(store.db.flush_cf(store.handle(family))?)
@@ -255,7 +254,7 @@ fn shrink(
         }
         let live: u64 = touched.iter().map(|it| it.live_bytes).sum();
         let output = live.min(inputs.iter().map(|file| file.size as u64).sum());
-        let needed = FREE_BYTES_MIN.max(output + FREE_BYTES_MIN / 2);
+        let needed = output + COMPACTION_MARGIN_BYTES;
         if free() < needed {
             result = Err(ReclaimError::NoSpace(needed));
             continue;

@@ -1,8 +1,8 @@
 //! The disk reserve: a preallocated file that is shrunk when the disk is full.
 //!
 //! Free-space limits stop this node from filling the disk, but they don't stop other programs. Even
-//! on a full disk, committed entries must still be applied, and RocksDB needs space to open a
-//! store, because it flushes the replayed WAL.
+//! on a full disk, committed entries must be applied and deletions stored, and RocksDB needs space
+//! to open a store, because it flushes the replayed WAL.
 //!
 //! The file is shrunk in steps, one per call of [`Reserve::maintain`], so that a program that is
 //! still filling the disk consumes one step, not the whole reserve.
@@ -121,7 +121,7 @@ fn target_bytes(configured: u64, allocated_bytes: u64, free: u64) -> u64 {
     if allocated_bytes > configured {
         return configured;
     }
-    if free < configured / 2 {
+    if free < configured {
         return allocated_bytes.saturating_sub(configured.div_ceil(STEPS));
     }
     if free / FREE_FACTOR >= configured { configured } else { allocated_bytes }
@@ -140,8 +140,8 @@ mod tests {
             (0, 799, 0),
             (50, 799, 50),
             (50, 800, 100),
-            (100, 50, 100),
-            (100, 49, 75),
+            (100, 100, 100),
+            (100, 99, 75),
             (75, 0, 50),
             (25, 0, 0),
             (10, 0, 0),

@@ -7,6 +7,7 @@ use rocksdb::{
     DBRecoveryMode, LruCacheOptions, WriteBufferManager,
 };
 
+use crate::low_space;
 use crate::options::Options;
 
 /// Flushes a write buffer once it holds 500 range tombstones, which slow down every read, or once
@@ -54,17 +55,28 @@ pub fn cache(options: &Options) -> Cache {
     Cache::new_lru_cache_opts(&cache)
 }
 
-/// Returns the descriptors of both column families.
-pub fn families(options: &Options, cache: &Cache, compacts: bool) -> Vec<ColumnFamilyDescriptor> {
+/// Returns the descriptors of all column families. `is_low`: the disk is [nearly full](low_space).
+pub fn families(
+    options: &Options,
+    cache: &Cache,
+    compacts: bool,
+    is_low: bool,
+) -> Vec<ColumnFamilyDescriptor> {
     let descriptor = |f: Family| {
-        let mut cf = family(f, options, cache);
-        cf.set_disable_auto_compactions(!compacts);
+        let mut cf = family(f, cache);
+        cf.set_write_buffer_size(low_space::write_buffer_bytes(options, f, is_low));
+        cf.set_disable_auto_compactions(!compacts || is_low);
         ColumnFamilyDescriptor::new(f.name(), cf)
     };
-    Family::ALL.into_iter().map(descriptor).collect()
+    // The default family is unused, but the largest write buffer determines how much space is
+    // preallocated for the first WAL file.
+    let mut unused = rocksdb::Options::default();
+    unused.set_write_buffer_size(low_space::WRITE_BUFFER_BYTES);
+    let unused = ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, unused);
+    Family::ALL.into_iter().map(descriptor).chain([unused]).collect()
 }
 
-fn family(family: Family, options: &Options, cache: &Cache) -> rocksdb::Options {
+fn family(family: Family, cache: &Cache) -> rocksdb::Options {
     let mut cf = rocksdb::Options::default()
         .get_options_from_string(TOMBSTONE_LIMITS)
         .expect("the pinned RocksDB version supports these options");
@@ -86,7 +98,6 @@ fn family(family: Family, options: &Options, cache: &Cache) -> rocksdb::Options 
         // Raft logs are appended in key order and deleted from the front, so they need few LSM
         // levels. With fewer levels, compaction drops range tombstones sooner.
         Family::Log => {
-            cf.set_write_buffer_size(options.log_write_buffer_bytes);
             cf.set_num_levels(3);
             cf.set_max_bytes_for_level_multiplier(20.0);
             cf.add_compact_on_deletion_collector_factory(4096, 2048, 0.5);
@@ -94,7 +105,6 @@ fn family(family: Family, options: &Options, cache: &Cache) -> rocksdb::Options 
             table.set_block_size(32 << 10);
         }
         Family::State => {
-            cf.set_write_buffer_size(options.state_write_buffer_bytes);
             cf.add_compact_on_deletion_collector_factory(4096, 2048, 0.5);
             table.set_block_size(8 << 10);
             // Use Bloom filters in the top levels, whose files are short-lived, because they are

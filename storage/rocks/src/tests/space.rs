@@ -184,11 +184,39 @@ fn a_compaction_waits_for_space_for_the_live_rows_that_it_rewrites() {
         batch.delete_range(Family::State, range(0, ROWS));
         batch.put(Family::State, key(3 * ROWS), "");
     });
-    let result = reclaim::run_pass(&engine.store, &|| reclaim::FREE_BYTES_MIN, &|_| Ok(()));
+    let free = reclaim::COMPACTION_MARGIN_BYTES + (64 << 20);
+    let result = reclaim::run_pass(&engine.store, &|| free, &|_| Ok(()));
     assert!(matches!(result, Err(reclaim::ReclaimError::NoSpace(_))), "{result:?}");
     assert!(file_bytes(&engine) > 100 << 20);
     reclaim_once(&engine);
     assert!(file_bytes(&engine) < 80 << 20, "{} bytes", file_bytes(&engine));
+}
+
+#[test]
+fn deleted_rows_are_reclaimed_with_half_of_the_default_reserve() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = filled_store(dir.path(), Family::State);
+    write(&engine, |batch| batch.delete_range(Family::State, range(0, ROWS)));
+    reclaim::run_pass(&engine.store, &|| 64 << 20, &|_| Ok(())).unwrap();
+    assert!(file_bytes(&engine) < 4 << 20, "{} bytes", file_bytes(&engine));
+}
+
+#[test]
+fn a_nearly_full_disk_gets_small_flushes_and_no_automatic_compactions() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = crate::Options { free_bytes_min: 128 << 20, ..test_options() };
+    let mut engine = with_journal(dir.path(), options);
+    Arc::get_mut(&mut engine).unwrap().reclaimer = None;
+    let settled_files = || {
+        engine.store.db.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
+        engine.store.db.live_files().unwrap()
+    };
+    engine.store.adapt_to_free_space(100 << 20);
+    (0..ROWS * 2 / 3).for_each(|n| write(&engine, |it| it.put(Family::State, key(n), value(n))));
+    let files = settled_files();
+    assert!(files.len() > 4 && files.iter().all(|file| file.level == 0 && file.size < 5 << 20));
+    engine.store.adapt_to_free_space(u64::MAX);
+    assert!(settled_files().iter().any(|file| file.level > 0));
 }
 
 #[test]

@@ -78,6 +78,7 @@ pub fn run_on_small_disk(mount_point: &Path) {
 
     let first = fill(mount_point, "first");
     assert!(engine.maintain_reserve() > 0, "part of the reserve must be released");
+    assert!(reserved() > 0, "the reserve must be released in steps");
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -91,7 +92,7 @@ pub fn run_on_small_disk(mount_point: &Path) {
         put(&engine, 1_000..3_500);
         done.store(true, Ordering::Relaxed);
     });
-    assert!(reserved() > 0, "the writes must not use up the whole reserve");
+    assert!(engine.maintain_reserve() > RESERVE / 4, "the writes must not use up the reserve");
     // The writes used an unpredictable part of the engine's spare disk space, so restore it.
     fs::remove_file(first).unwrap();
     engine.maintain_reserve();

@@ -1,6 +1,13 @@
 //! Tests nodes whose disks fill up.
 
+use std::fs;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
 use kontiki_it::fixture::{Fixture, TOPIC};
+use kontiki_it::process::{self, Node, NodeSpec};
+use kontiki_it::scratch::ScratchDir;
 use kontiki_it::{LaunchConfig, files, http, wait};
 use kontiki_proto::v1::{self, ErrorKind};
 
@@ -95,6 +102,70 @@ pub async fn leader_with_full_disk_is_replaced() {
     fixture.wait_for_progress().await;
     assert!(fixture.cluster.node(full).is_running(), "the node with the full disk exited");
     fixture.stop_and_verify("a leader's full disk").await;
+}
+
+/// Mounts a small disk that outlives a node's process. It exists while the returned child runs.
+fn mount_small_disk(at: &Path) -> (Child, PathBuf) {
+    fs::create_dir(at).unwrap();
+    let mut command = process::on_small_disk(DISK_BYTES, at, Path::new("sh"));
+    command.args(["-c", "echo && exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    child.stdout.as_mut().unwrap().read_exact(&mut [0]).expect("the disk is mounted");
+    let path = format!("/proc/{}/root{}", child.id(), at.display());
+    (child, path.into())
+}
+
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+pub async fn deletions_free_a_completely_full_disk() {
+    let scratch = ScratchDir::new("delete-full");
+    let (mut mount, disk) = mount_small_disk(&scratch.path().join("disk"));
+    let spec = NodeSpec { data: disk.join("data"), ..NodeSpec::new(1, scratch.path()) };
+    let (client, reserve) = (spec.client.to_string(), spec.data.join("rows/reserve.space"));
+    let config = SMALL_DISK.replace("[raft]\n", "[raft]\nlog_keep_ms = 100\n");
+    let members = format!("1={}", spec.peer);
+    let mut node = Node::new(spec, &members, Some(&config));
+    let run = |line: &str| {
+        let mut command = Command::new(process::binary());
+        let output = command.args(["--bootstrap", &client]).args(line.split(' ')).output().unwrap();
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let reserved = || fs::metadata(&reserve).map_or(0, |file| file.len());
+    let free = || rustix::fs::statvfs(&disk).map(|it| it.f_bavail * it.f_frsize).unwrap();
+    let until = async |what: &str, condition: &dyn Fn() -> bool| {
+        let state = || format!("{} bytes free, {} reserved", free(), reserved());
+        wait::until(what, || std::future::ready(condition().then_some(()).ok_or_else(state))).await;
+    };
+    node.start();
+    node.wait_ready().await;
+    let file = scratch.path().join("records");
+    fs::write(&file, vec![7; 50 << 20]).unwrap();
+    run("topic create t --partitions 1");
+    run(&format!("produce t --file {}", file.display()));
+    run("queue create q");
+    run("queue send q first");
+    run("queue send q second");
+
+    let filler = files::fill_disk(&disk, 0).unwrap();
+    until("the reserve to be released", &|| reserved() < 32 << 20).await;
+    assert!(run("queue receive q --ack").contains("first"));
+    run("queue purge q");
+    run("queue delete q");
+    run("topic delete-records t --partition 0 --before 1");
+
+    fs::remove_file(filler).unwrap();
+    until("the reserve to be restored", &|| reserved() == 32 << 20).await;
+    assert!(node.terminate().await.success());
+    files::fill_disk(&disk, 0).unwrap();
+    node.start();
+    node.wait_ready().await;
+    let before = free();
+    run("topic delete t");
+    until("the topic's space", &|| free() > before + (30 << 20)).await;
+    assert!(node.terminate().await.success());
+    assert!(!node.log_tail().contains("No space left"), "{}", node.log_tail());
+    // Waiting closes the child's input, which ends it.
+    mount.wait().unwrap();
 }
 
 /// Returns one record for a topic whose contents the test does not verify.

@@ -69,6 +69,11 @@ fn main() -> ExitCode {
             full_disks::leader_with_full_disk_is_replaced,
         ),
         trial(
+            "deletions_free_a_completely_full_disk",
+            &namespaces,
+            full_disks::deletions_free_a_completely_full_disk,
+        ),
+        trial(
             "engine_writes_and_reopens_on_full_disk",
             &namespaces,
             engine::engine_writes_and_reopens_on_full_disk,

@@ -1,0 +1,63 @@
+//! Limits RocksDB's temporary disk use while the disk is nearly full, so that deletions can be
+//! stored within the [reserve](crate::reserve).
+//!
+//! RocksDB checks for space neither before a flush nor before a compaction, and preallocates a
+//! write buffer's size for each WAL file. So the write buffers are made small, and only
+//! [`crate::reclaim`] compacts, which does check.
+
+use std::sync::atomic::Ordering;
+
+use kontiki_storage::Family;
+use rocksdb::properties;
+
+use crate::engine::Store;
+use crate::options::Options;
+
+/// Maximum size of a write buffer while the disk is nearly full.
+pub const WRITE_BUFFER_BYTES: usize = 4 << 20;
+
+/// Disk space for the new WAL file and the concurrent writes of a flush.
+const FLUSH_MARGIN_BYTES: u64 = 8 << 20;
+
+/// Whether the disk is nearly full. The limit is higher if it already `was_low`, to avoid flapping.
+pub fn is_low(options: &Options, free: u64, was_low: bool) -> bool {
+    free < (options.free_bytes_min / 2).saturating_mul(if was_low { 4 } else { 3 })
+}
+
+/// Returns the size of a column family's write buffer.
+pub fn write_buffer_bytes(options: &Options, family: Family, is_low: bool) -> usize {
+    let configured = match family {
+        Family::Log => options.log_write_buffer_bytes,
+        Family::State => options.state_write_buffer_bytes,
+    };
+    if is_low { configured.min(WRITE_BUFFER_BYTES) } else { configured }
+}
+
+impl Store {
+    /// Returns the free disk space that is needed to flush all write buffers.
+    pub fn flush_bytes(&self) -> u64 {
+        self.property_sum(properties::CUR_SIZE_ALL_MEM_TABLES) + FLUSH_MARGIN_BYTES
+    }
+
+    /// Reconfigures RocksDB if the disk has become nearly full, or has space again.
+    pub fn adapt_to_free_space(&self, free: u64) {
+        let was_low = self.is_low.load(Ordering::Relaxed);
+        let is_low = is_low(&self.options, free, was_low);
+        // Smaller write buffers are flushed at once, so wait until the reserve has made room.
+        if is_low == was_low || (is_low && free < self.flush_bytes()) {
+            return;
+        }
+        self.is_low.store(is_low, Ordering::Relaxed);
+        for family in Family::ALL {
+            let bytes = write_buffer_bytes(&self.options, family, is_low).to_string();
+            let disabled = is_low.to_string();
+            let changes = [("write_buffer_size", &*bytes), ("disable_auto_compactions", &disabled)];
+            // RocksDB syncs its options file.
+            let set = || self.db.set_options_cf(self.handle(family), &changes);
+            if let Err(error) = kontiki_storage::blocking::run(set) {
+                tracing::warn!(%error, "failed to adapt RocksDB to the free disk space; retrying");
+                self.is_low.store(was_low, Ordering::Relaxed);
+            }
+        }
+    }
+}
