@@ -8,14 +8,18 @@
 //!
 //! A leader that was elected after the loss has no record of the acknowledgment, and simply catches
 //! the follower up.
+//!
+//! If a majority has reverted, it can elect a leader that lacks committed entries. A replica that
+//! has them then halts, even across restarts, because it may hold their only copy.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
-use kontiki_storage::id::{ReplicaId, ShardId};
+use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
 use kontiki_storage::{Error, Family, View, WriteBatch, key};
+use openraft::async_runtime::watch::WatchReceiver as _;
 
 use crate::committer::CommitQueue;
 use crate::shard::Shard;
@@ -86,12 +90,82 @@ pub(crate) fn quarantine(shard: Shard, commits: CommitQueue) {
 }
 
 /// Fails if this replica was durably marked, before a restart, as having lost acknowledged log
-/// entries.
-pub(crate) fn check(view: &dyn View, shard: ShardId, replica: ReplicaId) -> Result<(), Error> {
-    if view.get(Family::Log, &key::raft_reverted(shard))? == Some(marker(replica)) {
-        return Err(Error::corrupt(format!("replica {replica} of shard {shard}"), REASON));
+/// entries. If its leader had lost them instead, returns the index at which the replica halted.
+pub(crate) fn check(
+    view: &dyn View,
+    shard: ShardId,
+    replica: ReplicaId,
+) -> Result<Option<LogIndex>, Error> {
+    let row = view.get(Family::Log, &key::raft_reverted(shard))?.unwrap_or_default();
+    match row.strip_prefix(&marker(replica)[..]) {
+        None => Ok(None),
+        Some([]) => Err(Error::corrupt(format!("replica {replica} of shard {shard}"), REASON)),
+        Some(index) => Ok(index.try_into().ok().map(|index| LogIndex(u64::from_be_bytes(index)))),
     }
-    Ok(())
+}
+
+/// Halts a replica if `leader` lacks one of its committed entries, judging by the ids that the
+/// leader has `named` from its own log. Returns whether the replica has halted. openraft must not
+/// see such a request: it would panic, or overwrite the entries.
+pub(crate) fn halt_if_leader_reverted(
+    shard: &Shard,
+    leader: Vote,
+    mut named: impl Iterator<Item = LogId>,
+) -> bool {
+    if shard.halted_at().is_some() {
+        return true;
+    }
+    let (term, committed) = {
+        let receiver = shard.0.raft.metrics();
+        let metrics = receiver.borrow_watched();
+        (metrics.current_term, metrics.local_committed)
+    };
+    // A deposed leader may lack committed entries; openraft rejects its requests.
+    let is_current = leader.leader_id.term >= term && !shard.is_incomplete();
+    let Some(committed) = committed.filter(|_| is_current) else { return false };
+    if !named.any(|id| excludes(id, committed)) {
+        return false;
+    }
+    let (shard, index) = (shard.clone(), LogIndex(committed.index));
+    halt(&shard, index);
+    // Store the halt. After a restart, the leader might send a snapshot, which shows no conflict.
+    tokio::spawn(async move {
+        let value = [&marker(shard.replica())[..], &index.0.to_be_bytes()].concat();
+        let mut rows = WriteBatch::new();
+        rows.put(Family::Log, key::raft_reverted(shard.id()), value);
+        // A failure can be ignored here: it poisons the engine, which stops the node.
+        if shard.0.engine.write(rows).is_ok() {
+            let _ = shard.0.engine.sync().await;
+        }
+    });
+    true
+}
+
+/// Whether a log with the entry `id` cannot also have `other`, because terms never decrease.
+fn excludes(id: LogId, other: LogId) -> bool {
+    let (term, other_term) = (id.leader_id.term, other.leader_id.term);
+    (id.index <= other.index && term > other_term) || (id.index >= other.index && term < other_term)
+}
+
+fn halt(shard: &Shard, index: LogIndex) {
+    tracing::error!(shard = %shard.id(), index = index.0,
+        "replica halted, because it has acknowledged records that the shard's leader lacks; the \
+         other nodes were probably started from older copies of their data directories. Do not \
+         delete this node's data: stop it, and run `kontiki recover` on its directory alone");
+    shard.0.progress.set_halted(index);
+    shard.0.submitter.close();
+    let raft = shard.0.raft.clone();
+    tokio::spawn(async move { raft.shutdown().await.is_ok() });
+}
+
+/// Halts a replica that has just been opened, if it halted for its leader's reversion before a
+/// restart. Call it before the replica receives requests.
+pub(crate) async fn restore_halt(shard: &Shard, stored: Option<LogIndex>) {
+    // Wait for openraft's first metrics, from which the committed entries are read.
+    let _ = shard.0.raft.with_raft_state(|_| ()).await;
+    if let Some(index) = stored {
+        halt(shard, index);
+    }
 }
 
 /// Returns the stored marker that says that `replica` has lost log entries. It names the replica,

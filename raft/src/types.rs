@@ -165,8 +165,12 @@ pub(crate) enum SpaceNeed {
 /// A new leader can serve nothing until it commits an entry of its own term. Until then, followers
 /// accept its uncommitted entries even on a nearly full disk. Only a limited number of these can be
 /// in flight.
-pub(crate) fn append_need(request: &AppendRequest) -> SpaceNeed {
+///
+/// Entries up to the follower's `last_index` need no space. A new leader sends them while it
+/// searches for the end of the follower's log.
+pub(crate) fn append_need(request: &AppendRequest, last_index: u64) -> SpaceNeed {
     let AppendRequest { vote, entries, leader_commit, .. } = request;
+    let entries = &entries[entries.partition_point(|entry| entry.log_id.index <= last_index)..];
     if leader_commit.is_some_and(|id| id.leader_id.term == vote.leader_id.term) {
         return space_need(entries);
     }
@@ -230,13 +234,17 @@ mod tests {
     fn full_disk_accepts_the_entries_that_a_new_leader_must_commit_first() {
         let need = |(term, index), committed: (u64, u64)| {
             let large = entry(vec![Payload::in_memory("x".into())]);
-            append_need(&AppendRequest {
-                vote: Vote::new_committed(2, 1),
-                prev_log_id: None,
-                entries: vec![Entry { log_id: log_id(term, index), ..large }],
-                leader_commit: Some(log_id(committed.0, committed.1)),
-            })
+            append_need(
+                &AppendRequest {
+                    vote: Vote::new_committed(2, 1),
+                    prev_log_id: None,
+                    entries: vec![Entry { log_id: log_id(term, index), ..large }],
+                    leader_commit: Some(log_id(committed.0, committed.1)),
+                },
+                6,
+            )
         };
+        assert_eq!(need((1, 6), (2, 9)), SpaceNeed::Minimal, "an entry that the follower has");
         assert_eq!(
             need((1, 8), (1, 7)),
             SpaceNeed::Minimal,

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use kontiki_proto::node::{Frame, FrameKind};
 use kontiki_storage::id::{ReplicaId, ShardId};
-use kontiki_storage::payload::Payloads;
 use openraft::OptionalSend;
 use openraft::base::BoxFuture;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -24,8 +23,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use super::client::{AppendSession, Link, Links};
-use super::{QuorumProbe, snapshot};
+use super::{CopySource, QuorumProbe, snapshot};
 use crate::codec;
+use crate::election::VOTE_TIMEOUT_FACTOR;
 use crate::log::ShardLog;
 use crate::mutant::{self, Mutant};
 use crate::mutant_learners;
@@ -46,11 +46,11 @@ pub(crate) struct NetworkFactory {
     pub(crate) shard: ShardId,
     pub(crate) own: ReplicaId,
     pub(crate) links: Arc<Links>,
-    pub(crate) payloads: Arc<dyn Payloads>,
+    pub(crate) source: Arc<CopySource>,
     pub(crate) window: usize,
+    pub(crate) window_bytes: usize,
     pub(crate) timeout: Duration,
     pub(crate) commit_linger: Duration,
-    pub(crate) snapshot_part_bytes: usize,
     pub(crate) log: Arc<ShardLog>,
     pub(crate) progress: Arc<Progress>,
     pub(crate) followers: Followers,
@@ -122,6 +122,14 @@ impl Network {
 
     async fn call(&self, frame: Frame, timeout: Duration) -> Result<Frame, RpcError> {
         let link = self.link()?;
+        // Every request makes or keeps its sender a leader.
+        if self.factory.progress.is_incomplete() {
+            let reason = "an incomplete replica cannot lead".to_owned();
+            return Err(rpc_error(&super::client::Unreachable {
+                node: self.target.node(),
+                reason,
+            }));
+        }
         let call = async {
             if self.heartbeat { link.send_heartbeat(frame).await } else { link.call(frame).await }
         };
@@ -150,6 +158,15 @@ impl Network {
             }
             result => Ok(result),
         }
+    }
+
+    /// Fails while another election would disrupt the current one; see [`crate::election`].
+    fn check_election(&self) -> Result<(), RpcError> {
+        if self.factory.progress.election.may_start() {
+            return Ok(());
+        }
+        let reason = "pre-vote withheld: an election is waiting for a disk".to_owned();
+        Err(rpc_error(&super::client::Unreachable { node: self.target.node(), reason }))
     }
 
     fn reverted(&self, missing: LogId) -> RpcError {
@@ -220,6 +237,8 @@ impl Network {
                     Some((Ok(result), next))
                 }
                 Err(error) => {
+                    let (Network { factory, target, .. }, vote) = (state.network, state.vote);
+                    snapshot::on_rejection(factory, *target, vote, error.to_string()).await;
                     crate::syncs::back_off_if_stalled(error.to_string()).await;
                     Some((Err(error), None))
                 }
@@ -235,25 +254,28 @@ impl Network {
 /// until they are answered too.
 #[derive(Default)]
 struct InFlightAppends {
-    /// For each in-flight request, whether it carries entries.
-    requests: VecDeque<bool>,
+    /// For each in-flight request, the size of its entries; 0 if it has none.
+    requests: VecDeque<usize>,
+    /// The sum of `requests`.
+    bytes: usize,
     responses: VecDeque<AppendResult>,
 }
 
 impl InFlightAppends {
-    fn on_sent(&mut self, has_entries: bool) {
-        self.requests.push_back(has_entries);
+    fn on_sent(&mut self, entry_bytes: usize) {
+        self.requests.push_back(entry_bytes);
+        self.bytes += entry_bytes;
     }
 
     fn on_response(&mut self, response: AppendResult) {
-        self.requests.pop_front();
+        self.bytes -= self.requests.pop_front().unwrap_or(0);
         self.responses.push_back(response);
     }
 
     /// Returns the next AppendEntries response to pass to openraft. It is held back while an empty
     /// request sent right after it is still unanswered.
     fn pop_response(&mut self) -> Option<AppendResult> {
-        let covers_more = self.requests.front() == Some(&false);
+        let covers_more = self.requests.front() == Some(&0);
         let rejected = self.responses.back().is_some_and(Result::is_err);
         if covers_more && !rejected { None } else { self.responses.pop_front() }
     }
@@ -301,7 +323,8 @@ where
             if !has_in_flight && self.input.is_done() {
                 return None;
             }
-            let has_capacity = self.in_flight.requests.len() < factory.window;
+            let has_capacity = self.in_flight.requests.len() < factory.window
+                && self.in_flight.bytes < factory.window_bytes;
             let open = has_capacity && !self.input.is_done();
             let linger_until = self.sent_at + factory.commit_linger;
             let polls_input = open && (self.has_entries() || linger_until <= Instant::now());
@@ -358,7 +381,7 @@ where
         self.vote = Some(request.vote);
         frame.session = self.session.id;
         frame.sequence = self.sequence;
-        self.in_flight.on_sent(!request.entries.is_empty());
+        self.in_flight.on_sent(request.entries.iter().map(crate::types::entry_size).sum());
         self.last = request.entries.last().map(|entry| entry.log_id).or(self.last);
         let sent_index = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         self.sent_index = sent_index.map_or(0, |sent_index| sent_index.index);
@@ -442,10 +465,12 @@ impl RaftNetworkV2<Types> for Network {
     async fn vote(
         &mut self,
         rpc: VoteRequest,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
+        crate::supervisor::disable_timeout();
+        let _awaited = self.factory.progress.election.await_vote(self.target, &rpc);
         let frame = self.frame(FrameKind::Vote, codec::encode_vote_request(&rpc), Vec::new());
-        let response = self.call(frame, option.hard_ttl()).await?;
+        let response = self.call(frame, self.factory.timeout * VOTE_TIMEOUT_FACTOR).await?;
         codec::decode_vote_response(response.body).map_err(|error| decode_error(&error))
     }
 
@@ -454,9 +479,16 @@ impl RaftNetworkV2<Types> for Network {
         rpc: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
+        self.check_election()?;
         let frame = self.frame(FrameKind::PreVote, codec::encode_vote_request(&rpc), Vec::new());
-        let response = self.call(frame, option.hard_ttl()).await?;
-        codec::decode_vote_response(response.body).map_err(|error| decode_error(&error))
+        let body = self.call(frame, option.hard_ttl()).await?.body;
+        let response = codec::decode_vote_response(body).map_err(|error| decode_error(&error))?;
+        if response.vote_granted {
+            self.factory.progress.election.record_support(self.target, &rpc);
+            // openraft may have started this request just before those for the actual votes.
+            self.check_election()?;
+        }
+        Ok(response)
     }
 
     async fn full_snapshot(
@@ -478,8 +510,6 @@ impl RaftNetworkV2<Types> for Network {
                     Ok(SnapshotResponse::new(peer_vote))
                 }
                 Err(error) => {
-                    tracing::warn!(shard = %self.factory.shard, to = %self.target, %error,
-                        "snapshot transfer failed");
                     Err(StreamingError::Unreachable(Unreachable::new(&error)))
                 }
             },
@@ -516,10 +546,10 @@ mod tests {
     #[test]
     fn response_is_withheld_until_following_empty_requests_have_responses() {
         let mut in_flight = InFlightAppends::default();
-        in_flight.on_sent(true);
-        in_flight.on_sent(false);
-        in_flight.on_sent(false);
-        in_flight.on_sent(true);
+        in_flight.on_sent(100);
+        in_flight.on_sent(0);
+        in_flight.on_sent(0);
+        in_flight.on_sent(100);
         in_flight.on_response(Ok(Some(id(5))));
         assert_eq!(in_flight.pop_response(), None);
         in_flight.on_response(Ok(Some(id(5))));
@@ -536,9 +566,9 @@ mod tests {
     #[test]
     fn rejection_is_not_withheld() {
         let mut in_flight = InFlightAppends::default();
-        in_flight.on_sent(true);
-        in_flight.on_sent(false);
-        in_flight.on_sent(false);
+        in_flight.on_sent(100);
+        in_flight.on_sent(0);
+        in_flight.on_sent(0);
         in_flight.on_response(Ok(Some(id(5))));
         let rejection = Err(StreamAppendError::Conflict(id(5)));
         in_flight.on_response(rejection.clone());

@@ -87,6 +87,53 @@ async fn append_quarantines_the_follower_and_the_leader_continues() {
     lose_entries(true).await;
 }
 
+#[tokio::test]
+async fn replica_halts_for_good_if_the_leader_lacks_its_committed_entries() {
+    let (disk, other) = (Disk::new(), ShardId(2));
+    let one = start(1, &Disk::new(), None).await;
+    let leader = tests::lead(&one, SHARD).await;
+    let two = start(2, &disk, Some(&one)).await;
+    let follower = two.create_replica(SHARD, replica(2, 1)).await.unwrap();
+    tests::lead(&two, other).await;
+    for node in 2..8 {
+        leader.add_learner(replica(node, 1)).await.unwrap();
+    }
+    let applied = leader.applied();
+    eventually(|| follower.applied() == applied).await;
+    one.shutdown().await;
+    two.shutdown().await;
+
+    // The leader returns from an older disk, and wins a later term.
+    let older = Disk::new();
+    let one = start(1, &older, None).await;
+    tests::lead(&one, SHARD).await;
+    one.shutdown().await;
+    let one = start(1, &older, None).await;
+    let leader = one.shard(SHARD).unwrap();
+    eventually(|| leader.role().ready).await;
+    leader.add_learner(replica(2, 1)).await.unwrap();
+
+    // After the second start, the leader does not reach the replica.
+    for leader in [Some(&one), None] {
+        let two = start(2, &disk, leader).await;
+        let follower = two.shard(SHARD).unwrap();
+        eventually(|| follower.halted_at().is_some()).await;
+        eventually(|| check(&disk.view(), SHARD, replica(2, 1)).unwrap() == Some(applied)).await;
+        eventually(|| two.shard(other).unwrap().role().ready).await;
+        assert_eq!((follower.applied(), follower.status().last), (applied, applied));
+        assert!(follower.has_failed() && two.failed().is_empty(), "it must not be rebuilt");
+        two.shutdown().await;
+    }
+}
+
+#[test]
+fn only_a_log_whose_terms_would_decrease_excludes_an_entry() {
+    let excluded = |term| [9, 10, 11].map(|index| excludes(log_id(term, index), log_id(5, 10)));
+    assert_eq!(excluded(4), [false, true, true]);
+    assert_eq!(excluded(5), [false, false, false]);
+    assert_eq!(excluded(6), [true, true, false]);
+}
+
 #[test]
 fn acknowledgments_count_only_in_their_term_and_while_the_follower_is_a_member() {
     let (followers, vote) = (Followers::default(), |term| Vote::new_committed(term, 1));

@@ -1,16 +1,22 @@
-//! Membership changes, elections, and leadership transfers of a shard.
+//! Membership changes, elections, heartbeats, and leadership transfers of a shard.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use kontiki_storage::id::ReplicaId;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::impls::EmptyNode;
+use openraft::raft::AppendEntriesResponse;
 use openraft::{ChangeMembers, Precondition};
 
 use super::Shard;
 use crate::error::ControlError;
-use crate::types::{Types, VoteRequest, VoteResponse};
+use crate::reversion;
+use crate::types::{AppendRequest, AppendResult, Types, Vote, VoteRequest, VoteResponse};
+
+/// Time after which a heartbeat is acknowledged although earlier entries are not synced yet.
+const HEARTBEAT_SYNC_WAIT: Duration = Duration::from_millis(10);
 
 impl Shard {
     /// Starts an election. The other replicas grant their votes only after the leader lease has
@@ -34,8 +40,53 @@ impl Shard {
             // rejection would cost the candidate a full election timeout.
             promise.wait_expired().await;
         }
-        let raft = &self.0.raft;
-        if pre { raft.pre_vote(request).await } else { raft.vote(request).await }
+        let (raft, election) = (&self.0.raft, &self.0.progress.election);
+        if !pre {
+            let _sync = election.store_vote();
+            raft.vote(request).await
+        } else if election.may_support() {
+            raft.pre_vote(request).await
+        } else {
+            Ok(VoteResponse::new(Vote::new(0, self.replica().0), None, false))
+        }
+    }
+
+    /// Handles an AppendEntries request. It reaches openraft when the future is first polled.
+    pub(crate) async fn append(
+        &self,
+        request: AppendRequest,
+    ) -> Result<AppendEntriesResponse<Types>, RaftError<Types>> {
+        let entries = request.entries.iter().map(|entry| entry.log_id);
+        let named = entries.chain(request.prev_log_id).chain(request.leader_commit);
+        if reversion::halt_if_leader_reverted(self, request.vote, named) {
+            return Err(RaftError::Fatal(Fatal::Stopped));
+        }
+        let is_new_leader = self.0.log.vote() != Some(request.vote);
+        let _sync = is_new_leader.then(|| self.0.progress.election.store_vote());
+        self.0.raft.append_entries(request).await
+    }
+
+    /// Returns an early response to a heartbeat, or `None` if it must wait for openraft's. Poll the
+    /// future only after the heartbeat has been passed to openraft.
+    ///
+    /// openraft responds once all earlier entries are synced, so a slow disk would cost the leader
+    /// its lease. But the response confirms no new entries, and needs only the stored vote.
+    pub(crate) fn acknowledge_early<'a>(
+        &'a self,
+        heartbeat: &AppendRequest,
+    ) -> impl Future<Output = Option<AppendResult>> + use<'a> {
+        let (vote, prev) = (heartbeat.vote, heartbeat.prev_log_id);
+        let needs_no_sync = heartbeat.entries.is_empty() && self.0.log.vote() == Some(vote);
+        async move {
+            needs_no_sync.then_some(())?;
+            tokio::time::sleep(HEARTBEAT_SYNC_WAIT).await;
+            // openraft handles requests in order, so the heartbeat has renewed the vote promise.
+            let is_accepted = self.0.raft.with_raft_state(move |state| {
+                let last = state.log_ids.last().map(|id| id.index);
+                *state.vote_ref() == vote && last >= prev.map(|id| id.index)
+            });
+            is_accepted.await.ok()?.then_some(Ok(prev))
+        }
     }
 
     /// Adds a replica as a learner without waiting for it to catch up; it need not exist yet.

@@ -41,26 +41,48 @@ impl Shard {
     /// # Errors
     /// This replica is not the leader, has no quorum, or has stopped.
     pub async fn read_barrier(&self) -> Result<LogIndex, ReadError> {
+        self.barrier(true).await
+    }
+
+    /// Like [`read_barrier`](Self::read_barrier), for a read from another replica, which must first
+    /// apply the returned index. It does not wait for this node's disk, except in a new term.
+    ///
+    /// # Errors
+    /// This replica is not the leader, has no quorum, or has stopped.
+    pub async fn read_index(&self) -> Result<LogIndex, ReadError> {
+        self.barrier(false).await
+    }
+
+    async fn barrier(&self, is_local: bool) -> Result<LogIndex, ReadError> {
         if self.0.progress.has_failed() {
             return Err(ReadError::Stopped);
         }
         if mutant::is(Mutant::ServeOnExpiredLease) && self.lease_holds() {
             return Ok(self.applied());
         }
-        if self.lease_holds() && self.confirm(ReadPolicy::LeaseRead).await.is_ok() {
-            let applied = self.applied();
-            // The leader lease may have expired meanwhile. openraft's own lease check is not
-            // enough, because it does not allow for clock drift.
-            if self.lease_holds() {
-                return Ok(applied);
-            }
+        // Check the leader lease again afterwards, because it may have expired meanwhile. openraft's
+        // own check is not enough, because it does not allow for clock drift.
+        if self.lease_holds()
+            && let Ok(index) = self.confirm(ReadPolicy::LeaseRead, is_local).await
+            && self.lease_holds()
+        {
+            return Ok(index);
         }
-        self.confirm(ReadPolicy::ReadIndex).await?;
-        Ok(self.applied())
+        self.confirm(ReadPolicy::ReadIndex, is_local).await
     }
 
-    async fn confirm(&self, policy: ReadPolicy) -> Result<(), ReadError> {
-        let mut role = self.watch();
+    async fn confirm(&self, policy: ReadPolicy, is_local: bool) -> Result<LogIndex, ReadError> {
+        let (raft, mut role) = (&self.0.raft, self.watch());
+        let confirm = async {
+            let read = raft.get_read_linearizer(policy).await?;
+            let needed = *read.read_log_id().log_id();
+            // A new leader's first entry may never be committed, so no replica must wait for it.
+            let is_committed = read.applied().is_some_and(|id| id.leader_id == needed.leader_id);
+            if is_local || !is_committed {
+                read.await_ready(raft).await?;
+            }
+            Ok(self.applied().max(LogIndex(needed.index)))
+        };
         let confirmed = tokio::select! {
             biased;
             // If a stalled disk makes this replica give up leadership, fail at once: openraft may
@@ -69,10 +91,10 @@ impl Shard {
                 let leader = self.role().leader.filter(|leader| *leader != self.replica());
                 return Err(ReadError::NotLeader { leader });
             }
-            confirmed = self.0.raft.ensure_linearizable(policy) => confirmed,
+            confirmed = confirm => confirmed,
         };
         match confirmed {
-            Ok(_) => Ok(()),
+            Ok(index) => Ok(index),
             Err(RaftError::Fatal(_)) => Err(ReadError::Stopped),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Err(ReadError::NotLeader { leader: forward.leader_id.map(ReplicaId) })

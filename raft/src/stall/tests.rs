@@ -221,3 +221,109 @@ async fn a_leader_stays_when_all_disks_are_slow() {
         assert!(nodes[0].raft.is_disk_stalled() && !nodes[0].shard.is_withdrawn());
     }
 }
+
+/// Stops the first node. With `closes_connections`, its peers notice at once.
+async fn stop_first(nodes: &[TestNode], closes_connections: bool) {
+    nodes[0].shard.0.raft.shutdown().await.unwrap();
+    let others = nodes[1..].iter().map(|node| node.raft.node());
+    let others = others.map(|node| (node, node.0.to_string())).collect();
+    for node in nodes[1..].iter().filter(|_| closes_connections) {
+        node.raft.set_peers(&others);
+    }
+}
+
+async fn ready_leader(nodes: &[TestNode]) -> &TestNode {
+    loop {
+        if let Some(leader) = nodes.iter().find(|node| node.shard.role().ready) {
+            return leader;
+        }
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Keeps the node's log writer busy, as other shards do.
+fn keep_syncing(node: &TestNode) {
+    let raft = node.raft.clone();
+    tokio::spawn(async move {
+        loop {
+            raft.probe_disk();
+            sleep(Duration::from_millis(50)).await;
+        }
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn elections_finish_on_slow_disks_and_the_leader_stays() {
+    let rows: [&[u64]; 7] = [
+        // The sync times of the remaining nodes, in milliseconds.
+        &[310, 310],
+        &[1_000, 1_000],
+        &[2_000, 2_000],
+        &[1, 2_000],
+        &[2_000, 1],
+        &[2_000, 2_000, 2_000, 2_000],
+        &[1, 400, 1_000, 2_000],
+    ];
+    let variants = [(false, false), (true, false), (true, true)];
+    for (delays, (is_noticed, is_busy)) in rows.iter().flat_map(|row| variants.map(|it| (row, it)))
+    {
+        let case = format!("{delays:?}, noticed: {is_noticed}, busy: {is_busy}");
+        let nodes = cluster(u32::try_from(delays.len()).unwrap() + 1).await;
+        for (node, ms) in nodes[1..].iter().zip(*delays) {
+            node.delay_syncs(Duration::from_millis(*ms));
+            is_busy.then(|| keep_syncing(node));
+        }
+        stop_first(&nodes, is_noticed).await;
+        let leader = timeout(SOON * 4, ready_leader(&nodes[1..])).await.expect(&case);
+        let term = leader.shard.role().term;
+        for _ in 0..5 {
+            assert_eq!(timeout(SOON, leader.write()).await.expect(&case).term, term, "{case}");
+        }
+        for node in &nodes {
+            node.raft.shutdown().await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leadership_is_transferred_on_slow_disks() {
+    let nodes = cluster(3).await;
+    let term = nodes[0].shard.role().term;
+    nodes.iter().for_each(|node| node.delay_syncs(Duration::from_secs(2)));
+    nodes[0].shard.transfer_leader(nodes[1].shard.replica()).await.unwrap();
+    let applied = timeout(SOON * 2, nodes[1].write()).await.expect("the target leads");
+    assert_eq!(applied.term, term + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failover_on_fast_disks_takes_little_longer_than_the_lease() {
+    let nodes = cluster(3).await;
+    nodes.iter().for_each(|node| node.delay_syncs(Duration::from_millis(2)));
+    stop_first(&nodes, true).await;
+    timeout(Duration::from_millis(400), ready_leader(&nodes[1..])).await.expect("a new leader");
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_followers_keep_the_lease_valid_but_confirm_no_unsynced_entry() {
+    let nodes = cluster(3).await;
+    nodes[1..].iter().for_each(|node| node.delay_syncs(Duration::from_secs(2)));
+    let mut pending = nodes[0].submit();
+    for _ in 0..19 {
+        assert!(timeout(Duration::from_millis(100), &mut pending).await.is_err());
+        assert!(nodes[0].shard.lease_holds());
+    }
+    pending.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_index_covers_committed_entries_without_waiting_for_the_leaders_disk() {
+    let nodes = cluster(3).await;
+    let leader = &nodes[0].shard;
+    nodes[0].delay_syncs(Duration::from_millis(2_500));
+    let pending = nodes[0].submit();
+    sleep(Duration::from_millis(500)).await;
+    let index = leader.read_index().await.unwrap();
+    assert!(leader.applied() < index);
+    assert_eq!(leader.read_barrier().await, Ok(index));
+    assert_eq!((leader.applied(), pending.await.unwrap().index), (index, index));
+}

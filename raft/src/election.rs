@@ -1,0 +1,116 @@
+//! Lets elections finish while disk syncs take longer than the election timeout.
+//!
+//! An election needs four syncs in sequence: the candidate's vote, the voters' votes, and then the
+//! result on the leader and on its followers. openraft's election timer keeps running meanwhile, so
+//! each sync would start another election. Every such election begins with a pre-vote, which
+//! changes no state. So a replica withholds pre-votes while an election is making progress:
+//!
+//! - A candidate asks for none while it awaits a vote from a replica that granted its pre-vote. A
+//!   silent replica, such as the failed leader, delays nothing.
+//! - A replica neither asks for nor grants one while it stores another replica's vote, and for
+//!   twice as long afterwards, because the other disks may be as slow as its own.
+//!
+//! On fast disks, these pauses last a few milliseconds. They only delay votes, so leases stay safe.
+
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use kontiki_storage::id::ReplicaId;
+use tokio::time::Instant;
+
+use crate::types::VoteRequest;
+
+/// The timeout of a vote request, as a multiple of `raft.append_timeout_ms`. The vote may be queued
+/// behind a write of other shards, and each write may need two syncs.
+pub(crate) const VOTE_TIMEOUT_FACTOR: u32 = 2;
+
+/// Upper limit of the pause after a vote was stored.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// Tracks the election in which one replica takes part.
+#[derive(Default)]
+pub(crate) struct Election(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// The replicas that have granted a pre-vote for `supported_term`.
+    supporters: Vec<ReplicaId>,
+    supported_term: u64,
+    /// Number of this replica's vote requests whose responses are worth waiting for.
+    awaited: usize,
+    /// Number of received requests that may be waiting for the sync of a vote.
+    storing: usize,
+    paused_until: Option<Instant>,
+}
+
+impl Election {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("nothing panics under this lock")
+    }
+
+    /// Whether this replica may grant a pre-vote.
+    pub(crate) fn may_support(&self) -> bool {
+        let state = self.lock();
+        state.storing == 0 && state.paused_until.is_none_or(|until| Instant::now() >= until)
+    }
+
+    /// Whether this replica may ask for pre-votes, and act on them.
+    pub(crate) fn may_start(&self) -> bool {
+        self.may_support() && self.lock().awaited == 0
+    }
+
+    /// Records that `voter` has granted the pre-vote `request`.
+    pub(crate) fn record_support(&self, voter: ReplicaId, request: &VoteRequest) {
+        let mut state = self.lock();
+        let term = request.vote.leader_id.term;
+        let is_same_term = std::mem::replace(&mut state.supported_term, term) == term;
+        state.supporters.retain(|supporter| is_same_term && *supporter != voter);
+        state.supporters.push(voter);
+    }
+
+    /// Returns a guard to hold while `request` is in flight, if `voter` is expected to respond.
+    pub(crate) fn await_vote(
+        &self,
+        voter: ReplicaId,
+        request: &VoteRequest,
+    ) -> Option<AwaitedVote<'_>> {
+        let mut state = self.lock();
+        let is_supporter = state.supported_term == request.vote.leader_id.term
+            && state.supporters.contains(&voter);
+        // A leadership transfer has no pre-vote.
+        (is_supporter || request.leadership_transfer).then(|| {
+            state.awaited += 1;
+            AwaitedVote(self)
+        })
+    }
+
+    /// Returns a guard to hold while a request that may change the stored vote is handled.
+    pub(crate) fn store_vote(&self) -> VoteSync<'_> {
+        self.lock().storing += 1;
+        VoteSync { election: self, started: Instant::now() }
+    }
+}
+
+/// See [`Election::await_vote`].
+pub(crate) struct AwaitedVote<'a>(&'a Election);
+
+impl Drop for AwaitedVote<'_> {
+    fn drop(&mut self) {
+        self.0.lock().awaited -= 1;
+    }
+}
+
+/// See [`Election::store_vote`].
+pub(crate) struct VoteSync<'a> {
+    election: &'a Election,
+    started: Instant,
+}
+
+impl Drop for VoteSync<'_> {
+    fn drop(&mut self) {
+        let until = Instant::now() + (self.started.elapsed() * 2).min(PAUSE_MAX);
+        let mut state = self.election.lock();
+        state.storing -= 1;
+        state.paused_until = state.paused_until.max(Some(until));
+    }
+}
