@@ -20,6 +20,11 @@ use crate::error;
 /// open client streams.
 const LEASE_CHECK: Duration = Duration::from_millis(400);
 
+/// Time after the end of the catalog lease for which requests may wait for its renewal. A node that
+/// is cut off for longer rejects them at once, so that its clients move to another node.
+const RENEWAL_WAIT: Duration = Duration::from_secs(5);
+const RENEWAL_POLL: Duration = Duration::from_millis(20);
+
 /// This node's copy of the catalog, which may be stale. A listed topic or queue may have been
 /// deleted, which its shard's leader detects. An unlisted one is known not to exist only while
 /// [`is_current`](Self::is_current) is true.
@@ -180,6 +185,19 @@ impl CatalogCopy {
         }
         let is_member = self.read(|catalog| catalog.cluster().is_some());
         Err(if is_member { error::Error::not_caught_up() } else { error::Error::not_ready() })
+    }
+
+    /// Waits for the renewal of a lease that has just expired. Returns whether the copy
+    /// [is current](Self::is_current).
+    pub async fn await_renewal(&self) -> bool {
+        let end = Duration::from_millis(self.lease_end_ms.load(Ordering::Acquire));
+        while !self.is_current() {
+            if self.created.elapsed() >= end + RENEWAL_WAIT {
+                return false;
+            }
+            tokio::time::sleep(RENEWAL_POLL).await;
+        }
+        true
     }
 
     /// Completes when this node's copy of the catalog is no longer known to be current.

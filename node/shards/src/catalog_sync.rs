@@ -20,7 +20,7 @@ use crate::node::Node;
 /// The intervals for polling a lagging node.
 const BACKOFF: Backoff = Backoff::from_millis(1, 20);
 
-/// Timeout for asking the catalog's leader for its applied index. The request is then retried,
+/// Timeout for asking the catalog's leader for its commit index. The request is then retried,
 /// because the leader may have changed.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -123,7 +123,7 @@ impl Node {
         }
     }
 
-    /// Asks the catalog's leader to confirm its leadership, and returns its applied log index.
+    /// Asks the catalog's leader to confirm its leadership, and returns its commit index.
     pub(crate) async fn catalog_index(
         &self,
         request: BarrierRequest,

@@ -83,7 +83,8 @@ impl Node {
         handler.serve(replica, Request::decode(request)?, deadline).await
     }
 
-    /// Confirms that the local replica leads the shard, and returns its applied index.
+    /// Confirms that the local replica leads the shard, and returns an index that the caller must
+    /// apply to have every acknowledged change.
     pub async fn serve_barrier(&self, request: BarrierRequest) -> BarrierResponse {
         match self.barrier(request).await {
             Ok(applied_index) => BarrierResponse { failure: None, applied_index },
@@ -102,7 +103,12 @@ impl Node {
             self.leases.grant(lease);
         }
         let within = Duration::from_millis(timeout_ms.into());
-        let index = tokio::time::timeout(within, replica.read_barrier()).await;
+        // Only the list of lease holders is read from this replica. Other requests, such as lease
+        // renewals, must not wait for this node's disk.
+        let index = async {
+            if wait_for_leases { replica.read_barrier().await } else { replica.read_index().await }
+        };
+        let index = tokio::time::timeout(within, index).await;
         let index = index.map_err(|_| Error::leader_timeout(&format!("shard {shard}")))?;
         let index = index.map_err(|error| Error::read(shard, &error))?.0;
         let role = replica.role();

@@ -27,6 +27,12 @@ impl Session {
         self.services.node.catalog.require_current()
     }
 
+    /// Waits a few seconds if this node's catalog lease has just expired, for protocols whose
+    /// clients do not retry. Returns whether the node's copy of the catalog is current.
+    pub async fn await_catalog_lease(&self) -> bool {
+        self.services.node.catalog.await_renewal().await
+    }
+
     /// Whether a virtual host exists.
     ///
     /// # Errors

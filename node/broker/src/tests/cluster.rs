@@ -54,6 +54,15 @@ pub(super) async fn three_nodes(options: Options) -> TestCluster {
 
 /// Like [`three_nodes`], for a release whose newest feature level is `level`.
 pub(super) async fn three_nodes_at(level: FeatureLevel, options: Options) -> TestCluster {
+    three_nodes_with(level, options, &kontiki_raft::Options::default()).await
+}
+
+/// Like [`three_nodes_at`], with Raft settings.
+pub(super) async fn three_nodes_with(
+    level: FeatureLevel,
+    options: Options,
+    raft: &kontiki_raft::Options,
+) -> TestCluster {
     let mut links = BTreeMap::new();
     let mut listeners = BTreeMap::new();
     for node in 1..=3 {
@@ -72,10 +81,9 @@ pub(super) async fn three_nodes_at(level: FeatureLevel, options: Options) -> Tes
             let ends = [links[&node].subscribe(), links[other].subscribe()];
             tokio::spawn(run_proxy(proxy_listener, target.clone(), ends));
         }
-        nodes.insert(
-            node,
-            start_node(node, &members, listener, ProxyDialer(proxy), options.clone(), level).await,
-        );
+        let (dialer, options) = (ProxyDialer(proxy), options.clone());
+        let started = start_node(node, &members, listener, dialer, options, raft.clone(), level);
+        nodes.insert(node, started.await);
     }
     for node in nodes.values() {
         eventually("the cluster is ready", || node.broker.is_ready().is_ok()).await;
@@ -89,6 +97,7 @@ async fn start_node(
     listener: TcpListener,
     dialer: ProxyDialer,
     mut options: Options,
+    raft: kontiki_raft::Options,
     newest: FeatureLevel,
 ) -> TestNode {
     options.timers.topics_check_ms = 20;
@@ -114,7 +123,7 @@ async fn start_node(
             founding_wait_ms: 0,
             ..cluster::Options::default()
         },
-        raft: kontiki_raft::Options::default(),
+        raft,
         access: kontiki_access::Options::default(),
     };
     let base = testing::TestNode::prepare(start).await;

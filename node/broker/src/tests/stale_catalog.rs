@@ -8,14 +8,15 @@ use kontiki_access::{
 };
 use kontiki_state::settings::Overrides;
 use kontiki_storage::id::ShardId;
+use kontiki_storage::memory::Device;
 
-use super::cluster::{TestCluster, three_nodes};
+use super::cluster::{TestCluster, three_nodes, three_nodes_with};
 use super::exchanges::{bind, exchange, publication, publish, queue};
 use super::logins::authenticator;
 use super::node::{TestNode, eventually};
 use crate::exchanges::{BindingQuery, CreateExchange, ExchangeKind, Publish};
 use crate::testing::orders;
-use crate::{Kind, Options, Routing};
+use crate::{FeatureLevel, Kind, Options, Routing};
 
 /// Returns the node that leads the catalog, followed by the id and handle of a different node.
 fn roles(cluster: &TestCluster) -> (&TestNode, u32, &TestNode) {
@@ -47,6 +48,33 @@ async fn a_publish_sees_every_acknowledged_binding_or_is_rejected() {
         }
     };
     assert_eq!(copies.len(), 1);
+}
+
+#[tokio::test]
+async fn leases_are_renewed_while_the_leader_waits_for_its_disk() {
+    // The leader must stay: its disk never counts as stalled, and elections are slow.
+    let raft = kontiki_raft::Options {
+        sync_stall_ms: 3_600_000,
+        election_timeout_ms_min: 1_000,
+        election_timeout_ms_max: 1_200,
+        ..kontiki_raft::Options::default()
+    };
+    let cluster = three_nodes_with(FeatureLevel::NEWEST, Options::default(), &raft).await;
+    let (leader, _, sound) = roles(&cluster);
+    let catalog = &sound.broker.node().catalog;
+    leader.disk.faults().set_stalled(Device::Rows, true);
+    let renewals = async {
+        eventually("the change is committed", || sound.session.exchange_info("x").is_ok()).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        eventually("the lease is renewed", || catalog.is_current()).await;
+        sound.session.catalog_barrier().await.expect("the leader responds");
+        assert!(leader.session.exchange_info("x").is_err(), "the leader has not applied it");
+        assert!(!leader.broker.node().catalog.is_current());
+        leader.disk.faults().set_stalled(Device::Rows, false);
+    };
+    let create = sound.session.create_exchange(CreateExchange::new("x", ExchangeKind::Fanout));
+    // The response may time out, because it waits for the leader's disk.
+    let _ = tokio::join!(create, renewals);
 }
 
 #[tokio::test]

@@ -41,6 +41,7 @@ use self::consumers::Consumers;
 use self::publishing::PublishPipeline;
 use self::transaction::{Transaction, unit_attempted};
 use self::unacked::Unacked;
+use crate::catalog_retry::CatalogRetry;
 use crate::command::{ChannelRequest, Command};
 use crate::context::{ConnectionContext, EndedBy};
 use crate::registry::ChannelInfo;
@@ -138,6 +139,7 @@ impl Channel {
             tokio::select! {
                 biased;
                 _ = permissions.changed() => {
+                    Box::pin(self.conn.host().session().await_catalog_lease()).await;
                     self.consumers.check_permissions().inspect_err(|_| self.is_evicted = true)?;
                 }
                 () = sleep_until(self.next_tick), if has_messages => self.tick()?,
@@ -191,6 +193,12 @@ impl Channel {
             };
             match request {
                 ChannelRequest::Publish(content) => {
+                    let mut retry = CatalogRetry::default();
+                    while let Err(error) = self.publishing.check(&content) {
+                        let host = self.conn.host();
+                        let waited = Box::pin(retry.wait(host.session(), error)).await;
+                        waited.map_err(Fault::of(PUBLISH))?;
+                    }
                     self.publish(content, cost).map_err(Fault::of(PUBLISH))?;
                 }
                 ChannelRequest::Discarded(fault) => return Err(fault),
@@ -209,7 +217,7 @@ impl Channel {
                         self.acknowledge(ack).map_err(fault)?;
                         continue;
                     }
-                    Box::pin(self.handle_method(method)).await.map_err(fault)?;
+                    Box::pin(self.handle_with_retries(method)).await.map_err(fault)?;
                     // Handling the AMQP method may have taken long. Return to the event loop, so
                     // that it can renew leases and deliver messages.
                     self.continue_commit()?;
@@ -217,6 +225,14 @@ impl Channel {
                 }
             }
         }
+    }
+
+    async fn handle_with_retries(&mut self, method: AMQPClass) -> Result<(), AmqpError> {
+        let mut retry = CatalogRetry::default();
+        while let Err(error) = self.handle_method(method.clone()).await {
+            retry.wait(self.conn.host().session(), error).await?;
+        }
+        Ok(())
     }
 
     /// Starts all of the channel's pending work: publishing, delivering, settling and fetching

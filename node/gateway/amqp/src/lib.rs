@@ -14,6 +14,7 @@
 // The broker's futures are deeply nested.
 #![recursion_limit = "256"]
 
+mod catalog_retry;
 mod channel;
 mod command;
 mod connection;

@@ -51,6 +51,8 @@ impl Gateway {
         if let ["health", "checks", check @ ..] | ["healthchecks", check @ ..] = &path[..] {
             return health::check(&call, check);
         }
+        // Clients of this API do not retry after status 503.
+        call.session.await_catalog_lease().await;
         let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
         let is_import = matches!(path[..], ["definitions" | "all-configuration", ..]);
         let boundary = content_type.and_then(multipart::boundary).filter(|_| is_import);

@@ -108,6 +108,33 @@ impl Replica {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn requests_wait_only_for_a_lease_that_has_just_expired() {
+    let catalog = CatalogCopy::new(MemoryEngine::open(&Disk::new()).as_ref()).unwrap();
+    let lease = Duration::from_secs(2);
+    let renew = async || {
+        tokio::time::sleep(lease * 2).await;
+        catalog.extend_lease(Instant::now() + lease);
+    };
+    renew().await;
+    let (is_current, ()) = tokio::join!(
+        async {
+            tokio::time::sleep(lease).await;
+            assert!(!catalog.is_current());
+            catalog.await_renewal().await
+        },
+        renew()
+    );
+    assert!(is_current);
+
+    tokio::time::sleep(lease).await;
+    for expected in [RENEWAL_WAIT, Duration::ZERO] {
+        let start = Instant::now();
+        assert!(!catalog.await_renewal().await);
+        assert_eq!(start.elapsed(), expected);
+    }
+}
+
 #[test]
 fn the_previous_state_is_served_while_a_replica_is_rebuilt() {
     let engine = MemoryEngine::open(&Disk::new());

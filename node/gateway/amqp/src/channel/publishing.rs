@@ -52,13 +52,8 @@ impl PublishPipeline {
         self.pending.len() + self.in_flight.as_ref().map_or(0, |(count, _)| *count)
     }
 
-    /// Validates and authorizes a published message.
-    pub(super) fn accept(
-        &mut self,
-        content: Content,
-        cost: Cost,
-        reply_name: Option<Arc<str>>,
-    ) -> Result<PendingPublish, AmqpError> {
+    /// Validates and authorizes a `basic.publish`.
+    pub(super) fn check(&mut self, content: &Content) -> Result<(), AmqpError> {
         let publish = &content.publish;
         if publish.immediate {
             return Err(AmqpError::new(AmqpError::NOT_IMPLEMENTED, "immediate=true"));
@@ -67,6 +62,16 @@ impl PublishPipeline {
             self.conn.host().check_publish(publish.exchange.as_str())?;
             self.checked = Some(Arc::clone(publish));
         }
+        Ok(())
+    }
+
+    /// Validates the message of a [checked](Self::check) publish.
+    pub(super) fn accept(
+        &self,
+        content: Content,
+        cost: Cost,
+        reply_name: Option<Arc<str>>,
+    ) -> Result<PendingPublish, AmqpError> {
         PendingPublish::new(content, cost, self.conn.required_user_id(), reply_name)
     }
 

@@ -8,6 +8,7 @@ use tokio::io::AsyncWriteExt as _;
 
 use super::input::Input;
 use super::{Termination, Writer, login};
+use crate::catalog_retry::CatalogRetry;
 use crate::context::has_capability;
 use crate::registry::ConnectionInfo;
 use crate::topology::{AmqpError, VirtualHost};
@@ -95,7 +96,13 @@ pub(super) async fn run(
         client_properties: start.client_properties,
         ..ConnectionInfo::default()
     };
-    let host = registry.hosts.connect(broker, session, &info.vhost).map_err(Fault::of(OPEN))?;
+    let mut retry = CatalogRetry::default();
+    let host = loop {
+        match registry.hosts.connect(broker, session.clone(), &info.vhost) {
+            Ok(host) => break host,
+            Err(error) => retry.wait(&session, error).await.map_err(Fault::of(OPEN))?,
+        }
+    };
     Ok(HandshakeResult { host, info, expires_at_s: identity.expires_s })
 }
 
