@@ -3,6 +3,7 @@
 use kontiki_proto::{latest, v1};
 use latest::access_client::AccessClient as LatestAccessClient;
 use latest::cluster_client::ClusterClient as LatestClusterClient;
+use latest::log_client::LogClient as LatestLogClient;
 use v1::access_client::AccessClient;
 use v1::backup_client::BackupClient;
 use v1::cluster_client::ClusterClient;
@@ -107,6 +108,8 @@ calls! {
     LatestClusterClient Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     /// Like [`Admin::list_rules`], and reports each rule's resource type as a `ResourceKind`.
     LatestAccessClient Always list_rules(ListRulesRequest) -> ListRulesResponse;
+    /// Gives up a record batch of which no replica has an intact copy.
+    LatestLogClient IfNoEffect skip_damaged(SkipDamagedRequest) -> SkipDamagedResponse;
 }
 
 calls! {

@@ -14,7 +14,7 @@ use kontiki_schemas::Schemas;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::Request;
 use kontiki_shards::{Error, Node, ReadHandler};
-use kontiki_storage::id::PartitionId;
+use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_topics::Topics;
 use kontiki_tracking::Tracking;
 use kontiki_transactions::Transactions;
@@ -76,6 +76,11 @@ impl ReadHandler for Services {
                 Request::Tracking(query) => return Tracking::serve(&reading, &query).await,
                 Request::PurgeRefused { queue, before } => {
                     return self.queues.purge_refused(&reading, PartitionId(queue), before).await;
+                }
+                Request::SkipDamaged { partition, offset } => {
+                    let (partition, offset) = (PartitionId(partition), Offset(offset));
+                    return Box::pin(kontiki_events::skip::serve(&reading, partition, offset))
+                        .await;
                 }
                 Request::Sizes(ids) => return Topics::sizes(&reading, &ids).await,
                 Request::Receive(receive) => QueueRequest::Receive(receive),

@@ -286,6 +286,7 @@ fn retry_safety(command: &partition::Command) -> Retries {
         | Command::RemoveOrigins(_)
         | Command::Rewrite { .. }
         | Command::CleanEvents(_)
+        | Command::SkipBatch { .. }
         | Command::FinishSweep { .. }
         | Command::RaiseLevel { .. } => Retries::Safe,
         // Committing an offset is idempotent, because offsets only increase. Resetting one is

@@ -257,6 +257,12 @@ impl Error {
         self.kind == Kind::NotLeader || self.kind == Kind::Unavailable && codes.contains(&self.code)
     }
 
+    /// Whether the error concerns one damaged record batch, so that other batches can be read.
+    #[must_use]
+    pub fn is_damaged_batch(&self) -> bool {
+        matches!(self.code, Code::BATCH_LOST | Code::BATCH_DAMAGED)
+    }
+
     /// Returns the suggested retry delay, if any.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {

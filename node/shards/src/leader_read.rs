@@ -4,6 +4,8 @@
 //! If the leader lease has expired, a quorum must confirm the leadership, and the rows are then
 //! read again.
 
+mod damage;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +19,7 @@ use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
 use tokio::time::Instant;
 
+pub use self::damage::lost_messages;
 use crate::batch::STORED_LIMITS;
 use crate::error::{Code, Error, Kind};
 use crate::hub::PartitionWatch;
@@ -208,14 +211,13 @@ impl ReadContext<'_> {
     /// append time, its timestamp.
     ///
     /// # Errors
-    /// The batch is corrupt, or cannot be read.
+    /// The batch is [damaged](Error::is_damaged_batch), or cannot be read.
     pub async fn batch(&self, batch: Batch) -> Result<kontiki_records::Batch, Error> {
         let Batch { base_offset, row } = batch;
         let parsed = match row.payload {
             PayloadRef::Inline(bytes) => kontiki_records::Batch::parse(bytes, &STORED_LIMITS),
             PayloadRef::Stored(location) => {
-                let bytes = self.node.payloads.read(location);
-                let bytes = self.check_corruption(bytes).await?;
+                let bytes = self.payload(location).await?;
                 kontiki_records::Batch::from_verified(bytes, &STORED_LIMITS)
             }
         };

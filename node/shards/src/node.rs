@@ -89,7 +89,7 @@ pub struct Node {
     pub hub: Arc<ChangeHub>,
     /// Routes requests to the leader of each shard.
     pub router: Router,
-    /// The payload store.
+    /// The payload store. A failed read starts the payload's repair.
     pub payloads: Arc<dyn Payloads>,
     /// The memory budget for clients.
     pub memory: Arc<Memory>,
@@ -141,7 +141,7 @@ impl Node {
             node,
             options: start.raft,
             engine,
-            payloads: Arc::clone(&payloads),
+            payloads,
             accounting,
             dialer: Arc::clone(&dialer),
             machines: Arc::new(machines),
@@ -150,6 +150,7 @@ impl Node {
             probe: start.probe,
             metrics: raft_metrics.clone(),
         })?;
+        let payloads = raft.payloads();
         let router = Router::new(route::Start {
             raft: raft.clone(),
             catalog: Arc::clone(&catalog),

@@ -89,6 +89,14 @@ pub enum Request {
         #[n(1)]
         before: u64,
     },
+    /// Give up the lost batch that contains an offset. Requires the feature level `LOST_BATCHES`.
+    #[n(23)]
+    SkipDamaged {
+        #[n(0)]
+        partition: u64,
+        #[n(1)]
+        offset: u64,
+    },
     /// A consumer group request, in the encoding of the consumer group service. Earlier releases
     /// reject it.
     #[n(12)]
@@ -156,6 +164,7 @@ impl Request {
             | Self::FeedPauses(_)
             | Self::Redrives(_)
             | Self::PurgeRefused { .. }
+            | Self::SkipDamaged { .. }
             | Self::Group { .. }
             | Self::Transaction(_)
             | Self::AppendEvents(_)
@@ -183,6 +192,7 @@ impl Request {
             | Self::FeedPauses(_)
             | Self::Redrives(_)
             | Self::PurgeRefused { .. }
+            | Self::SkipDamaged { .. }
             | Self::Group { .. }
             | Self::Transaction(_)
             | Self::AppendEvents(_)
@@ -195,7 +205,13 @@ impl Request {
 
     /// Whether the request is not idempotent, and must be served at most once.
     pub(crate) fn is_at_most_once(&self) -> bool {
-        matches!(self, Self::Receive(_) | Self::Group { once: true, .. } | Self::AppendEvents(_))
+        matches!(
+            self,
+            Self::Receive(_)
+                | Self::Group { once: true, .. }
+                | Self::AppendEvents(_)
+                | Self::SkipDamaged { .. }
+        )
     }
 }
 
@@ -306,6 +322,8 @@ pub enum Response {
     /// The redrives with their ids, oldest first.
     #[n(11)]
     Redrives(#[n(0)] Vec<(u64, RedriveTask)>),
+    #[n(23)]
+    Skipped(#[n(0)] Skipped),
     /// The result of [`Request::PurgeRefused`]. With `more`, the caller repeats the request.
     #[n(22)]
     Purged {
@@ -433,6 +451,18 @@ pub struct PartFailure {
     leader: Option<u32>,
     #[n(4)]
     retry_after_ms: u32,
+}
+
+/// A lost batch that was given up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Skipped {
+    #[n(0)]
+    pub first_offset: u64,
+    #[n(1)]
+    pub last_offset: u64,
+    /// Number of lost records. Settled messages of a queue do not count.
+    #[n(2)]
+    pub records: u64,
 }
 
 impl From<Error> for PartFailure {

@@ -128,6 +128,11 @@ impl FeatureLevel {
     /// The feature level that introduces the topic settings of Kafka 4.4, and delays the automatic
     /// creation of a topic whose settings were refused.
     pub const KAFKA_TOPIC_SETTINGS: Self = Self(9);
+    /// The feature level from which a batch without an intact copy can be skipped, and its queue
+    /// messages are postponed.
+    pub const LOST_BATCHES: Self = Self(9);
+    /// The feature level from which a replica catches up by range copy.
+    pub const RANGE_COPY: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }

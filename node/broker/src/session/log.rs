@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use kontiki_access::{Kind, Right};
+use kontiki_events::skip::{self, Skipped};
 use kontiki_log::ProducerInfo;
 use kontiki_log::browse::{Browse, BrowsePage};
 use kontiki_log::fetch::{self, FetchPartition, FetchedPartition, ReaderControl, ReaderOutput};
@@ -188,6 +189,39 @@ impl Session {
         };
         let result = result.map(|result| denied.merge(result, |_, error| Err(error)));
         call.finish_all(result)
+    }
+
+    /// Gives up the batch of a topic, queue or event store that contains `offset`, if no replica
+    /// has an intact copy of it.
+    ///
+    /// # Errors
+    /// The partition does not exist, the batch is not lost, the feature level is too low, or the
+    /// leader does not respond in time.
+    pub async fn skip_damaged(
+        &self,
+        name: &str,
+        partition: u32,
+        offset: u64,
+    ) -> Result<Skipped, Error> {
+        let node = &self.services.node;
+        let found = node.catalog.locate(name, partition);
+        let is_queue = node.catalog.read(|catalog| {
+            let located = found.as_ref().ok().and_then(|at| catalog.topic(at.topic));
+            located.or_else(|| catalog.topic_named(name)).is_some_and(|it| it.queue.is_some())
+        });
+        let verb = if is_queue { Verb::SkipDamagedMessages } else { Verb::SkipDamagedRecords };
+        let detail = || format!("partition={partition} offset={offset}");
+        let mut call = self.caller.start_with(verb, name, detail)?;
+        let result = match found {
+            Ok(at) => Box::pin(skip::request(node, at, offset)).await,
+            Err(error) => Err(error),
+        };
+        if let Ok(Skipped { first_offset: first, last_offset: last, records }) = &result {
+            call.set_detail(&format!(
+                "partition={partition} offsets={first}-{last} records={records}"
+            ));
+        }
+        call.finish(result)
     }
 
     /// Assigns a producer id and epoch.

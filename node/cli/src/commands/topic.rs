@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use clap::{Args, Subcommand};
-use kontiki_client::{Admin, v1};
+use kontiki_client::{Admin, latest, v1};
 use serde_json::{Value, json};
 
 use super::output::{self, counted, line};
@@ -64,6 +64,8 @@ pub enum TopicCommand {
     },
     /// Delete the oldest records of a partition
     DeleteRecords(DeleteRecordsArgs),
+    /// Give up a record batch of a topic, queue or event store that is damaged on all replicas
+    SkipDamaged(SkipDamagedArgs),
     /// Print the newest value of a key, in a topic with lookups=true
     Get(lookup::GetArgs),
     /// List keys in order, with or without their newest values, in a topic with lookups=true
@@ -122,6 +124,19 @@ pub struct DeleteRecordsArgs {
     all: bool,
 }
 
+/// Arguments of `topic skip-damaged`.
+#[derive(Debug, Args)]
+pub struct SkipDamagedArgs {
+    /// Name of the topic, queue or event store
+    topic: String,
+    /// Partition of the batch
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    partition: u32,
+    /// Any offset in the batch, as shown by a failed read or by `kontiki cluster health`
+    #[arg(long, value_name = "OFFSET")]
+    offset: u64,
+}
+
 pub(super) fn setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.trim().to_owned(), value.trim().to_owned()))
@@ -148,6 +163,7 @@ pub(super) async fn run(command: TopicCommand, globals: &Globals) -> Result<(), 
             print_result(json, &text, || json!({ "topic": topic, "partitions": partitions }))
         }
         TopicCommand::DeleteRecords(args) => delete_records(&admin, args, json).await,
+        TopicCommand::SkipDamaged(args) => skip_damaged(&admin, args, json).await,
         TopicCommand::Get(args) => Box::pin(lookup::get(&client, args, json)).await,
         TopicCommand::ListKeys(args) => Box::pin(lookup::list_keys(&client, args, json)).await,
     }
@@ -298,6 +314,28 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
         return output::json(&json!({ "topic": topic, "settings": settings }));
     }
     output::table(&["SETTING", "VALUE"], &setting_rows(&settings))
+}
+
+async fn skip_damaged(
+    admin: &Admin,
+    args: SkipDamagedArgs,
+    json: bool,
+) -> Result<(), CommandError> {
+    let SkipDamagedArgs { topic, partition, offset } = args;
+    let mut request = latest::SkipDamagedRequest::default();
+    (request.topic, request.partition, request.offset) = (topic.clone(), partition, offset);
+    let latest::SkipDamagedResponse { first_offset, last_offset, records, .. } =
+        admin.latest().skip_damaged(request).await?;
+    let text = format!(
+        "Skipped offsets {first_offset} to {last_offset} of {topic}/{partition}; lost records: \
+         {records}"
+    );
+    print_result(json, &text, || {
+        json!({
+            "topic": topic, "partition": partition, "first_offset": first_offset,
+            "last_offset": last_offset, "records": records,
+        })
+    })
 }
 
 async fn delete_records(

@@ -13,6 +13,7 @@ mod list_offsets;
 mod metadata;
 mod produce;
 mod produce_stream;
+mod skip_damaged;
 mod split;
 
 use kontiki_proto::latest as v1;
@@ -32,6 +33,7 @@ calls! {
         manual list_offsets::list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
         timed init_producer::init_producer(InitProducerRequest) -> InitProducerResponse;
         timed delete_records::delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse;
+        timed skip_damaged::skip_damaged(SkipDamagedRequest) -> SkipDamagedResponse;
     }
     streams {
         type ProduceStreamStream = Responses<v1::ProduceResponse>;

@@ -58,6 +58,8 @@ pub(crate) fn code(error: &Error, resource: ResourceKind) -> ResponseError {
         Kind::Conflict => match error.code {
             rejection::UNKNOWN_PRODUCER => ResponseError::UnknownProducerId,
             rejection::LEADER_CHANGED => ResponseError::NotLeaderOrFollower,
+            // Consumers report this code to the application instead of retrying.
+            Code::BATCH_LOST => ResponseError::CorruptMessage,
             Code::NOT_IN_TRANSACTION => ResponseError::InvalidTxnState,
             _ => ResponseError::OutOfOrderSequenceNumber,
         },
@@ -115,6 +117,7 @@ mod tests {
         assert_eq!(kafka_code(Kind::Invalid, rejection::IS_AN_EVENT_STORE), 44);
         assert_eq!(kafka_code(Kind::NotFound, Code::OFFSET_OUT_OF_RANGE), 1);
         assert_eq!(kafka_code(Kind::Conflict, rejection::UNKNOWN_PRODUCER), 59);
+        assert_eq!(kafka_code(Kind::Conflict, Code::BATCH_LOST), 2);
         assert_eq!(kafka_code(Kind::Denied, Code::NOT_AUTHENTICATED), 58);
     }
 }

@@ -41,8 +41,13 @@ pub(crate) async fn run(service: &Events) {
             let round = Box::pin(store.clean(cursors.entry(partition).or_default()));
             match while_leader(&replica, round).await.unwrap_or(Ok(false)) {
                 Ok(more) => has_more |= more,
-                // Leader changes, new limits and deleted stores interrupt a round.
-                Err(error) if error.is_retryable() || error.kind == Kind::NotFound => {
+                // Leader changes, new limits and deleted stores interrupt a round. A damaged batch
+                // is logged once, when it is found.
+                Err(error)
+                    if error.is_retryable()
+                        || error.kind == Kind::NotFound
+                        || error.is_damaged_batch() =>
+                {
                     tracing::debug!(%partition, %error, "event cleanup interrupted; retrying");
                 }
                 Err(error) => tracing::warn!(%partition, %error, "event cleanup failed; retrying"),

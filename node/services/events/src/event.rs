@@ -28,6 +28,8 @@ pub const METADATA_PREFIX: &str = "$$";
 pub const METADATA_TYPE: &str = "$metadata";
 /// The type of the last event of a permanently deleted stream.
 pub const TOMBSTONE_TYPE: &str = "$streamDeleted";
+/// The type of the events that take the place of those in a skipped batch.
+pub const LOST_TYPE: &str = "$lost";
 /// The type of KurrentDB's link events, whose data names another event.
 pub const LINK_TYPE: &str = "$>";
 

@@ -7,6 +7,7 @@
 //! * `read`: pages and subscriptions; [`filter`]: selects events by stream and type
 //! * [`lookups`]: reads by key in compacted topics, such as read models
 //! * `cleanup`: removes hidden events
+//! * [`skip`]: gives up a lost batch of an event store, a topic or a queue
 //! * [`trace`]: the trace context in an event's metadata; `correlation`: its correlation id
 //! * `metrics`
 
@@ -22,6 +23,7 @@ mod metadata;
 mod metrics;
 mod read;
 pub mod request;
+pub mod skip;
 mod store;
 mod streams;
 pub mod trace;

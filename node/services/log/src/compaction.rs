@@ -130,7 +130,10 @@ impl Scheduler {
                     // A leader change, a deleted topic or a changed policy is not a failure.
                     Err(_) if matches!(replica.state().await, Ok(None)) => false,
                     Err(error) => {
-                        tracing::warn!(%partition, %error, "compaction failed; retrying");
+                        // A damaged batch is logged once, when it is found.
+                        if !error.is_damaged_batch() {
+                            tracing::warn!(%partition, %error, "compaction failed; retrying");
+                        }
                         metrics.failures.inc();
                         true
                     }

@@ -2,12 +2,17 @@
 //! makes them available again, without counting a delivery attempt.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
-use kontiki_shards::Node;
+use kontiki_shards::{Error, Node};
 use kontiki_state::queue::{Action, Command, Grant, Settlement};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+/// The time for which the messages of a lost batch are set aside, in milliseconds.
+const POSTPONEMENT_MS: i64 = 60_000;
 
 pub(crate) struct LeaseGuard {
     node: Arc<Node>,
@@ -35,6 +40,33 @@ impl LeaseGuard {
     pub(crate) fn hand_over(mut self, is_delivered: impl Fn(&Grant) -> bool) {
         self.grants.retain(|grant| !is_delivered(grant));
     }
+
+    /// Schedules the messages at the offsets `lost` for later, and makes the others available.
+    pub(crate) async fn postpone(
+        mut self,
+        lost: Range<u64>,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let is_lost = |grant: &Grant| lost.contains(&grant.offset.0);
+        let leases = self.grants.iter().filter(|it| is_lost(it)).map(|it| (it.offset.0, it.lease));
+        let (queue, leases) = (self.queue, leases.collect());
+        let command = Command::Postpone { queue, leases, delay_ms: POSTPONEMENT_MS };
+        self.node.call_queue(self.shard, command, Vec::new(), deadline).await?;
+        self.grants.retain(|grant| !is_lost(grant));
+        if !self.grants.is_empty() {
+            self.node.call_queue(self.shard, self.return_all(), Vec::new(), deadline).await?;
+            self.grants.clear();
+        }
+        Ok(())
+    }
+
+    fn return_all(&self) -> Command {
+        let action = Action::Return;
+        let settlement =
+            |grant: &Grant| Settlement { offset: grant.offset, lease: grant.lease, action };
+        let settlements = self.grants.iter().map(settlement).collect();
+        Command::Settle { queue: self.queue, settlements, reasons: Vec::new() }
+    }
 }
 
 impl fmt::Debug for LeaseGuard {
@@ -50,13 +82,8 @@ impl Drop for LeaseGuard {
         }
         // Without a Tokio runtime the process is exiting, so leave the leases to expire.
         let Ok(runtime) = Handle::try_current() else { return };
-        let action = Action::Return;
-        let settlement =
-            |grant: &Grant| Settlement { offset: grant.offset, lease: grant.lease, action };
-        let settlements = self.grants.iter().map(settlement).collect();
-        let command = Command::Settle { queue: self.queue, settlements, reasons: Vec::new() };
         let deadline = self.node.default_deadline();
-        let proposal = self.node.call_queue(self.shard, command, Vec::new(), deadline);
+        let proposal = self.node.call_queue(self.shard, self.return_all(), Vec::new(), deadline);
         runtime.spawn(async move {
             if let Err(error) = proposal.await {
                 tracing::debug!(%error, "failed to release leases; they will expire");

@@ -1,21 +1,21 @@
 //! Handles requests on a queue's leader: receive, peek, count messages, list redrives, and track
 //! which consumers are connected.
 
+mod records;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use kontiki_raft::Shard;
-use kontiki_records::BatchBuilder;
-use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult, deleted_error};
 use kontiki_shards::wire::{
     Consumer, DeliveredMessage, Peek, QueueConsumers, QueueCounts, Receive, Response,
 };
-use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::PartitionState;
-use kontiki_state::partition::read::{self as partitions, Batch};
+use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::read::{self as rows, MessageState};
 use kontiki_state::queue::{Acquire, Command, Grant, Reply, Totals};
 use kontiki_storage::View;
@@ -24,9 +24,11 @@ use kontiki_storage::key::Space;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+pub(crate) use self::records::load_local;
+use self::records::{MessageRecords, load};
 use crate::consumers::{ConsumerStats, leader};
 use crate::leased::LeaseGuard;
-use crate::lookup::{settings_of, unexpected_reply};
+use crate::lookup::unexpected_reply;
 use crate::peek::DeliveryState as PeekedState;
 use crate::state::Queues;
 use crate::waiter::{ReceiveWaiter, Turn};
@@ -35,8 +37,6 @@ use crate::waiter::{ReceiveWaiter, Turn};
 const PEEKED_OFFSETS_MAX: u64 = 20_000;
 /// Maximum number of batches that one peek reads.
 const PEEKED_BATCHES: usize = 256;
-/// Estimated response bytes per message, excluding its record.
-const MESSAGE_BYTES: u64 = 128;
 /// The pause before a polling consumer is attached again.
 const REATTACH_BACKOFF: Duration = Duration::from_millis(10);
 
@@ -116,12 +116,59 @@ async fn receive(
     let _ticket = (receive.wait_ms > 0).then(|| reading.node.reads.wait_permit()).transpose()?;
     let queue = PartitionId(receive.queue);
     let waits = Duration::from_millis(receive.wait_ms.into());
-    let until = (reading.started + waits).min(reading.deadline);
-    let fail_at_limit = receive.fail_at_limit == Some(true);
-    // Dropping `leased` returns its messages to the queue, so an early return loses none.
-    let leased = loop {
-        match lease(queues, reading, &receive, until).await {
-            // A polling consumer timed out just before this receive, which attaches it again.
+    let mut until = (reading.started + waits).min(reading.deadline);
+    let limit = reading.node.options.queues.receive_bytes_max as u64;
+    // The error of a lost batch is returned only if no other message can be delivered, and never to
+    // a connected consumer. Its end would count against the attempts of its other messages, and
+    // could delete the queue.
+    let mut lost = None;
+    loop {
+        // Dropping `leased` returns its messages to the queue, so an early return loses none.
+        let leased = lease_attached(queues, reading, &receive, until).await?;
+        if leased.grants().is_empty() {
+            lost.map_or(Ok(()), Err)?;
+            if receive.fail_at_limit == Some(true) {
+                check_in_flight(queues, reading, queue)?;
+            }
+            // Confirm leadership before reporting no messages: a former leader may not know of new
+            // ones.
+            return empty_response(reading, until).await;
+        }
+        let delivered = leased.grants().iter().map(to_delivered).collect();
+        let MessageRecords { messages, payloads, damage, .. } =
+            load(reading, queue, delivered, Some(limit)).await?;
+        if let Some((offsets, error)) = damage.filter(|_| messages.is_empty()) {
+            if error.code != Code::BATCH_LOST || !reading.node.supports(FeatureLevel::LOST_BATCHES)
+            {
+                return Err(error);
+            }
+            Box::pin(leased.postpone(offsets, reading.deadline)).await?;
+            until = Instant::now();
+            lost = receive.attachment.is_none().then_some(error);
+            if until - reading.started > reading.deadline.saturating_duration_since(until) {
+                return lost.map_or(Ok(Response::Received(Vec::new()).into()), Err);
+            }
+            continue;
+        }
+        if messages.len() == leased.grants().len() {
+            leased.hand_over(|_| true);
+        } else {
+            let given: BTreeSet<u64> = messages.iter().map(|message| message.offset).collect();
+            leased.hand_over(|grant| given.contains(&grant.offset.0));
+        }
+        return Ok(ReadOutput { response: Response::Received(messages), payloads });
+    }
+}
+
+/// Like [`lease`], but attaches a polling consumer again if it has just timed out.
+async fn lease_attached(
+    queues: &Arc<Queues>,
+    reading: &ReadContext<'_>,
+    receive: &Receive,
+    until: Instant,
+) -> Result<LeaseGuard, Error> {
+    loop {
+        match lease(queues, reading, receive, until).await {
             Err(error)
                 if error.code == Code::CONSUMER_DETACHED
                     && receive.attachment.is_none()
@@ -129,28 +176,9 @@ async fn receive(
             {
                 tokio::time::sleep(REATTACH_BACKOFF).await
             }
-            leased => break leased?,
+            leased => return leased,
         }
-    };
-    if leased.grants().is_empty() {
-        if fail_at_limit {
-            check_in_flight(queues, reading, queue)?;
-        }
-        // Confirm leadership before reporting no messages: a former leader may not know of new
-        // ones.
-        return empty_response(reading, until).await;
     }
-    let delivered = leased.grants().iter().map(to_delivered).collect();
-    let limit = reading.node.options.queues.receive_bytes_max as u64;
-    let MessageRecords { messages, payloads, .. } =
-        load(reading, queue, delivered, Some(limit)).await?;
-    if messages.len() == leased.grants().len() {
-        leased.hand_over(|_| true);
-    } else {
-        let given: BTreeSet<u64> = messages.iter().map(|message| message.offset).collect();
-        leased.hand_over(|grant| given.contains(&grant.offset.0));
-    }
-    Ok(ReadOutput { response: Response::Received(messages), payloads })
 }
 
 /// Leases messages for a receive request. A retry with the same attempt id gets the leases of the
@@ -237,173 +265,6 @@ fn to_delivered(grant: &Grant) -> DeliveredMessage {
     }
 }
 
-/// Reads the records of messages from a local replica of their queue.
-pub(crate) async fn load_local(
-    node: &Arc<Node>,
-    replica: &Shard,
-    deadline: Instant,
-    queue: PartitionId,
-    messages: Vec<DeliveredMessage>,
-) -> Result<(Vec<DeliveredMessage>, Vec<Bytes>), Error> {
-    let reading = ReadContext { node, replica, deadline, started: Instant::now() };
-    let MessageRecords { messages, payloads, .. } = load(&reading, queue, messages, None).await?;
-    Ok((messages, payloads))
-}
-
-/// Messages to return to a client, and the record batches that hold their content.
-struct MessageRecords {
-    messages: Vec<DeliveredMessage>,
-    payloads: Vec<Bytes>,
-    /// Offset of the first message that was omitted because of the byte limit or lack of memory.
-    left: Option<u64>,
-}
-
-/// A stored batch and the records to read from it, each as (position in the batch, position in the
-/// request).
-type BatchSelection = (Batch, Vec<(u32, usize)>);
-
-/// Reads the records of `messages`, or none if the queue was deleted. If `limit` is set, stops at
-/// that many bytes or when memory runs out; the first message may exceed the limit.
-async fn load(
-    reading: &ReadContext<'_>,
-    queue: PartitionId,
-    messages: Vec<DeliveredMessage>,
-    limit: Option<u64>,
-) -> Result<MessageRecords, Error> {
-    // Pin the payloads, which could otherwise be moved or deleted during the read.
-    let _pin = reading.node.payloads.pin();
-    let parts = find(reading, queue, &messages).await?;
-    let fetch = &reading.node.reads;
-    let sum = parts.iter().map(|(batch, _)| batch.row.payload.len() as u64).sum();
-    let all = if limit.is_none() { Some(fetch.reserve(sum)?) } else { None };
-    let mut budget = limit.unwrap_or(u64::MAX);
-    let mut left = None;
-    let mut payloads: Vec<Bytes> = Vec::with_capacity(parts.len());
-    let mut placed: Vec<Option<DeliveredMessage>> = vec![None; messages.len()];
-    for (batch, mut wanted) in parts {
-        let share = match &all {
-            Some(share) => share.clone(),
-            None => match fetch.reserve(batch.row.payload.len() as u64) {
-                Ok(share) => share,
-                Err(error) if payloads.is_empty() => return Err(error),
-                Err(_) => {
-                    left = wanted.first().map(|(_, at)| messages[*at].offset);
-                    break;
-                }
-            },
-        };
-        let append_time_ms = batch.row.append_time;
-        let count = batch.next_offset().0 - batch.base_offset.0;
-        let stored = reading.batch(batch).await?;
-        let bytes = stored.bytes().len() as u64 + wanted.len() as u64 * MESSAGE_BYTES;
-        // Only an uncompressed batch can be checked against the size limit without decoding it.
-        let plain = stored.header().compression == kontiki_records::Compression::None;
-        let fits = limit.is_none() || plain && bytes <= budget;
-        let whole = fits && wanted.len() as u64 * 2 >= count;
-        let bytes = if whole {
-            stored.into_bytes()
-        } else {
-            let (taken, bytes) = extract_records(&stored, &wanted, budget, payloads.is_empty())?;
-            left = wanted.get(taken).map(|(_, at)| messages[*at].offset);
-            wanted.truncate(taken);
-            bytes
-        };
-        if !wanted.is_empty() {
-            budget =
-                budget.saturating_sub(bytes.len() as u64 + wanted.len() as u64 * MESSAGE_BYTES);
-            let payload = u32::try_from(payloads.len()).expect("bounded by the number of messages");
-            payloads.push(share.attach(bytes));
-            for (position, (number, at)) in (0..).zip(wanted) {
-                let number = if whole { number } else { position };
-                placed[at] =
-                    Some(DeliveredMessage { append_time_ms, payload, number, ..messages[at] });
-            }
-        }
-        if left.is_some() {
-            break;
-        }
-    }
-    Ok(MessageRecords { messages: placed.into_iter().flatten().collect(), payloads, left })
-}
-
-/// Returns the batches that contain the messages, in request order, or in offset order for a FIFO
-/// queue.
-async fn find(
-    reading: &ReadContext<'_>,
-    queue: PartitionId,
-    messages: &[DeliveredMessage],
-) -> Result<Vec<BatchSelection>, Error> {
-    let offsets: Vec<u64> = messages.iter().map(|message| message.offset).collect();
-    let find = |view: &dyn View, space: Space| {
-        let mut batches: Vec<Batch> = Vec::new();
-        for offset in &offsets {
-            let here =
-                |batch: &&Batch| (batch.base_offset.0..batch.next_offset().0).contains(offset);
-            if batches.iter().rev().take(4).find(here).is_none() {
-                batches.extend(rows::batch_of(view, space, queue, Offset(*offset))?);
-            }
-        }
-        Ok(batches)
-    };
-    let mut batches = reading.check_corruption(reading.read_rows(find)).await?;
-    batches.sort_by_key(|batch| batch.base_offset);
-    batches.dedup_by_key(|batch| batch.base_offset);
-    let wanted = |batch: Batch| {
-        let (base, next) = (batch.base_offset.0, batch.next_offset().0);
-        let mut wanted: Vec<(u32, usize)> = (offsets.iter().enumerate())
-            .filter(|(_, offset)| (base..next).contains(offset))
-            .map(|(at, offset)| {
-                (u32::try_from(offset - base).expect("the offset is within the batch"), at)
-            })
-            .collect();
-        wanted.sort_unstable();
-        (batch, wanted)
-    };
-    let mut parts: Vec<BatchSelection> = batches.into_iter().map(wanted).collect();
-    // For a FIFO queue, keep offset order. A response that is cut at its size limit then never has
-    // a group's later message without the earlier ones.
-    let settings = settings_of(&reading.node.catalog, queue);
-    if settings.is_some_and(|settings| !settings.fifo) {
-        parts.sort_by_key(|(_, wanted)| wanted.iter().map(|(_, at)| *at).min());
-    }
-    Ok(parts)
-}
-
-/// Copies as many `wanted` records as fit in `budget` bytes into a new batch, and returns their
-/// count and the batch. If `first` is set, the first record is included even if it does not fit.
-fn extract_records(
-    batch: &kontiki_records::Batch,
-    wanted: &[(u32, usize)],
-    budget: u64,
-    first: bool,
-) -> Result<(usize, Bytes), Error> {
-    let mut wanted = wanted.iter().map(|(number, _)| *number).peekable();
-    let mut builder = BatchBuilder::new(STORED_LIMITS);
-    let (mut taken, mut bytes) = (0, 0);
-    for (number, record) in (0..).zip(batch.records(&STORED_LIMITS)?) {
-        let record = record?;
-        if wanted.next_if_eq(&number).is_none() {
-            continue;
-        }
-        let headers: Vec<kontiki_records::Header> = record.headers.iter().collect();
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        bytes += BatchBuilder::record_bytes_max(key, value, &headers) as u64 + MESSAGE_BYTES;
-        if bytes > budget && !(first && taken == 0) {
-            break;
-        }
-        builder.push(record.timestamp.max(0), key, value, &headers)?;
-        taken += 1;
-        if wanted.peek().is_none() {
-            break;
-        }
-    }
-    if taken == 0 {
-        return Ok((0, Bytes::new()));
-    }
-    let built = builder.finish(kontiki_records::Compression::None, None)?;
-    Ok((taken, built.into_bytes()))
-}
-
 async fn peek(reading: &ReadContext<'_>, peek: Peek) -> Result<ReadOutput, Error> {
     let queue = PartitionId(peek.queue);
     let states = reading.states(&[peek.queue]).await?;
@@ -414,8 +275,11 @@ async fn peek(reading: &ReadContext<'_>, peek: Peek) -> Result<ReadOutput, Error
     let look = |view: &dyn View, space: Space| scan_messages(view, space, queue, peek);
     let (messages, next) = reading.read_confirmed(look).await?;
     let limit = reading.node.options.queues.receive_bytes_max as u64;
-    let MessageRecords { messages, payloads, left } =
+    let MessageRecords { messages, payloads, left, damage } =
         load(reading, queue, messages, Some(limit)).await?;
+    if let Some((_, error)) = damage.filter(|_| messages.is_empty()) {
+        return Err(error);
+    }
     let next = left.or(next);
     Ok(ReadOutput { response: Response::Peeked { messages, next }, payloads })
 }

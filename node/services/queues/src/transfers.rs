@@ -203,6 +203,8 @@ impl TransferState {
                     // Nothing more can be moved now: another node leads the queue, or this node's
                     // catalog does not list it.
                     Ok(_) => {}
+                    // A damaged batch is logged once, when it is found.
+                    Err(error) if error.is_damaged_batch() => {}
                     Err(error) => tracing::warn!(
                         %queue, %error,
                         "failed to transfer messages to another queue; keeping them and retrying"

@@ -139,6 +139,12 @@ impl Code {
     pub const CORRUPT: Self = Self(1051);
     /// Storage failed.
     pub const STORAGE: Self = Self(1052);
+    /// No replica has an intact copy of a record batch.
+    pub const BATCH_LOST: Self = Self(1053);
+    /// A record batch is damaged on the leader, and is not repaired yet.
+    pub const BATCH_DAMAGED: Self = Self(1054);
+    /// The offset to skip is not in a lost batch.
+    pub const BATCH_NOT_LOST: Self = Self(1055);
     /// The client is not authenticated.
     pub const NOT_AUTHENTICATED: Self = Self(1070);
     /// No access rule permits the operation.

@@ -82,6 +82,8 @@ peer_requests! {
     pub PurgeRefused(queue: u64, before: u64) -> (u64, bool) =
         Request::PurgeRefused { queue, before },
         Response::Purged { removed, more } => (removed, more);
+    pub SkipDamaged(partition: u64, offset: u64) -> super::Skipped =
+        Request::SkipDamaged { partition, offset }, Response::Skipped(skipped) => skipped;
     pub GatewayHeartbeat(gateway: u64, digest: u64) -> Option<Vec<(u64, u64)>> =
         Request::GatewayHeartbeat { gateway, digest }, Response::GatewayConsumers(all) => all;
     // The content is `None` if the leader keeps the queue's consumers only in memory.

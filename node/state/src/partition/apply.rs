@@ -10,11 +10,12 @@ mod expire;
 mod feature_level;
 mod position;
 mod settings;
+mod skip;
 mod trim;
 
 use kontiki_storage::{Error, WriteBatch};
 
-use super::{Command, Partitions, QueueHooks, Reply};
+use super::{AppendSource, Command, Partitions, QueueHooks, Reply};
 use crate::apply::{ApplyError, Context, outcome};
 use crate::partition::{events, lookups};
 use crate::rejection::Rejection;
@@ -45,18 +46,16 @@ impl Partitions {
     fn dispatch(
         &mut self,
         queues: &mut dyn QueueHooks,
-        context: Context<'_>,
+        mut context: Context<'_>,
         command: &Command,
     ) -> Result<Reply, ApplyError> {
         match command {
-            Command::Append(append) => {
-                append::apply(self, context, append, append::AppendSource::Producer)
-            }
+            Command::Append(append) => append::apply(self, context, append, AppendSource::Producer),
             Command::AppendAt { append, wall_ms } => {
-                append::apply(self, context, append, append::AppendSource::ProducerAt(*wall_ms))
+                append::apply(self, context, append, AppendSource::ProducerAt(*wall_ms))
             }
             Command::AppendResuming { append, wall_ms } => {
-                append::apply(self, context, append, append::AppendSource::Resuming(*wall_ms))
+                append::apply(self, context, append, AppendSource::Resuming(*wall_ms))
             }
             Command::CreatePartition {
                 partition,
@@ -104,9 +103,11 @@ impl Partitions {
             &Command::FinishSweep { partition, end, clean_bytes, first_tombstone } => {
                 compact::finish_sweep(self, context, partition, end, clean_bytes, first_tombstone)
             }
+            &Command::SkipBatch { partition, base_offset, record_count } => {
+                Ok(skip::apply(self, queues, context, partition, base_offset, record_count)?)
+            }
             Command::CleanEvents(command) => events::clean(self, context, command),
             Command::AppendEvents(command) => {
-                let mut context = context;
                 let valid = events::check(self, &mut context, command)?;
                 Ok(Reply::Appended(events::perform(self, context, command, valid)))
             }

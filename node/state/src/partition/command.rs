@@ -224,6 +224,22 @@ pub enum Command {
     /// [`Command::Rewrite`]. Requires the feature level [`EVENTS`](FeatureLevel::EVENTS).
     #[n(17)]
     CleanEvents(#[n(0)] CleanEvents),
+    /// Gives up a batch whose payload has no intact copy. A topic gets a gap. Other rows refer to
+    /// the records of a queue or an event store, so there the entry's first payload replaces them;
+    /// it must have records at the same offsets. Replies like [`Command::Rewrite`]. Requires the
+    /// feature level [`LOST_BATCHES`](FeatureLevel::LOST_BATCHES).
+    #[n(20)]
+    SkipBatch {
+        /// The batch's partition.
+        #[cbor(n(0), with = "crate::codec::id")]
+        partition: PartitionId,
+        /// The batch's base offset.
+        #[cbor(n(1), with = "crate::codec::id")]
+        base_offset: Offset,
+        /// Number of records in the batch, which identifies its version.
+        #[n(2)]
+        record_count: u32,
+    },
 }
 
 /// Identifies the row with which a queue deduplicates the messages moved to it from one source

@@ -12,5 +12,5 @@ mod state;
 pub use self::kafka::{cancel_open, close, open};
 pub(crate) use self::kafka::{check_batch, check_first_sequence};
 pub use self::position::{AdvancePosition, finish_position, stage_position};
-pub use self::staged::{check_produce, commit_produce, stage_payload, take_payload};
+pub use self::staged::{STAGED, check_produce, commit_produce, stage_payload, take_payload};
 pub use self::state::{OPEN_MAX, OpenTransaction, TransactionState};

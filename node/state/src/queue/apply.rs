@@ -107,6 +107,10 @@ impl Machine<'_> {
                 check_list_len("the number of messages to remove", offsets.len() as u64)?;
                 remove::apply(self, context, *queue, offsets)
             }
+            Command::Postpone { queue, leases, delay_ms } => {
+                check_list_len("the number of leases", leases.len() as u64)?;
+                settle::postpone(self, context, *queue, leases, *delay_ms)
+            }
             Command::Consumers { queue, change } => consumers::apply(self, context, *queue, change),
             Command::Park(park) => {
                 check_list_len("the number of target queues", park.targets.len() as u64)?;

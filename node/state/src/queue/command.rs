@@ -198,6 +198,22 @@ pub enum Command {
         #[n(1)]
         change: ConsumerChange,
     },
+    /// Ends the leases of messages whose records cannot be read, and schedules them, so that they
+    /// do not hold back other messages. The leases do not count as attempts. Replies like
+    /// [`Command::Settle`]. Requires the feature level
+    /// [`LOST_BATCHES`](crate::level::FeatureLevel::LOST_BATCHES).
+    #[n(21)]
+    Postpone {
+        /// The queue that holds the messages.
+        #[cbor(n(0), with = "crate::codec::id")]
+        queue: PartitionId,
+        /// The offset and the lease of each message.
+        #[n(1)]
+        leases: Vec<(u64, u64)>,
+        /// Milliseconds until the messages are available again.
+        #[n(2)]
+        delay_ms: i64,
+    },
 }
 
 /// The arguments of [`Command::Park`], which keeps messages for a later retry when their target
@@ -272,6 +288,7 @@ impl Command {
             | Self::Spill(_)
             | Self::SetDemand { .. }
             | Self::Remove { .. }
+            | Self::Postpone { .. }
             | Self::Consumers { .. }
             | Self::Park(_) => None,
         }

@@ -5,7 +5,7 @@ use kontiki_storage::key::{Space, transaction as keys};
 use kontiki_storage::{Error, Family, View};
 use minicbor::Decode;
 
-use crate::transaction::part::{Part, Target};
+use crate::transaction::part::{Part, StagedWrite, Target};
 use crate::transaction::rows::{self, bucket_of};
 use crate::transaction::{Decision, KeyRow, ProducerRow, Totals, Transaction, TransactionId};
 
@@ -67,6 +67,22 @@ pub fn targets(
 ) -> Result<Vec<(Target, u64)>, Error> {
     let part: Option<Part> = get(view, space, &keys::part(space, id.0))?;
     Ok(part.map(Part::targets).unwrap_or_default())
+}
+
+/// Returns the slots of the batches that a transaction has staged on this shard.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn slots(view: &dyn View, space: Space, id: TransactionId) -> Result<Vec<u64>, Error> {
+    let part: Option<Part> = get(view, space, &keys::part(space, id.0))?;
+    let slots = part.into_iter().flat_map(|part| part.writes).filter_map(|write| match write {
+        StagedWrite::Produce { slot, .. } | StagedWrite::Send { slot, .. } => slot,
+        StagedWrite::Settle(_)
+        | StagedWrite::Offsets { .. }
+        | StagedWrite::Key { .. }
+        | StagedWrite::Position(_) => None,
+    });
+    Ok(slots.collect())
 }
 
 /// The progress of a transaction on one participant.

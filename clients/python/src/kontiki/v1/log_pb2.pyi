@@ -912,6 +912,54 @@ class DeleteRecordsResponse(google.protobuf.message.Message):
 global___DeleteRecordsResponse = DeleteRecordsResponse
 
 @typing.final
+class SkipDamagedRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: builtins.int
+    PARTITION_FIELD_NUMBER: builtins.int
+    OFFSET_FIELD_NUMBER: builtins.int
+    topic: builtins.str
+    """The name of a topic, queue or event store."""
+    partition: builtins.int
+    """0 for a queue or an event store."""
+    offset: builtins.int
+    """Any offset in the batch."""
+    def __init__(
+        self,
+        *,
+        topic: builtins.str = ...,
+        partition: builtins.int = ...,
+        offset: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["offset", b"offset", "partition", b"partition", "topic", b"topic"]) -> None: ...
+
+global___SkipDamagedRequest = SkipDamagedRequest
+
+@typing.final
+class SkipDamagedResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    FIRST_OFFSET_FIELD_NUMBER: builtins.int
+    LAST_OFFSET_FIELD_NUMBER: builtins.int
+    RECORDS_FIELD_NUMBER: builtins.int
+    first_offset: builtins.int
+    """The first offset of the batch."""
+    last_offset: builtins.int
+    """The last offset of the batch."""
+    records: builtins.int
+    """The number of records that were given up. Settled messages of a queue do not count."""
+    def __init__(
+        self,
+        *,
+        first_offset: builtins.int = ...,
+        last_offset: builtins.int = ...,
+        records: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["first_offset", b"first_offset", "last_offset", b"last_offset", "records", b"records"]) -> None: ...
+
+global___SkipDamagedResponse = SkipDamagedResponse
+
+@typing.final
 class MetadataRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 

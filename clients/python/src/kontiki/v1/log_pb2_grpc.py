@@ -79,6 +79,11 @@ class LogStub(object):
                 request_serializer=kontiki_dot_v1_dot_log__pb2.DeleteRecordsRequest.SerializeToString,
                 response_deserializer=kontiki_dot_v1_dot_log__pb2.DeleteRecordsResponse.FromString,
                 )
+        self.SkipDamaged = channel.unary_unary(
+                '/kontiki.v1.Log/SkipDamaged',
+                request_serializer=kontiki_dot_v1_dot_log__pb2.SkipDamagedRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_log__pb2.SkipDamagedResponse.FromString,
+                )
 
 
 class LogServicer(object):
@@ -182,6 +187,15 @@ class LogServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SkipDamaged(self, request, context):
+        """Gives up a record batch of a topic, queue or event store of which no replica has an intact
+        copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
+        have a copy does not respond. Requires feature level 9.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LogServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -224,6 +238,11 @@ def add_LogServicer_to_server(servicer, server):
                     servicer.DeleteRecords,
                     request_deserializer=kontiki_dot_v1_dot_log__pb2.DeleteRecordsRequest.FromString,
                     response_serializer=kontiki_dot_v1_dot_log__pb2.DeleteRecordsResponse.SerializeToString,
+            ),
+            'SkipDamaged': grpc.unary_unary_rpc_method_handler(
+                    servicer.SkipDamaged,
+                    request_deserializer=kontiki_dot_v1_dot_log__pb2.SkipDamagedRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_log__pb2.SkipDamagedResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -393,5 +412,22 @@ class Log(object):
         return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Log/DeleteRecords',
             kontiki_dot_v1_dot_log__pb2.DeleteRecordsRequest.SerializeToString,
             kontiki_dot_v1_dot_log__pb2.DeleteRecordsResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def SkipDamaged(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Log/SkipDamaged',
+            kontiki_dot_v1_dot_log__pb2.SkipDamagedRequest.SerializeToString,
+            kontiki_dot_v1_dot_log__pb2.SkipDamagedResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)

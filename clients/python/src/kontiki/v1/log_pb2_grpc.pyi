@@ -117,6 +117,15 @@ class LogStub:
     ]
     """Deletes all records of a partition below an offset."""
 
+    SkipDamaged: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.log_pb2.SkipDamagedRequest,
+        kontiki.v1.log_pb2.SkipDamagedResponse,
+    ]
+    """Gives up a record batch of a topic, queue or event store of which no replica has an intact
+    copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
+    have a copy does not respond. Requires feature level 9.
+    """
+
 class LogAsyncStub:
     """Produces and fetches records, and looks up offsets.
 
@@ -215,6 +224,15 @@ class LogAsyncStub:
         kontiki.v1.log_pb2.DeleteRecordsResponse,
     ]
     """Deletes all records of a partition below an offset."""
+
+    SkipDamaged: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.log_pb2.SkipDamagedRequest,
+        kontiki.v1.log_pb2.SkipDamagedResponse,
+    ]
+    """Gives up a record batch of a topic, queue or event store of which no replica has an intact
+    copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
+    have a copy does not respond. Requires feature level 9.
+    """
 
 class LogServicer(metaclass=abc.ABCMeta):
     """Produces and fetches records, and looks up offsets.
@@ -330,5 +348,16 @@ class LogServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.log_pb2.DeleteRecordsResponse, collections.abc.Awaitable[kontiki.v1.log_pb2.DeleteRecordsResponse]]:
         """Deletes all records of a partition below an offset."""
+
+    @abc.abstractmethod
+    def SkipDamaged(
+        self,
+        request: kontiki.v1.log_pb2.SkipDamagedRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.log_pb2.SkipDamagedResponse, collections.abc.Awaitable[kontiki.v1.log_pb2.SkipDamagedResponse]]:
+        """Gives up a record batch of a topic, queue or event store of which no replica has an intact
+        copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
+        have a copy does not respond. Requires feature level 9.
+        """
 
 def add_LogServicer_to_server(servicer: LogServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

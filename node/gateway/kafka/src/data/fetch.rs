@@ -179,7 +179,8 @@ impl PartitionResult {
 /// Maps an error to a code that consumers expect in a `Fetch` response. Other codes are fatal for
 /// some consumers.
 fn fetch_error_code(error: &Error) -> ResponseError {
-    const KNOWN: [ResponseError; 5] = [
+    const KNOWN: [ResponseError; 6] = [
+        ResponseError::CorruptMessage,
         ResponseError::OffsetOutOfRange,
         ResponseError::UnknownTopicOrPartition,
         ResponseError::TopicAuthorizationFailed,
@@ -208,4 +209,21 @@ fn with_leaders(call: &RequestContext, mut response: FetchResult) -> FetchResult
         }
     }
     FetchResult { endpoints: leaders.endpoints(&leader_nodes), ..response }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_broker::Code;
+
+    use super::*;
+
+    #[test]
+    fn only_a_lost_batch_gets_a_code_that_consumers_report() {
+        let code = |kind, code| fetch_error_code(&Error::new(kind, code, ""));
+        assert_eq!(code(Kind::Conflict, Code::BATCH_LOST), ResponseError::CorruptMessage);
+        assert_eq!(
+            code(Kind::Unavailable, Code::BATCH_DAMAGED),
+            ResponseError::NotLeaderOrFollower
+        );
+    }
 }

@@ -120,10 +120,13 @@ impl Indexer {
                     let is_outdated = error.kind == Kind::NotFound || error.code == Code::NOT_READY;
                     if self.is_leader() && !is_outdated {
                         let partition = self.partition;
-                        tracing::warn!(
-                            target: "kontiki_lookups::indexer",
-                            %partition, %error, "indexing keys failed; retrying"
-                        );
+                        // A damaged batch is logged once, when it is found.
+                        if !error.is_damaged_batch() {
+                            tracing::warn!(
+                                target: "kontiki_lookups::indexer",
+                                %partition, %error, "indexing keys failed; retrying"
+                            );
+                        }
                         self.metrics.failures.inc();
                     }
                     backoff.wait().await;

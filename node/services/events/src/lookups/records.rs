@@ -80,7 +80,11 @@ impl LocatedRecords {
         let (mut loaded, mut searched) = (0, 0);
         for WantedBatch { stored, mut records } in batches {
             let _memory = reading.node.reads.reserve(stored.row.payload.len() as u64)?;
-            let batch = reading.batch(stored).await?;
+            let batch = match reading.batch(stored).await {
+                // The keys before that of a damaged batch are returned first.
+                Err(error) if error.is_damaged_batch() && payloads[0].is_some() => break,
+                batch => batch?,
+            };
             let bytes = batch.decompressed(&STORED_LIMITS, &mut decompressor)?;
             for record in batch.record_refs(&bytes, &STORED_LIMITS) {
                 let record = record?;

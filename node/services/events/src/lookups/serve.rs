@@ -27,6 +27,7 @@ const ATTEMPTS: usize = 3;
 
 /// An index that has not reached the offset that a read needs.
 struct Lag {
+    partition: PartitionId,
     /// `None` if the partition has no index.
     next: Option<Offset>,
     target: Offset,
@@ -110,6 +111,8 @@ impl Lookups {
             };
             let now = Instant::now();
             if now >= until || self.node.is_stopping() {
+                // An index cannot pass a lost batch.
+                lag.next.map_or(Ok(()), |next| reading.check_not_lost(lag.partition, next))?;
                 return Err(lag.error());
             }
             for (partition, _) in &targets {
@@ -138,7 +141,7 @@ fn log_starts(
         let state = read::partition(view, space, id)?.filter(PartitionState::is_live);
         let next = state.as_ref().and_then(|state| state.lookups).map(|index| index.next);
         let Some(state) = state.filter(|_| next >= Some(target)) else {
-            return Ok(Err(Lag { next, target }));
+            return Ok(Err(Lag { partition: id, next, target }));
         };
         starts.insert(id, state.log_start_offset);
     }

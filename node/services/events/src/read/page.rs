@@ -151,6 +151,10 @@ impl<'a> PageBuilder<'a> {
         self.remaining.is_empty() || self.is_full || self.work_bytes >= WORK_BYTES_MAX
     }
 
+    pub(super) fn has_events(&self) -> bool {
+        !self.positions.is_empty()
+    }
+
     pub(super) fn remaining(&self) -> Range<u64> {
         self.remaining.clone()
     }

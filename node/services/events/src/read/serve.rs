@@ -39,10 +39,15 @@ impl Events {
         let filter = self.filters.compile(&read.filter)?;
         let bounds = reading.check_corruption(snapshot.bounds(read, now_ms)).await?;
         let mut page = PageBuilder::new(reading, &snapshot, &filter, read, bounds);
-        match &read.source {
-            Source::All => scan::store(&mut page).await?,
-            Source::Stream(stream) => scan::stream(&mut page, stream).await?,
-            Source::Tags(items) => tags::scan(&mut page, items, now_ms).await?,
+        let scanned = match &read.source {
+            Source::All => scan::store(&mut page).await,
+            Source::Stream(stream) => scan::stream(&mut page, stream).await,
+            Source::Tags(items) => tags::scan(&mut page, items, now_ms).await,
+        };
+        match scanned {
+            // The events before a damaged batch are returned first.
+            Err(error) if error.is_damaged_batch() && page.has_events() => {}
+            scanned => scanned?,
         }
         let (summary, batch) = page.finish()?;
         self.metrics.read.inc_by(summary.positions.len() as u64);

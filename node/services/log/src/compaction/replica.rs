@@ -172,8 +172,7 @@ impl Replica {
         let parsed = match &stored.row.payload {
             PayloadRef::Inline(bytes) => Batch::parse(bytes.clone(), &STORED_LIMITS),
             PayloadRef::Stored(location) => {
-                let bytes = self.node.payloads.read(*location);
-                Batch::from_verified(context.check_corruption(bytes).await?, &STORED_LIMITS)
+                Batch::from_verified(context.payload(*location).await?, &STORED_LIMITS)
             }
         };
         match parsed {

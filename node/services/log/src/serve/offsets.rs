@@ -28,45 +28,43 @@ pub(super) async fn find(
     for (query, state) in queries.iter().zip(states) {
         let found = match state {
             Err(error) => Err(error),
-            Ok(state) => {
-                let last_stable_offset = unstable_from(&state);
-                let none =
-                    Found { offset: None, timestamp_ms: None, leader_epoch, last_stable_offset };
-                let at = |offset| Found { offset: Some(offset), ..none };
-                Ok(match query.at {
-                    OffsetSpec::Earliest => at(state.log_start_offset.0),
-                    OffsetSpec::Latest => at(state.log_end_offset.0),
-                    OffsetSpec::Newest => {
-                        let id = PartitionId(query.partition);
-                        let found = with_max_timestamp(reading, id, &state).await?;
-                        let (offset, timestamp_ms) = found.unzip();
-                        Found { offset, timestamp_ms, ..none }
-                    }
-                    OffsetSpec::EpochEnd(epoch) => {
-                        let is_restored = is_restored(reading, query.partition);
-                        let end = state.end_offset_for_epoch(epoch, leader_epoch, is_restored);
-                        let offset = end.map(|end| end.end_offset.0);
-                        let leader_epoch = end.map_or(epoch, |end| end.term);
-                        Found { offset, leader_epoch, ..none }
-                    }
-                    OffsetSpec::Timestamp(time) => {
-                        let id = PartitionId(query.partition);
-                        let found = first_at_time(reading, id, &state, time).await?;
-                        let (offset, timestamp_ms) = found.unzip();
-                        Found { offset, timestamp_ms, ..none }
-                    }
-                    OffsetSpec::Offset(offset) => {
-                        let id = PartitionId(query.partition);
-                        let found = first_at_offset(reading, id, &state, offset).await?;
-                        let (offset, timestamp_ms) = found.unzip();
-                        Found { offset, timestamp_ms, ..none }
-                    }
-                })
-            }
+            Ok(state) => match find_one(reading, query, &state, leader_epoch).await {
+                Err(error) if !error.is_damaged_batch() => return Err(error),
+                found => found,
+            },
         };
         parts.push(found.into());
     }
     Ok(Response::Offsets(parts).into())
+}
+
+async fn find_one(
+    reading: &ReadContext<'_>,
+    query: &OffsetQuery,
+    state: &PartitionState,
+    leader_epoch: u64,
+) -> Result<Found, Error> {
+    let (id, last_stable_offset) = (PartitionId(query.partition), unstable_from(state));
+    let none = Found { offset: None, timestamp_ms: None, leader_epoch, last_stable_offset };
+    let at = |offset| Found { offset: Some(offset), ..none };
+    let record = |found: Option<(u64, i64)>| {
+        let (offset, timestamp_ms) = found.unzip();
+        Found { offset, timestamp_ms, ..none }
+    };
+    Ok(match query.at {
+        OffsetSpec::Earliest => at(state.log_start_offset.0),
+        OffsetSpec::Latest => at(state.log_end_offset.0),
+        OffsetSpec::Newest => record(with_max_timestamp(reading, id, state).await?),
+        OffsetSpec::EpochEnd(epoch) => {
+            let is_restored = is_restored(reading, query.partition);
+            let end = state.end_offset_for_epoch(epoch, leader_epoch, is_restored);
+            let offset = end.map(|end| end.end_offset.0);
+            let leader_epoch = end.map_or(epoch, |end| end.term);
+            Found { offset, leader_epoch, ..none }
+        }
+        OffsetSpec::Timestamp(time) => record(first_at_time(reading, id, state, time).await?),
+        OffsetSpec::Offset(offset) => record(first_at_offset(reading, id, state, offset).await?),
+    })
 }
 
 /// Whether a partition's id was issued before the cluster's last restore.

@@ -218,19 +218,29 @@ async fn respond(
             }
             PartitionPlan::Missing => Err(reading.missing_error(requested.partition)),
             PartitionPlan::OutOfRange(state) => Err(out_of_range(requested.offset, &state)),
-            PartitionPlan::Read { state, visible: VisibleBatches { batches, next, aborted } } => {
-                let count = u32::try_from(batches.len()).expect("bounded by rows_max");
-                let start = |range: &AbortedRange| (range.producer.0, range.first_offset.0);
+            PartitionPlan::Read { state, visible } => {
+                let VisibleBatches { batches, mut next, mut aborted } = visible;
+                let (mut count, mut damage) = (0, None);
                 for batch in batches {
-                    let bytes = reading.batch(batch).await?.into_bytes();
-                    turn += bytes.len();
+                    let base_offset = batch.base_offset;
+                    let bytes = match reading.batch(batch).await {
+                        Ok(batch) => batch.into_bytes(),
+                        Err(error) if error.is_damaged_batch() => {
+                            (next, damage) = (base_offset, Some(error));
+                            aborted.retain(|range| range.first_offset < next);
+                            break;
+                        }
+                        Err(error) => return Err(error),
+                    };
+                    (count, turn) = (count + 1, turn + bytes.len());
                     payloads.push(share.attach(bytes));
                     if turn >= YIELD_BYTES {
                         turn = 0;
                         tokio::task::yield_now().await;
                     }
                 }
-                Ok(Fetched {
+                let start = |range: &AbortedRange| (range.producer.0, range.first_offset.0);
+                let fetched = Fetched {
                     high_watermark: state.log_end_offset.0,
                     log_start_offset: state.log_start_offset.0,
                     leader_epoch,
@@ -238,7 +248,9 @@ async fn respond(
                     batches: count,
                     last_stable_offset: unstable_from(&state),
                     aborted: (!aborted.is_empty()).then(|| aborted.iter().map(start).collect()),
-                })
+                };
+                // The batches before a damaged one are returned first.
+                damage.filter(|_| count == 0).map_or(Ok(fetched), Err)
             }
         };
         parts.push(fetched.into());

@@ -166,15 +166,7 @@ async fn respond(
     let share = log.node.reads.reserve(plan.bytes)?;
     let mut payloads = Vec::new();
     let mut parts = Vec::with_capacity(plan.parts.len());
-    let mut budget = Budget {
-        records: log.node.options.subscribe.examined_records,
-        bytes: usize::try_from(plan.bytes_max).unwrap_or(usize::MAX),
-        has_selection: false,
-        until: Instant::now() + EXAMINED_MAX,
-        turn: YieldBudget::default(),
-        decompressor: Decompressor::default(),
-        decompressed_bytes_max: log.node.options.produce.decompressed_bytes_max,
-    };
+    let mut budget = Budget::new(log, plan.bytes_max);
     for (id, planned) in plan.parts {
         let (from, end, visible) = match planned {
             PartitionPlan::Read { from, end, visible } => (from, end, visible),
@@ -200,12 +192,19 @@ async fn respond(
             end_offset: end.0,
             ..SelectedRecords::default()
         };
+        let mut damage = None;
         for batch in visible.batches {
             if budget.is_spent() {
                 break;
             }
             let next = batch.next_offset();
-            let stored = reading.batch(batch).await?;
+            let stored = match reading.batch(batch).await {
+                Err(error) if error.is_damaged_batch() => {
+                    damage = Some(error);
+                    break;
+                }
+                stored => stored?,
+            };
             let chosen = budget.filter_batch(&stored, filter, meta, &mut selected).await?;
             if let Some((bytes, offsets)) = chosen {
                 payloads.push(share.attach(bytes));
@@ -216,10 +215,14 @@ async fn respond(
             }
             selected.next_offset = next.0;
         }
-        if !budget.is_spent() {
+        if !budget.is_spent() && damage.is_none() {
             selected.next_offset = visible.next.0;
         }
-        parts.push(SelectedPart::Done(selected));
+        // The records before a damaged batch are returned first.
+        parts.push(match damage.filter(|_| selected.next_offset == from.0) {
+            Some(error) => SelectedPart::Failed { partition: id.0, failed: error.into() },
+            None => SelectedPart::Done(selected),
+        });
     }
     Ok(ReadOutput { response: Response::Selected(parts), payloads })
 }
@@ -239,6 +242,18 @@ struct Budget {
 }
 
 impl Budget {
+    fn new(log: &Log, bytes_max: u64) -> Self {
+        Self {
+            records: log.node.options.subscribe.examined_records,
+            bytes: usize::try_from(bytes_max).unwrap_or(usize::MAX),
+            has_selection: false,
+            until: Instant::now() + EXAMINED_MAX,
+            turn: YieldBudget::default(),
+            decompressor: Decompressor::default(),
+            decompressed_bytes_max: log.node.options.produce.decompressed_bytes_max,
+        }
+    }
+
     fn is_spent(&self) -> bool {
         self.records == 0
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_shards::wire::{Select, SelectPart, SelectedPart, SelectedRecords, call};
-use kontiki_shards::{Error, Kind};
+use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::{CatalogVersion, Subscription};
 use kontiki_state::filter::FilterText;
 use kontiki_state::mutant::{self, Mutant};
@@ -60,6 +60,8 @@ pub struct SubscriptionStream {
     credit: u32,
     catalog: watch::Receiver<CatalogVersion>,
     refresh_at: Option<Instant>,
+    /// The error of a lost batch, which ends the stream once `prefetched` is delivered.
+    lost: Option<Error>,
     positions_due: Instant,
     positions_sent: bool,
 }
@@ -146,6 +148,7 @@ impl SubscriptionStream {
             credit: 0,
             catalog,
             refresh_at: None,
+            lost: None,
             positions_due: now,
             positions_sent: false,
         };
@@ -178,8 +181,8 @@ impl SubscriptionStream {
     /// Cancel safe: no records are lost if the future is dropped before it completes.
     ///
     /// # Errors
-    /// The subscription has ended: another consumer took it over, it was deleted, or it matches too
-    /// many partitions.
+    /// The subscription has ended: another consumer took it over, it was deleted, it matches too
+    /// many partitions, or it has reached a lost batch.
     pub async fn next(&mut self) -> Result<Option<SubscriptionOutput>, Error> {
         let log = Arc::clone(&self.log);
         let stopped = log.node.stopped();
@@ -191,6 +194,7 @@ impl SubscriptionStream {
             if let Some(output) = self.output()? {
                 return Ok(Some(output));
             }
+            self.lost.take_if(|_| self.prefetched.is_empty()).map_or(Ok(()), Err)?;
             self.send_requests();
             self.begin_commit();
             let wake = self.wakes_at();
@@ -398,7 +402,7 @@ impl SubscriptionStream {
     fn send_requests(&mut self) {
         let buffer_bytes =
             self.log.node.memory.read_size(self.log.node.options.subscribe.buffer_bytes);
-        if self.buffered >= u64::from(buffer_bytes) {
+        if self.buffered >= u64::from(buffer_bytes) || self.lost.is_some() {
             return;
         }
         let count = u32::try_from(self.groups.len()).unwrap_or(u32::MAX).max(1);
@@ -455,6 +459,9 @@ impl SubscriptionStream {
                 }
                 SelectedPart::Failed { partition, failed } => {
                     let error = Error::from(failed);
+                    if error.code == Code::BATCH_LOST {
+                        self.lost = Some(error.clone());
+                    }
                     tracing::debug!(partition, %error, "skipping a failed partition of a \
                          subscription");
                     if let Some(part) = self.cursors.all.get_mut(&PartitionId(partition)) {

@@ -7,10 +7,13 @@ use bytes::Bytes;
 use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch::Record;
 use kontiki_shards::filters::YieldBudget;
+use kontiki_shards::leader_read::lost_messages;
 use kontiki_shards::wire::DeliveredMessage;
-use kontiki_shards::{Code, Error, Kind, PartitionLocation};
-use kontiki_state::queue::Transfer;
-use kontiki_storage::id::{PartitionId, TopicId};
+use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, ProposeOptions};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::{Transfer, read as rows};
+use kontiki_state::{partition, shard};
+use kontiki_storage::id::{Offset, PartitionId, TopicId};
 use tokio::time::Instant;
 
 use crate::exchanges::compiled::Content;
@@ -124,7 +127,8 @@ pub(super) async fn transfer_batch(
     }
 }
 
-/// Reads the records of the messages to move to another queue, and prepares their headers.
+/// Reads the records of the messages to move to another queue, up to the first damaged one, and
+/// prepares their headers.
 async fn load(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -150,8 +154,11 @@ async fn load(
     let (deadline, queue) = (Instant::now() + STEP_TIMEOUT, source.queue);
     let loaded =
         crate::serve::load_local(&queues.node, source.shard, deadline, queue, delivered).await;
+    if source.is_deleted && loaded.as_ref().is_err_and(|error| error.code == Code::BATCH_LOST) {
+        Box::pin(skip_lost_batches(&queues.node, source)).await?;
+    }
     let (found, payloads) = loaded?;
-    if found.len() != messages.len() {
+    if found.is_empty() {
         return Err(Error::internal("records of outbox messages not found"));
     }
     let records = records_of(&found, &payloads)?;
@@ -176,6 +183,31 @@ async fn load(
         LoadedMessage { message, record, stripped }
     });
     Ok(wrapped.collect())
+}
+
+/// Replaces the lost batches of a deleted queue with placeholders. An operator can no longer name
+/// that queue, and the intact messages behind them would be discarded with it.
+async fn skip_lost_batches(node: &Node, source: &Source<'_>) -> Result<(), Error> {
+    let (partition, mut lost) = (source.queue, node.raft.damaged_batches());
+    lost.retain(|it| it.is_lost && it.partition == partition);
+    for lost in lost.iter().filter(|_| node.supports(FeatureLevel::LOST_BATCHES)) {
+        let ((view, space), base_offset) = (source.shard.view(), Offset(lost.base_offset));
+        let Some(batch) = rows::batch_of(view.as_ref(), space, partition, base_offset)? else {
+            continue;
+        };
+        let record_count = batch.row.record_count;
+        let command = partition::Command::SkipBatch { partition, base_offset, record_count };
+        let (command, payload) = (shard::Command::from(command), lost_messages(&batch.row)?);
+        let options = ProposeOptions::applied_by(Instant::now() + STEP_TIMEOUT);
+        node.call(source.shard.id(), command.encode(), vec![payload], options).await?;
+        tracing::warn!(
+            queue = source.name,
+            first_offset = lost.base_offset,
+            last_offset = lost.last_offset,
+            "skipped a lost batch of a deleted queue; its messages are moved without their content"
+        );
+    }
+    Ok(())
 }
 
 /// Selects the next batch to move: the longest prefix of `loaded` that has the same destination

@@ -45,7 +45,13 @@ pub(super) async fn find(
         RecordQuery::Scan(scan) => {
             for id in &scan.partitions {
                 let Some(log) = Log::open(snapshot, *id).await? else { continue };
-                let Matches { items, is_truncated } = Box::pin(log.scan(&scan)).await?;
+                let Matches { items, is_truncated } = match Box::pin(log.scan(&scan)).await {
+                    // One damaged batch must not fail the search of all other partitions.
+                    Err(error) if error.is_damaged_batch() => {
+                        Matches { items: Vec::new(), is_truncated: true }
+                    }
+                    matches => matches?,
+                };
                 found.is_truncated |= is_truncated;
                 found.items.extend(items);
                 found.items.sort_by_key(|it| std::cmp::Reverse((it.timestamp_ms, it.offset)));

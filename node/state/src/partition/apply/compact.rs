@@ -125,7 +125,7 @@ fn check_change(
     is_valid.then_some((old, Some(row)))
 }
 
-fn perform(
+pub(super) fn perform(
     batch: &mut WriteBatch,
     (space, id): (Space, PartitionId),
     state: &mut PartitionState,

@@ -1,17 +1,32 @@
 //! Reads the index rows of an event store. All errors are storage errors.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::id::Offset;
-use kontiki_storage::key::index::{IndexKeys, cleanup_of, id_expiry_of, last_number};
+use kontiki_storage::key::index::{IndexKeys, cleanup_of, fields, id_expiry_of, last_number};
 use kontiki_storage::{Error, Family, View, key};
 use minicbor::Decode;
 
 use super::rows::{self, EventRow, IdDigest, IdRow, StreamRow, TagRow};
 use crate::partition::read::Batch;
 use crate::partition::retention;
+
+/// The limits of one page of a scan of a whole index.
+const PAGE: ScanLimit = ScanLimit { rows: 4_096, bytes: 1 << 20 };
+
+/// The fields of an event that its index rows have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IndexedEvent {
+    /// The event's stream.
+    pub stream: String,
+    /// The event's revision.
+    pub revision: u64,
+    /// The event's tags.
+    pub tags: Vec<String>,
+}
 
 /// Reads the index of one store.
 #[derive(Clone, Copy)]
@@ -101,6 +116,53 @@ impl EventIndex<'_> {
     pub fn batch(self, offset: Offset) -> Result<Option<Batch>, Error> {
         let last = self.last_batches(0..offset.0 + 1, 1)?.pop();
         Ok(last.filter(|batch| batch.next_offset() > offset))
+    }
+
+    /// Returns the events of a batch by their offsets, without reading its payload. No index begins
+    /// with the offset, so this scans the rows of all events and tags.
+    pub fn events_of(self, batch: &Batch) -> Result<BTreeMap<u64, IndexedEvent>, Error> {
+        let (keys, offsets) = (self.keys, batch.base_offset.0..batch.next_offset().0);
+        let mut events = BTreeMap::new();
+        let all = KeyRange::new(keys.event("", 0), keys.event_id(&IdDigest::default()));
+        self.visit(all, |stream, revision, row| {
+            let offset = rows::decode::<EventRow>(keys, row)?.offset.0;
+            if offsets.contains(&offset) {
+                let stream = stream.to_owned();
+                events.insert(offset, IndexedEvent { stream, revision, tags: Vec::new() });
+            }
+            Ok(())
+        })?;
+        self.visit(
+            KeyRange::new(keys.tag("", Offset(0)), keys.cleanup(0, "")),
+            |tag, offset, _| {
+                if let Some(event) = events.get_mut(&offset) {
+                    event.tags.push(tag.to_owned());
+                }
+                Ok(())
+            },
+        )?;
+        Ok(events)
+    }
+
+    /// Calls `visit` with the name and number in the key of each event or tag row, and its value.
+    fn visit(
+        self,
+        mut range: KeyRange,
+        mut visit: impl FnMut(&str, u64, &[u8]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        loop {
+            let page = self.view.scan(Family::State, range.clone(), Order::Forward, PAGE)?;
+            let Some((last, _)) = page.last() else { return Ok(()) };
+            range = range.after(last);
+            for (row_key, row) in &page {
+                let parsed = fields(row_key).split_last_chunk().and_then(|(rest, number)| {
+                    let name = str::from_utf8(rest.get(size_of::<u16>()..)?).ok()?;
+                    Some((name, u64::from_be_bytes(*number)))
+                });
+                let (name, number) = parsed.ok_or_else(|| rows::malformed_key(self.keys))?;
+                visit(name, number, row)?;
+            }
+        }
     }
 
     /// Returns the times and streams of at most `limit` cleanups, from `from` on and before

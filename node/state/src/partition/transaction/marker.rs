@@ -29,7 +29,7 @@ const COMMIT: u8 = 1;
 
 /// Returns the metadata and the bytes of a marker. Like any batch, it gets its base offset and
 /// leader epoch when it is read.
-pub(super) fn encode(
+pub(crate) fn encode(
     ProducerIdentity { id, epoch }: ProducerIdentity,
     decision: Decision,
     time_ms: i64,

@@ -16,7 +16,7 @@ use crate::partition::{Append, AppendSource, BatchAppendReply, BatchHeader, Part
 use crate::rejection::Rejection;
 
 /// The partition id of staged batches. The catalog issues ids from 1.
-const STAGED: PartitionId = PartitionId(0);
+pub const STAGED: PartitionId = PartitionId(0);
 
 /// Keeps a payload until [`take_payload`]. The caller must never use a `slot` twice.
 pub fn stage_payload(

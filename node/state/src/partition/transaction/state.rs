@@ -106,6 +106,11 @@ impl PartitionState {
         }
     }
 
+    /// Records that the log has a marker that belongs to no transaction.
+    pub(crate) fn note_marker(&mut self) {
+        self.transactions.get_or_insert_default().has_batches = true;
+    }
+
     /// Records that the next batch is a transactional batch or marker of `producer`.
     pub(crate) fn enter_transaction(&mut self, producer: ProducerId) {
         let state = self.transactions.get_or_insert_default();

@@ -31,6 +31,28 @@ pub(super) fn apply(
     Ok(Reply::Settled(perform(update, settlements, reasons, SettleSource::Consumer)?))
 }
 
+pub(super) fn postpone(
+    machine: &mut Machine<'_>,
+    context: Context<'_>,
+    id: PartitionId,
+    leases: &[(u64, u64)],
+    delay_ms: i64,
+) -> Result<Reply, ApplyError> {
+    let mut update = QueueUpdate::of(machine, context, id)?;
+    let mut outcomes = Vec::with_capacity(leases.len());
+    for &(offset, lease) in leases {
+        let delivery = update.queue.deliveries.get(&Offset(offset));
+        if delivery.is_some_and(|it| it.has_lease(lease) && !it.is_pinned) {
+            return_undelivered(&mut update, Offset(offset), Some(delay_ms))?;
+            outcomes.push(SettleOutcome::Done);
+        } else {
+            outcomes.push(SettleOutcome::LeaseEnded);
+        }
+    }
+    update.finish();
+    Ok(Reply::Settled(outcomes))
+}
+
 /// The source of a settlement, which determines whether it applies to a pinned lease.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum SettleSource {
@@ -175,7 +197,7 @@ fn settle(
             let end = if failed { DeliveryEnd::Failed(failure) } else { DeliveryEnd::Released };
             release(update, offset, end, delay_ms)?;
         }
-        Action::Return => return_undelivered(update, offset)?,
+        Action::Return => return_undelivered(update, offset, None)?,
         Action::Reject => reject(update, offset, reason)?,
         Action::ChangeVisibility { timeout_ms: 0 } => {
             release(update, offset, DeliveryEnd::Released, Some(0))?;
@@ -230,13 +252,17 @@ fn reject(
     update.dispose(next, Transfer::Rejected)
 }
 
-fn return_undelivered(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<(), Error> {
+fn return_undelivered(
+    update: &mut QueueUpdate<'_>,
+    offset: Offset,
+    delay_ms: Option<i64>,
+) -> Result<(), Error> {
     let mut next = update.detach_delivery(offset)?;
     if !mutant::is(Mutant::QueueReturnCounts) {
         next.message.acquired = next.message.acquired.saturating_sub(1);
     }
     limits::restore_demand(update, &next)?;
-    update.requeue_or_dispose(next, DeliveryEnd::Undelivered, None)?;
+    update.requeue_or_dispose(next, DeliveryEnd::Undelivered, delay_ms)?;
     // The message never reached a consumer, so do not count this lease as a delivery.
     let totals = &mut update.queue.state.totals;
     totals.acquired = totals.acquired.saturating_sub(1);

@@ -295,3 +295,31 @@ fn compaction_encoding_is_frozen() {
     writeln!(text, "row {}", hex(&row)).unwrap();
     compare("compaction", &text, include_str!("compaction.txt"));
 }
+
+fn skip(base_offset: u64) -> Command {
+    Command::SkipBatch { partition: ID, base_offset: Offset(base_offset), record_count: 3 }
+}
+
+#[test]
+fn skipped_batches_leave_gaps_and_a_marker_at_the_log_end() {
+    let mut shard = four_batches();
+    shard.set_policy(CleanupPolicy::Delete);
+    let stale = Command::SkipBatch { partition: ID, base_offset: Offset(3), record_count: 2 };
+    assert!(!shard.compact(stale, &[]) && !shard.compact(skip(4), &[]));
+    for (base_offset, rest) in
+        [(3, "0..=2 6..=8 9..=11"), (0, "6..=8 9..=11"), (9, "6..=8 11..=11"), (6, "11..=11")]
+    {
+        assert!(shard.compact(skip(base_offset), &[]) && !shard.compact(skip(base_offset), &[]));
+        shard.reload();
+        assert_eq!(shard.line("fetch 1 0"), rest);
+        check_rows(&shard);
+    }
+    let state = shard.log();
+    assert_eq!((state.first_base_offset, state.batches, state.bytes), (Offset(11), 1, 78));
+    assert!(state.has_transactions(), "readers filter the marker");
+    let marker = Command::SkipBatch { partition: ID, base_offset: Offset(11), record_count: 1 };
+    assert!(!shard.compact(marker, &[]));
+    shard.line("append 1");
+    shard.reload();
+    assert_eq!(shard.line("fetch 1 9"), "11..=11 12..=12");
+}

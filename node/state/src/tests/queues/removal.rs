@@ -73,3 +73,20 @@ fn the_encoding_is_frozen() {
     let command = shard::Command::from(Command::Remove { queue: QUEUE, offsets });
     assert_eq!(hex(&command.encode()), "01820281820f8207820304");
 }
+
+#[test]
+fn a_postponed_message_uses_no_attempt_and_lets_later_ones_pass() {
+    let mut fixture = Fixture::new(QueueSettings { attempts_max: 1, ..QueueSettings::default() });
+    fixture.reload = true;
+    fixture.send(2);
+    let first = fixture.receive(1)[0];
+    let leases = vec![(first.offset.0, first.lease + 1), (first.offset.0, first.lease)];
+    let reply = fixture.apply(Command::Postpone { queue: QUEUE, leases, delay_ms: 500 }, &[]);
+    assert_eq!(reply, Ok(Reply::Settled(vec![SettleOutcome::LeaseEnded, SettleOutcome::Done])));
+    let offsets =
+        |grants: Vec<Grant>| Vec::from_iter(grants.iter().map(|it| (it.offset.0, it.acquired)));
+    assert_eq!(offsets(fixture.receive(2)), [(1, 1)]);
+    fixture.advance(500);
+    fixture.tick();
+    assert_eq!(offsets(fixture.receive(2)), [(0, 1)]);
+}

@@ -126,7 +126,8 @@ impl QueueConsumer {
                         continue;
                     }
                     Ok(_) => continue,
-                    Err(error) if error.is_retryable() => {
+                    // Closing the channel for a lost batch could delete an auto-delete queue.
+                    Err(error) if error.is_retryable() || error.is_damaged_batch() => {
                         sink.unless_stopped(sleep(RETRY_BACKOFF)).await?
                     }
                     Err(error) => return Some(error),

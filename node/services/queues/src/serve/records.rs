@@ -1,0 +1,209 @@
+//! Reads the records of queue messages on the leader.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kontiki_raft::Shard;
+use kontiki_records::BatchBuilder;
+use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_shards::leader_read::ReadContext;
+use kontiki_shards::wire::DeliveredMessage;
+use kontiki_shards::{Error, Node};
+use kontiki_state::partition::read::Batch;
+use kontiki_state::queue::read as rows;
+use kontiki_storage::View;
+use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::key::Space;
+use tokio::time::Instant;
+
+use crate::lookup::settings_of;
+
+/// Estimated response bytes per message, excluding its record.
+const MESSAGE_BYTES: u64 = 128;
+
+/// Reads the records of messages from a local replica of their queue, up to the first one that is
+/// missing or damaged.
+pub(crate) async fn load_local(
+    node: &Arc<Node>,
+    replica: &Shard,
+    deadline: Instant,
+    queue: PartitionId,
+    messages: Vec<DeliveredMessage>,
+) -> Result<(Vec<DeliveredMessage>, Vec<Bytes>), Error> {
+    let reading = ReadContext { node, replica, deadline, started: Instant::now() };
+    let wanted: Vec<u64> = messages.iter().map(|message| message.offset).collect();
+    let MessageRecords { mut messages, payloads, damage, .. } =
+        load(&reading, queue, messages, None).await?;
+    let first = messages.iter().zip(wanted).take_while(|(found, offset)| found.offset == *offset);
+    messages.truncate(first.count());
+    match damage {
+        Some((_, error)) if messages.is_empty() => Err(error),
+        Some(_) | None => Ok((messages, payloads)),
+    }
+}
+
+/// Messages to return to a client, and the record batches that hold their content.
+pub(super) struct MessageRecords {
+    pub(super) messages: Vec<DeliveredMessage>,
+    pub(super) payloads: Vec<Bytes>,
+    /// Offset of the first message that was omitted because of the byte limit, lack of memory or
+    /// damage.
+    pub(super) left: Option<u64>,
+    /// The offsets and the error of the damaged batch at which the read stopped.
+    pub(super) damage: Option<(Range<u64>, Error)>,
+}
+
+/// A stored batch and the records to read from it, each as (position in the batch, position in the
+/// request).
+type BatchSelection = (Batch, Vec<(u32, usize)>);
+
+/// Reads the records of `messages`, or none if the queue was deleted. If `limit` is set, stops at
+/// that many bytes or when memory runs out; the first message may exceed the limit.
+pub(super) async fn load(
+    reading: &ReadContext<'_>,
+    queue: PartitionId,
+    messages: Vec<DeliveredMessage>,
+    limit: Option<u64>,
+) -> Result<MessageRecords, Error> {
+    // Pin the payloads, which could otherwise be moved or deleted during the read.
+    let _pin = reading.node.payloads.pin();
+    let parts = find(reading, queue, &messages).await?;
+    let fetch = &reading.node.reads;
+    let sum = parts.iter().map(|(batch, _)| batch.row.payload.len() as u64).sum();
+    let all = if limit.is_none() { Some(fetch.reserve(sum)?) } else { None };
+    let mut budget = limit.unwrap_or(u64::MAX);
+    let (mut left, mut damage) = (None, None);
+    let mut payloads: Vec<Bytes> = Vec::with_capacity(parts.len());
+    let mut placed: Vec<Option<DeliveredMessage>> = vec![None; messages.len()];
+    for (batch, mut wanted) in parts {
+        let share = match &all {
+            Some(share) => share.clone(),
+            None => match fetch.reserve(batch.row.payload.len() as u64) {
+                Ok(share) => share,
+                Err(error) if payloads.is_empty() => return Err(error),
+                Err(_) => {
+                    left = wanted.first().map(|(_, at)| messages[*at].offset);
+                    break;
+                }
+            },
+        };
+        let append_time_ms = batch.row.append_time;
+        let offsets = batch.base_offset.0..batch.next_offset().0;
+        let count = offsets.end - offsets.start;
+        let stored = match reading.batch(batch).await {
+            Err(error) if error.is_damaged_batch() => {
+                left = wanted.first().map(|(_, at)| messages[*at].offset);
+                damage = Some((offsets, error));
+                break;
+            }
+            stored => stored?,
+        };
+        let bytes = stored.bytes().len() as u64 + wanted.len() as u64 * MESSAGE_BYTES;
+        // Only an uncompressed batch can be checked against the size limit without decoding it.
+        let plain = stored.header().compression == kontiki_records::Compression::None;
+        let fits = limit.is_none() || plain && bytes <= budget;
+        let whole = fits && wanted.len() as u64 * 2 >= count;
+        let bytes = if whole {
+            stored.into_bytes()
+        } else {
+            let (taken, bytes) = extract_records(&stored, &wanted, budget, payloads.is_empty())?;
+            left = wanted.get(taken).map(|(_, at)| messages[*at].offset);
+            wanted.truncate(taken);
+            bytes
+        };
+        if !wanted.is_empty() {
+            budget =
+                budget.saturating_sub(bytes.len() as u64 + wanted.len() as u64 * MESSAGE_BYTES);
+            let payload = u32::try_from(payloads.len()).expect("bounded by the number of messages");
+            payloads.push(share.attach(bytes));
+            for (position, (number, at)) in (0..).zip(wanted) {
+                let number = if whole { number } else { position };
+                placed[at] =
+                    Some(DeliveredMessage { append_time_ms, payload, number, ..messages[at] });
+            }
+        }
+        if left.is_some() {
+            break;
+        }
+    }
+    Ok(MessageRecords { messages: placed.into_iter().flatten().collect(), payloads, left, damage })
+}
+
+/// Returns the batches that contain the messages, in request order, or in offset order for a FIFO
+/// queue.
+async fn find(
+    reading: &ReadContext<'_>,
+    queue: PartitionId,
+    messages: &[DeliveredMessage],
+) -> Result<Vec<BatchSelection>, Error> {
+    let offsets: Vec<u64> = messages.iter().map(|message| message.offset).collect();
+    let find = |view: &dyn View, space: Space| {
+        let mut batches: Vec<Batch> = Vec::new();
+        for offset in &offsets {
+            let here =
+                |batch: &&Batch| (batch.base_offset.0..batch.next_offset().0).contains(offset);
+            if batches.iter().rev().take(4).find(here).is_none() {
+                batches.extend(rows::batch_of(view, space, queue, Offset(*offset))?);
+            }
+        }
+        Ok(batches)
+    };
+    let mut batches = reading.check_corruption(reading.read_rows(find)).await?;
+    batches.sort_by_key(|batch| batch.base_offset);
+    batches.dedup_by_key(|batch| batch.base_offset);
+    let wanted = |batch: Batch| {
+        let (base, next) = (batch.base_offset.0, batch.next_offset().0);
+        let mut wanted: Vec<(u32, usize)> = (offsets.iter().enumerate())
+            .filter(|(_, offset)| (base..next).contains(offset))
+            .map(|(at, offset)| {
+                (u32::try_from(offset - base).expect("the offset is within the batch"), at)
+            })
+            .collect();
+        wanted.sort_unstable();
+        (batch, wanted)
+    };
+    let mut parts: Vec<BatchSelection> = batches.into_iter().map(wanted).collect();
+    // For a FIFO queue, keep offset order. A response that is cut at its size limit then never has
+    // a group's later message without the earlier ones.
+    let settings = settings_of(&reading.node.catalog, queue);
+    if settings.is_some_and(|settings| !settings.fifo) {
+        parts.sort_by_key(|(_, wanted)| wanted.iter().map(|(_, at)| *at).min());
+    }
+    Ok(parts)
+}
+
+/// Copies as many `wanted` records as fit in `budget` bytes into a new batch, and returns their
+/// count and the batch. If `first` is set, the first record is included even if it does not fit.
+fn extract_records(
+    batch: &kontiki_records::Batch,
+    wanted: &[(u32, usize)],
+    budget: u64,
+    first: bool,
+) -> Result<(usize, Bytes), Error> {
+    let mut wanted = wanted.iter().map(|(number, _)| *number).peekable();
+    let mut builder = BatchBuilder::new(STORED_LIMITS);
+    let (mut taken, mut bytes) = (0, 0);
+    for (number, record) in (0..).zip(batch.records(&STORED_LIMITS)?) {
+        let record = record?;
+        if wanted.next_if_eq(&number).is_none() {
+            continue;
+        }
+        let headers: Vec<kontiki_records::Header> = record.headers.iter().collect();
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        bytes += BatchBuilder::record_bytes_max(key, value, &headers) as u64 + MESSAGE_BYTES;
+        if bytes > budget && !(first && taken == 0) {
+            break;
+        }
+        builder.push(record.timestamp.max(0), key, value, &headers)?;
+        taken += 1;
+        if wanted.peek().is_none() {
+            break;
+        }
+    }
+    if taken == 0 {
+        return Ok((0, Bytes::new()));
+    }
+    let built = builder.finish(kontiki_records::Compression::None, None)?;
+    Ok((taken, built.into_bytes()))
+}
