@@ -8,15 +8,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_cluster::Identity;
+use kontiki_state::partition::transaction::STAGED;
 use kontiki_storage::accounting::current_space;
 use kontiki_storage::files::SegmentReader;
-use kontiki_storage::id::{ReplicaId, ShardId};
+use kontiki_storage::id::{Offset, ReplicaId, ShardId};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Engine, Family, key};
 use kontiki_storage_rocks::Overlay;
 
-use crate::state::ShardState;
+use crate::state::{ShardState, scan};
 use crate::{Error, Options};
 
 /// The entries of a data directory, which are the same in every release.
@@ -155,14 +156,20 @@ impl DataDirectory {
         Ok(Some((membership.cluster_id, directory)))
     }
 
-    /// Returns this directory's copy of the payload that another one has at `wanted`.
+    /// Returns this directory's copy of the payload that another one has at `wanted`. If this
+    /// replica has not finished the batch's transaction, its row is among the staged ones.
     fn copy(&self, shard: ShardId, row_key: &[u8], wanted: PayloadLocation) -> Option<Bytes> {
+        let read = |row: &Bytes| {
+            let PayloadRef::Stored(own) = BatchRow::decode(row).ok()?.payload else { return None };
+            let is_same = (own.length, own.crc) == (wanted.length, wanted.crc);
+            is_same.then(|| self.segments.read(own).ok()).flatten()
+        };
         let space = current_space(self.engine.as_ref(), shard).ok()?;
         let own_key = key::with_space(space, key::strip_space(row_key));
-        let row = self.engine.get(Family::State, &own_key).ok()??;
-        let PayloadRef::Stored(own) = BatchRow::decode(&row).ok()?.payload else { return None };
-        let is_same = (own.length, own.crc) == (wanted.length, wanted.crc);
-        is_same.then(|| self.segments.read(own).ok()).flatten()
+        self.engine.get(Family::State, &own_key).ok()?.as_ref().and_then(read).or_else(|| {
+            let staged = key::batches(space, STAGED, Offset(0), Offset(u64::MAX));
+            scan(self.engine.as_ref(), staged).find_map(|row| read(&row.ok()?.1))
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kontiki_archive::{CreatedBackup, Target};
 use kontiki_proto::v1::{BackupRow, BackupShard, BeginBackupResponse};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::catalog::backup::remove_secrets;
 use kontiki_storage::engine::Row;
 use kontiki_storage::id::ShardId;
@@ -25,13 +26,17 @@ pub(crate) async fn export(
     let shards = 0..=cluster.shard_count();
     // A shard can reach a level before this copy of the catalog has.
     let states = shards.clone().filter_map(|shard| cluster.state(ShardId(shard)));
-    let level = states.filter_map(|state| state.machine.feature_level()).max();
+    let level = states.filter_map(|state| {
+        // A skipped batch leaves a gap, which releases without log compaction take for corruption.
+        let for_gaps = (!state.lost.is_empty()).then_some(FeatureLevel::COMPACTION);
+        state.machine.feature_level().max(for_gaps)
+    });
     let header = BeginBackupResponse {
         backup_id: Bytes::copy_from_slice(&backup_id),
         cluster_id: directories.cluster_id.clone(),
         // With the current time, `restore` selects this backup and not an earlier attempt.
         time_ms: clock::now_ms(),
-        feature_level: level.map_or(0, |level| level.0),
+        feature_level: level.max().map_or(0, |level| level.0),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         paused_ms: 0,
         shards: shards.map(|shard| BackupShard { shard, node_id: 0 }).collect(),

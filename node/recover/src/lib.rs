@@ -25,13 +25,13 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use kontiki_archive::Target;
-use kontiki_state::catalog::{Catalog, Topic};
-use kontiki_storage::id::{PartitionId, ShardId};
+use kontiki_state::catalog::Topic;
+use kontiki_storage::id::ShardId;
 
 use self::directory::Directories;
 pub use self::error::Error;
-use self::repair::ClusterState;
-pub use self::report::{Report, ShardReport, Source};
+use self::repair::{ClusterState, LostRange};
+pub use self::report::{LostRecords, Report, ShardReport, Source};
 use self::state::ShardState;
 
 /// The inputs of a recovery.
@@ -63,7 +63,7 @@ pub async fn recover(options: &Options) -> Result<Report, Error> {
     let target = Target::open(&options.target, true)?;
 
     let mut states: BTreeMap<ShardId, ShardState> = BTreeMap::new();
-    let (mut reports, mut damaged) = (BTreeMap::new(), BTreeMap::new());
+    let mut reports = BTreeMap::new();
     for shard in directories.shards() {
         // The catalog has the lowest id, so it is selected first.
         let catalog = states.get(&ShardId::CATALOG).and_then(|state| state.machine.catalog());
@@ -71,16 +71,15 @@ pub async fn recover(options: &Options) -> Result<Report, Error> {
         let selection = select::select(&directories, shard, placement)?;
         states.extend(selection.state.map(|state| (shard, state)));
         reports.insert(shard, selection.report);
-        damaged.insert(shard, selection.damaged);
     }
     if states.is_empty() {
         notes.extend(reports.into_values().flat_map(|report| report.notes));
         return Err(Error::NoData(notes));
     }
     let mut cluster = ClusterState::new(&directories.cluster_id, states)?;
-    cluster.repair(&damaged, &mut notes)?;
+    let lost = cluster.repair(&mut notes)?;
 
-    let shards = describe(&cluster, reports, &damaged);
+    let shards = describe(&cluster, reports, &lost);
     let created = export::export(&directories, &cluster, &target).await?;
     Ok(Report {
         backup: created.name,
@@ -97,7 +96,7 @@ pub async fn recover(options: &Options) -> Result<Report, Error> {
 fn describe(
     cluster: &ClusterState,
     mut reports: BTreeMap<ShardId, ShardReport>,
-    damaged: &BTreeMap<ShardId, BTreeSet<PartitionId>>,
+    lost: &[LostRange],
 ) -> Vec<ShardReport> {
     let catalog = cluster.catalog();
     for shard in (0..=cluster.shard_count()).map(ShardId) {
@@ -111,20 +110,17 @@ fn describe(
             names.push(name.clone());
         }
     }
-    for (shard, report) in &mut reports {
-        report.notes.extend(damaged.get(shard).into_iter().flatten().map(|partition| {
-            let name = partition_name(catalog, *partition);
-            format!("{name} is restored empty: no directory has an intact copy of all its records")
-        }));
+    for &LostRange { shard, partition, first, last } in lost {
+        let Some(report) = reports.get_mut(&shard) else { continue };
+        let at = catalog.partition(partition);
+        let topic = at.and_then(|at| catalog.topic(at.topic));
+        report.lost.push(LostRecords {
+            name: topic.map_or_else(|| format!("deleted-{partition}"), |it| it.name.clone()),
+            is_queue: topic.is_none_or(|it| it.queue.is_some()),
+            partition: at.map_or(0, |at| at.index),
+            first_offset: first,
+            last_offset: last,
+        });
     }
     reports.into_values().collect()
-}
-
-fn partition_name(catalog: &Catalog, id: PartitionId) -> String {
-    let found = catalog.partition(id).and_then(|at| Some((catalog.topic(at.topic)?, at.index)));
-    match found {
-        Some((topic, _)) if topic.queue.is_some() => format!("queue {:?}", topic.name),
-        Some((topic, index)) => format!("partition {index} of topic {:?}", topic.name),
-        None => format!("the partition with the id {id}"),
-    }
 }

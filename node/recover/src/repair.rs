@@ -5,22 +5,25 @@
 //!
 //! * `topics`: a catalog that is older or newer than the data shards, or lost
 //! * `transactions`: parts that their coordinator does not know
+//! * `lost`: batches without an intact copy
 //! * `partitions`: partitions that their shard lacks
 //! * `positions`: offsets and transfer sequences that are ahead of the shard that they refer to
 
+mod lost;
 mod partitions;
 mod positions;
 mod topics;
 mod transactions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use kontiki_state::catalog::{Catalog, SHARDS_MAX};
 use kontiki_state::group;
 use kontiki_state::shard::ShardMachine;
 use kontiki_storage::WriteBatch;
-use kontiki_storage::id::{PartitionId, ShardId};
+use kontiki_storage::id::ShardId;
 
+pub(crate) use self::lost::LostRange;
 use crate::Error;
 use crate::state::ShardState;
 
@@ -66,21 +69,19 @@ impl ClusterState {
         if shard == ShardId::CATALOG { Some(&self.catalog) } else { self.shards.get(&shard) }
     }
 
-    /// Empties the `damaged` partitions, makes all repairs, and describes those in `notes`.
-    pub fn repair(
-        &mut self,
-        damaged: &BTreeMap<ShardId, BTreeSet<PartitionId>>,
-        notes: &mut Vec<String>,
-    ) -> Result<(), Error> {
+    /// Makes all repairs, and describes them in `notes`. Returns the offsets of the lost batches.
+    pub fn repair(&mut self, notes: &mut Vec<String>) -> Result<Vec<LostRange>, Error> {
         let adopted = topics::reconcile(self, notes)?;
         // Finishing a transaction appends records and commits offsets, so it precedes the rest.
         transactions::finish_parts(&mut self.shards, notes)?;
-        for (shard, state) in &mut self.shards {
-            state.remove_partitions(damaged.get(shard).into_iter().flatten().copied())?;
+        let mut lost = Vec::new();
+        for state in self.shards.values_mut() {
+            lost::skip_batches(state, &mut lost)?;
         }
         partitions::create_missing(self, notes)?;
         positions::rewind_offsets(self, &adopted, notes)?;
-        positions::rewind_transfers(self, notes)
+        positions::rewind_transfers(self, notes)?;
+        Ok(lost)
     }
 
     fn edit_catalog(

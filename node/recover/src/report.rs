@@ -41,8 +41,26 @@ pub struct ShardReport {
     pub topics: Vec<String>,
     /// The queues on the shard.
     pub queues: Vec<String>,
-    /// Skipped replicas, and known losses.
+    /// The records of which no directory has an intact copy.
+    pub lost: Vec<LostRecords>,
+    /// Skipped replicas, and other known losses.
     pub notes: Vec<String>,
+}
+
+/// Consecutive offsets whose records are not in the backup.
+#[derive(Debug, Clone, Serialize)]
+pub struct LostRecords {
+    /// The topic, queue or event store.
+    pub name: String,
+    /// Whether it is a queue.
+    #[serde(rename = "queue")]
+    pub is_queue: bool,
+    /// The partition's number.
+    pub partition: u32,
+    /// The first lost offset.
+    pub first_offset: u64,
+    /// The last lost offset.
+    pub last_offset: u64,
 }
 
 /// The replica from which a shard was recovered.
@@ -95,7 +113,8 @@ impl ShardReport {
     /// Returns the report of a shard without a replica.
     pub(crate) fn new(shard: ShardId) -> Self {
         let (topics, queues, notes) = (Vec::new(), Vec::new(), Vec::new());
-        Self { shard: shard.0, is_complete: false, source: None, topics, queues, notes }
+        let (shard, lost) = (shard.0, Vec::new());
+        Self { shard, is_complete: false, source: None, topics, queues, lost, notes }
     }
 
     fn heading(&self) -> String {
@@ -106,7 +125,11 @@ impl ShardReport {
         let Some(Source { node, last_index, last_time_ms, .. }) = &self.source else {
             return format!("{name}: LOST: no directory has a usable replica");
         };
-        let state = if self.is_complete { "complete" } else { "may be incomplete" };
+        let state = match (self.is_complete, self.lost.is_empty()) {
+            (true, _) => "complete",
+            (false, true) => "may be incomplete",
+            (false, false) => "incomplete",
+        };
         let time = last_time_ms.and_then(DateTime::from_timestamp_millis);
         let time = time.map_or_else(
             || "no writes".to_owned(),
@@ -143,6 +166,14 @@ impl ShardReport {
                 }
             }
         }
+        details.extend(self.lost.iter().map(|lost| {
+            let LostRecords { name, partition, first_offset, last_offset, .. } = lost;
+            let kind = if lost.is_queue { "queue" } else { "topic" };
+            format!(
+                "offsets {first_offset} to {last_offset} of {kind} {name:?}, partition {partition}, \
+                 are lost: no directory has an intact copy"
+            )
+        }));
         details.extend(self.notes.iter().cloned());
         if !self.is_complete {
             details.extend(names("topics", &self.topics));

@@ -11,8 +11,9 @@ use kontiki_raft::stored::{EntryId, StoredReplica, Voters};
 use kontiki_state::Stamp;
 use kontiki_state::catalog::{Catalog, Placement};
 use kontiki_state::shard::ShardMachine;
-use kontiki_storage::id::{LogIndex, PartitionId, ReplicaId, ShardId};
-use kontiki_storage::key;
+use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
+use kontiki_storage::payload::{PayloadLocation, PayloadRef};
+use kontiki_storage::row::BatchRow;
 
 use crate::Error;
 use crate::directory::Directories;
@@ -23,8 +24,6 @@ use crate::state::ShardState;
 pub(crate) struct Selection {
     /// `None` if no replica is usable.
     pub state: Option<ShardState>,
-    /// The partitions with a payload of which no directory has an intact copy.
-    pub damaged: BTreeSet<PartitionId>,
     pub report: ShardReport,
 }
 
@@ -80,17 +79,18 @@ pub(crate) fn select(
             intact.insert(replica.id);
         }
     }
-    for candidate in candidates {
-        match damaged_partitions(directories, &candidate.state) {
-            Ok(damaged) => {
+    for mut candidate in candidates {
+        match lost_payloads(directories, &candidate.state) {
+            Ok(lost) => {
                 describe(directories, &candidate, &intact, &mut report);
                 if !is_placed(&candidate) {
                     report.is_complete = false;
                     let note = "the replica is outdated: the shard has moved to other replicas";
                     report.notes.push(note.to_owned());
                 }
-                report.is_complete &= damaged.is_empty();
-                return Ok(Selection { state: Some(candidate.state), damaged, report });
+                report.is_complete &= lost.is_empty();
+                candidate.state.lost = lost;
+                return Ok(Selection { state: Some(candidate.state), report });
             }
             Err(error) => {
                 intact.remove(&candidate.replica.id);
@@ -98,7 +98,7 @@ pub(crate) fn select(
             }
         }
     }
-    Ok(Selection { state: None, damaged: BTreeSet::new(), report })
+    Ok(Selection { state: None, report })
 }
 
 /// Applies a replica's remaining entries. Returns `None` if the replica never received any.
@@ -140,20 +140,21 @@ fn stamp(id: EntryId, time_ms: i64) -> Stamp {
     Stamp { index: LogIndex(id.index), term: id.term, time_ms }
 }
 
-/// Reads all rows and payloads of a state, and returns the partitions with a lost payload.
-fn damaged_partitions(
+/// Reads all rows and payloads of a state, and returns the payloads without an intact copy.
+fn lost_payloads(
     directories: &Directories,
     state: &ShardState,
-) -> Result<BTreeSet<PartitionId>, Error> {
-    let mut damaged = BTreeSet::new();
+) -> Result<BTreeSet<PayloadLocation>, Error> {
+    let mut lost = BTreeSet::new();
     for row in state.rows() {
         let (row_key, value) = row?;
         let Err(error) = directories.payload(state, &row_key, &value) else { continue };
-        // Partition 0 has the staged batches of transactions, and cannot be removed.
-        let partition = key::partition_of(&row_key).filter(|id| id.0 > 0 && error.is_corrupt());
-        damaged.insert(partition.ok_or(error)?);
+        match BatchRow::decode(&value)?.payload {
+            PayloadRef::Stored(location) if error.is_corrupt() => lost.insert(location),
+            PayloadRef::Stored(_) | PayloadRef::Inline(_) => return Err(error.into()),
+        };
     }
-    Ok(damaged)
+    Ok(lost)
 }
 
 /// Whether the catalog has replaced all of `voters`. It says nothing about voters that are newer

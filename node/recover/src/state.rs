@@ -1,5 +1,6 @@
 //! The rows and the state machine of one shard, outside a Raft group.
 
+use std::collections::BTreeSet;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 
@@ -8,11 +9,11 @@ use kontiki_state::Stamp;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::{self, PartitionState};
 use kontiki_state::shard::{Command, Effects, Outcome, Reply, ShardMachine, decode_outcome};
-use kontiki_storage::engine::{Order, Row, ScanLimit};
+use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::id::{LogIndex, PartitionId, ShardId};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::memory::{Disk, MemoryEngine};
-use kontiki_storage::payload::PayloadRef;
+use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use kontiki_storage::{Engine, Family, View, WriteBatch};
 
 use crate::Error;
@@ -30,6 +31,8 @@ pub(crate) struct ShardState {
     pub directory: Option<usize>,
     pub space: Space,
     pub machine: ShardMachine,
+    /// The payloads of which no directory has an intact copy.
+    pub lost: BTreeSet<PayloadLocation>,
     /// The stamp for commands that are not from the log: that of the last entry.
     pub stamp: Stamp,
 }
@@ -42,7 +45,7 @@ impl ShardState {
     ) -> Result<Self, Error> {
         let machine = load_machine(engine.as_ref(), space)?;
         let stamp = Stamp { index: LogIndex(0), term: 0, time_ms: 0 };
-        Ok(Self { engine, directory, space, machine, stamp })
+        Ok(Self { engine, directory, space, machine, lost: BTreeSet::new(), stamp })
     }
 
     /// Returns an empty state in memory.
@@ -83,8 +86,17 @@ impl ShardState {
 
     /// Applies a command that is not from the log. After an error, the state is as before.
     pub fn execute(&mut self, command: impl Into<Command>) -> Result<Outcome, Error> {
-        let command = command.into().encode();
-        match self.apply(self.stamp, &[(command, Vec::new())]) {
+        self.execute_with(command.into(), Vec::new())
+    }
+
+    /// Like [`execute`](Self::execute), with payloads, which are stored in their rows.
+    pub fn execute_with(
+        &mut self,
+        command: Command,
+        payloads: Vec<Bytes>,
+    ) -> Result<Outcome, Error> {
+        let payloads = payloads.into_iter().map(PayloadRef::Inline).collect();
+        match self.apply(self.stamp, &[(command.encode(), payloads)]) {
             Ok(reply) => Ok(decode_outcome(&reply).expect("this release encoded the reply")),
             Err(error) => self.reload().and(Err(error)),
         }
@@ -131,24 +143,33 @@ impl ShardState {
 
     /// Returns the rows that a backup includes, in key order. The iterator ends after an error.
     pub fn rows(&self) -> impl Iterator<Item = Result<Row, kontiki_storage::Error>> {
-        let (mut rest, mut page) = (Some(key::space_rows(self.space)), Vec::new().into_iter());
-        std::iter::from_fn(move || {
-            loop {
-                let is_backed_up = |row: &Row| key::is_backed_up(key::strip_space(&row.0));
-                if let Some(row) = page.find(is_backed_up) {
-                    return Some(Ok(row));
-                }
-                let range = rest.take()?;
-                match self.engine.scan(Family::State, range.clone(), Order::Forward, SCAN_LIMIT) {
-                    Ok(rows) => {
-                        rest = rows.last().map(|(last, _)| range.after(last));
-                        page = rows.into_iter();
-                    }
-                    Err(error) => return Some(Err(error)),
-                }
-            }
-        })
+        let is_backed_up = |row: &Row| key::is_backed_up(key::strip_space(&row.0));
+        let all = scan(self.view(), key::space_rows(self.space));
+        all.filter(move |row| row.as_ref().map_or(true, is_backed_up))
     }
+}
+
+/// Returns the state rows in `range`, in key order. The iterator ends after an error.
+pub(crate) fn scan(
+    view: &dyn View,
+    range: KeyRange,
+) -> impl Iterator<Item = Result<Row, kontiki_storage::Error>> {
+    let (mut rest, mut page) = (Some(range), Vec::new().into_iter());
+    std::iter::from_fn(move || {
+        loop {
+            if let Some(row) = page.next() {
+                return Some(Ok(row));
+            }
+            let range = rest.take()?;
+            match view.scan(Family::State, range.clone(), Order::Forward, SCAN_LIMIT) {
+                Ok(rows) => {
+                    rest = rows.last().map(|(last, _)| range.after(last));
+                    page = rows.into_iter();
+                }
+                Err(error) => return Some(Err(error)),
+            }
+        }
+    })
 }
 
 fn load_machine(view: &dyn View, space: Space) -> Result<ShardMachine, Error> {

@@ -1,4 +1,4 @@
-//! Creates the partitions that only the catalog has, because their shard is older, lost or damaged.
+//! Creates the partitions that only the catalog has, because their shard is older or lost.
 //! The restored cluster would create them too, but refuse their first requests meanwhile.
 
 use std::collections::BTreeMap;

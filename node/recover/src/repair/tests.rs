@@ -11,9 +11,10 @@ use kontiki_state::shard::Command;
 use kontiki_state::transaction::{
     self, Decider, Decision, Participant, Phase, State, Step, TransactionId, Write,
 };
-use kontiki_storage::id::TopicId;
+use kontiki_storage::id::{PartitionId, SegmentId, TopicId};
 use kontiki_storage::key;
-use kontiki_storage::payload::PayloadRef;
+use kontiki_storage::payload::{PayloadLocation, PayloadRef};
+use kontiki_storage::row::BatchRow;
 
 use super::*;
 
@@ -102,7 +103,7 @@ impl ClusterState {
 
     fn repaired(&mut self) -> String {
         let mut notes = Vec::new();
-        self.repair(&BTreeMap::new(), &mut notes).unwrap();
+        self.repair(&mut notes).unwrap();
         notes.join("\n")
     }
 
@@ -286,14 +287,13 @@ fn a_queue_accepts_dead_letters_that_reuse_lost_sequence_numbers() {
 }
 
 #[test]
-fn lost_and_damaged_partitions_are_created_empty() {
+fn lost_partitions_are_created_empty() {
     let mut cluster = ClusterState::with_topic();
     cluster.run(1, partition::Command::Append(append(1)));
     cluster.run(1, partition::Command::RemoveMarkers { below: PartitionId(3), limit: 10 });
     cluster.shards.remove(&ShardId(2));
-    let damaged = BTreeMap::from([(ShardId(1), BTreeSet::from([PartitionId(1)]))]);
-    cluster.repair(&damaged, &mut Vec::new()).unwrap();
-    assert_eq!((cluster.end(1, 1), cluster.end(2, 2)), (Some(0), Some(0)));
+    cluster.repaired();
+    assert_eq!((cluster.end(1, 1), cluster.end(2, 2)), (Some(1), Some(0)));
 }
 
 #[test]
@@ -309,5 +309,38 @@ fn groups_keep_their_shards_if_the_catalog_does_not_know_an_added_shard() {
         let recovered = ClusterState::new("test", shards).unwrap();
         let row = recovered.catalog().cluster().unwrap();
         assert_eq!((row.shard_count, row.hashed_shards()), (3, 2));
+    }
+}
+
+#[test]
+fn a_lost_staged_batch_aborts_a_prepared_unit_and_is_skipped_in_a_committed_one() {
+    let id = TransactionId::new(ShardId(1), [7; 12]);
+    let participants =
+        vec![Participant { shard: ShardId(1), has_outputs: true, has_inputs: false }];
+    let location = PayloadLocation { segment: SegmentId(1), offset: 0, length: 4, crc: 7 };
+    for is_decided in [false, true] {
+        let mut cluster = ClusterState::with_topic();
+        let (deadline_ms, participants) = (60_000, participants.clone());
+        cluster.step(1, Step::Begin { id, deadline_ms, participants, key: None, open_max: 10 });
+        let writes = vec![Write::Produce { append: append(1), wall_ms: None }];
+        let stage = Step::Stage { id, deadline_ms, piece: Some(0), writes, staged_bytes_max: None };
+        let stage = Command::from(transaction::Command { steps: vec![stage] }).encode();
+        let state = cluster.shards.get_mut(&ShardId(1)).unwrap();
+        state.apply(state.stamp, &[(stage, vec![PayloadRef::Stored(location)])]).unwrap();
+        state.lost.insert(location);
+        cluster.step(1, Step::Prepare { id, retention_ms: 60_000, prepared_max: 10 });
+        if is_decided {
+            cluster.step(1, Step::Decide { id, decision: Decision::Commit, by: Decider::Client });
+        }
+        let mut notes = Vec::new();
+        let lost = cluster.repair(&mut notes).unwrap();
+        let range = LostRange { shard: ShardId(1), partition: PartitionId(1), first: 0, last: 0 };
+        assert_eq!(lost, Vec::from_iter(is_decided.then_some(range)));
+        assert_eq!(notes.concat().contains("is aborted"), !is_decided);
+        let rows = cluster.shards[&ShardId(1)].rows().map(Result::unwrap);
+        let mut batches = rows.filter(|row| key::owns_payload(&row.0));
+        let is_inline =
+            |row: &Bytes| matches!(BatchRow::decode(row).unwrap().payload, PayloadRef::Inline(_));
+        assert!(batches.all(|row| is_inline(&row.1)), "no row refers to the lost payload");
     }
 }

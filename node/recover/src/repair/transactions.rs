@@ -11,6 +11,7 @@ use kontiki_state::transaction::{
 };
 use kontiki_storage::id::ShardId;
 
+use super::lost;
 use crate::Error;
 use crate::state::ShardState;
 
@@ -38,14 +39,19 @@ pub(super) fn finish_parts(shards: &mut Shards, notes: &mut Vec<String>) -> Resu
 fn finish(shards: &mut Shards, id: TransactionId) -> Result<Option<String>, Error> {
     let row = shards.get(&id.coordinator()).map(|it| read::transaction(it.view(), it.space, id));
     let row = row.transpose()?.flatten();
-    let mut parts = BTreeMap::new();
+    let (mut parts, mut is_damaged) = (BTreeMap::new(), false);
     for (shard, state) in shards.iter() {
         parts.extend(read::part(state.view(), state.space, id)?.map(|part| (*shard, part)));
+        is_damaged |= lost::is_staged_by(state, id)?;
     }
     let mut participants = row.iter().flat_map(|row| &row.participants);
     let missing = participants.find(|it| !parts.contains_key(&it.shard)).map(|it| it.shard);
     let of_parts = parts.values().find_map(|part| part.decision);
     let (decision, note) = match (row.as_ref().map(|row| row.state), of_parts) {
+        (Some(State::Prepared), None) if is_damaged => {
+            let note = format!("prepared unit {id} is aborted: one of its batches is damaged");
+            (Decision::Abort, Some(note))
+        }
         (Some(State::Prepared), None) => {
             return Ok(missing
                 .map(|shard| format!("prepared unit {id} has lost its writes on shard {shard}")));

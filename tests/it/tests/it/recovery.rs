@@ -94,7 +94,7 @@ fn checksums(directory: &Path) -> BTreeMap<PathBuf, (usize, u32)> {
     files::list_recursive(directory).into_iter().map(checksum).collect()
 }
 
-fn recover(directories: &[&Path], target: &Path) -> Output {
+pub fn recover(directories: &[&Path], target: &Path) -> Output {
     let mut command = Command::new(process::binary());
     command.args(["recover", "--output", "json", "--to"]).arg(target).args(directories);
     command.output().expect("the command starts")
@@ -102,7 +102,7 @@ fn recover(directories: &[&Path], target: &Path) -> Output {
 
 /// Returns the report, and checks that the exit status agrees with it.
 #[track_caller]
-fn report(output: &Output) -> Value {
+pub fn report(output: &Output) -> Value {
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     assert!(report["complete"].is_boolean(), "{output:?}");
     let status = if report["complete"] == true { 0 } else { INCOMPLETE };
@@ -135,7 +135,7 @@ fn run(cluster: &Cluster, arguments: &[&str]) -> String {
 
 /// Moves the data directories of stopped nodes out of a cluster, and ends the cluster. A test that
 /// starts a second cluster would otherwise hold two of the few permits.
-fn take_data(cluster: Cluster) -> (ScratchDir, Vec<PathBuf>) {
+pub fn take_data(cluster: Cluster) -> (ScratchDir, Vec<PathBuf>) {
     let kept = ScratchDir::new("stopped");
     let keep = |node: &process::Node| {
         let path = kept.path().join(format!("node-{}", node.spec.id));
@@ -215,13 +215,11 @@ async fn the_newest_replica_is_used_and_a_damaged_batch_is_read_from_another() {
     // The first batch starts after the headers of the file and of its frame.
     files::flip_bit(&files::list_recursive(&used.join("segments"))[0], 1_000).unwrap();
     let alone = report(&recover(&[used], &target));
-    let notes = alone["shards"][shard]["notes"].to_string();
-    assert!(notes.contains(TOPIC) && notes.contains("is restored empty"), "{alone}");
-    let emptied = alone["backup"].as_str().unwrap();
-    let cluster = Cluster::launch("emptied", 1, LaunchConfig::default()).await;
-    run(&cluster, &["backup", "restore", target.to_str().unwrap(), "--backup", emptied]);
-    write(&cluster, &Arc::new(Ledger::new()), 1).await;
-    drop(cluster);
+    let lost = &alone["shards"][shard]["lost"];
+    assert!(
+        lost[0]["name"] == TOPIC && lost[0]["first_offset"] == 0 && lost[1].is_null(),
+        "{alone}"
+    );
 
     let target = kept.path().join("repaired");
     let repaired = report(&recover(&all, &target));

@@ -1,0 +1,258 @@
+//! Record batches without an intact copy: reads, `topic skip-damaged` and `recover`.
+
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Output, Stdio};
+
+use kontiki_it::{Cluster, LaunchConfig, files, wait};
+use kontiki_proto::{codes, v1};
+
+use crate::command_line::{expect_success, kontiki};
+use crate::recovery::{recover, report, take_data};
+
+/// Every batch whose content has this text is damaged.
+const VICTIM: &str = "victim";
+
+/// The name and offset of each lost batch of [`start_and_damage`].
+const LOST: [(&str, u64); 7] = [
+    ("log", 1),
+    ("log", 3),
+    ("keys", 1),
+    ("jobs", 1),
+    ("orders", 0),
+    ("moving", 0),
+    ("_events", 1),
+];
+
+fn run_with(cluster: &Cluster, command: &str, input: &str) -> Output {
+    let mut command = kontiki(cluster, &Vec::from_iter(command.split(' ')));
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the command starts");
+    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    child.wait_with_output().unwrap()
+}
+
+fn run(cluster: &Cluster, command: &str) -> String {
+    expect_success(&run_with(cluster, command, ""))
+}
+
+/// Checks that a command fails with `reason`, and returns its standard output.
+#[track_caller]
+fn expect_error(cluster: &Cluster, command: &str, reason: &str) -> String {
+    let output = run_with(cluster, command, "");
+    let has_reason = String::from_utf8_lossy(&output.stderr).contains(reason);
+    assert!(!output.status.success() && has_reason, "{command}: {output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+fn skip_command(name: &str, offset: u64) -> String {
+    format!("topic skip-damaged {name} --partition 0 --offset {offset}")
+}
+
+/// Starts nodes with one data shard, which store even small batches in segment files.
+async fn launch(name: &str, nodes: u32) -> Cluster {
+    let config = Some("[raft]\ninline_bytes_max = 32\n[cluster]\nshards = 1\n".to_owned());
+    Cluster::launch(name, nodes, LaunchConfig { config, ..LaunchConfig::default() }).await
+}
+
+fn damage(data: &Path) {
+    for path in files::list_recursive(&data.join("segments")) {
+        while let Some(at) = files::find_bytes(&path, VICTIM.as_bytes()).unwrap() {
+            files::flip_bit(&path, at).unwrap();
+        }
+    }
+}
+
+/// Returns a single stopped node with the [`LOST`] batches.
+async fn start_and_damage(name: &str) -> Cluster {
+    let mut cluster = launch(name, 1).await;
+    for (command, input) in [
+        ("topic create log --partitions 2", ""),
+        ("produce log --partition 0", "first"),
+        ("produce log --partition 0", VICTIM),
+        ("produce log --partition 0", "third"),
+        ("produce log --partition 0", VICTIM),
+        ("produce log --partition 1", "other"),
+        ("topic create keys --set cleanup_policy=compact --set lookups=true", ""),
+        ("produce keys --key-separator =", "a=kept"),
+        ("produce keys --key-separator =", "b=victim"),
+        ("produce keys --key-separator =", "c=kept"),
+        ("topic get keys c", ""),
+        ("queue create jobs --set attempts_max=1", ""),
+        ("queue send jobs first", ""),
+        ("queue send jobs victim", ""),
+        ("queue create orders --set fifo=true", ""),
+        ("queue send orders victim --group a", ""),
+        ("queue send orders behind --group a", ""),
+        ("queue send orders beside --group b", ""),
+        ("queue create dead --set length_max=1", ""),
+        ("queue send dead occupant", ""),
+        ("queue create moving --set dead_letter=dead --set time_to_live_ms=1", ""),
+        ("queue send moving victim", ""),
+        ("event append order --type Created", "1"),
+        ("event append order --type Paid --tag paid", "\"victim\""),
+        ("event append order --type Shipped", "3"),
+        ("event append other --type Created", "4"),
+    ] {
+        expect_success(&run_with(&cluster, command, input));
+    }
+    wait_for_text(&cluster, "queue peek moving --output json", "moving").await;
+    cluster.node(1).terminate().await;
+    damage(&cluster.node(1).spec.data);
+    cluster
+}
+
+async fn wait_for_text(cluster: &Cluster, command: &str, text: &str) {
+    wait::until(command, || async {
+        let output = run_with(cluster, command, "");
+        let is_found = String::from_utf8_lossy(&output.stdout).contains(text);
+        if is_found { Ok(()) } else { Err(format!("{output:?}")) }
+    })
+    .await;
+}
+
+/// Checks the topics, queues and the event store after their lost batches were given up.
+async fn check_remainder(cluster: &Cluster) {
+    assert!(run(cluster, "queue receive dead --max 1 --ack").contains("occupant"));
+    let consume = "consume log --partition 0 --until-end";
+    assert_eq!(run(cluster, consume), "first\nthird\n");
+    expect_success(&run_with(cluster, "produce log --partition 0", "fifth"));
+    assert_eq!(run(cluster, consume), "first\nthird\nfifth\n");
+
+    wait_for_text(cluster, "topic get keys c", "kept").await;
+    assert_eq!(run(cluster, "topic list-keys keys"), "a\nc\n");
+
+    assert!(!run(cluster, "queue peek jobs").contains("sent"), "no message remains");
+    assert!(run(cluster, "queue receive orders --max 1 --ack").contains("behind"));
+    wait_for_text(cluster, "queue peek dead --output json", "kontiki-lost").await;
+
+    let events = run(cluster, "event read order");
+    assert!(["Created", "$lost", "Shipped"].iter().all(|it| events.contains(it)), "{events}");
+    assert!(run(cluster, "event read --tag paid").contains("$lost"));
+    expect_success(&run_with(cluster, "event append order --type Closed --expect 2", "5"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_reads_of_a_lost_batch_fail_until_it_is_skipped() {
+    let mut cluster = start_and_damage("lost-batches").await;
+    cluster.node(1).start();
+    cluster.wait_ready().await;
+
+    let consume = "consume log --partition 0 --until-end";
+    assert_eq!(expect_error(&cluster, consume, &skip_command("log", 1)), "first\n");
+    let subscribe = "subscribe log --from earliest";
+    assert!(expect_error(&cluster, subscribe, &skip_command("log", 1)).contains("first"));
+    let partitions = [(0, 1), (0, 2), (1, 0)].map(|(partition, offset)| {
+        vec![v1::FetchPartition { topic: "log".to_owned(), partition, offset, max_bytes: 1 << 20 }]
+    });
+    let [lost, after, other] = partitions;
+    let log = cluster.api(1).log();
+    let fetch = async |partitions| {
+        let request = v1::FetchRequest { partitions, ..Default::default() };
+        let fetched = log.clone().fetch(request).await.unwrap().into_inner().partitions;
+        Vec::from_iter(
+            fetched
+                .into_iter()
+                .map(|it| it.error.map_or(Ok(it.next_offset), |error| Err(error.code))),
+        )
+    };
+    assert_eq!(fetch([lost, other].concat()).await, [Err(codes::BATCH_LOST), Ok(1)]);
+    assert_eq!(fetch(after).await, [Ok(3)]);
+
+    expect_error(&cluster, "topic get keys b", &skip_command("keys", 1));
+    assert!(run(&cluster, "topic get keys c").contains("kept"));
+    assert!(
+        expect_error(&cluster, "event read order", &skip_command("_events", 1)).contains("Created")
+    );
+    assert!(run(&cluster, "event read other").contains("Created"));
+
+    // The receive that meets the lost message delivers the next one, and keeps its group's order.
+    assert!(run(&cluster, "queue receive orders --max 1 --ack").contains("beside"));
+    assert!(!run(&cluster, "queue receive orders --max 1 --ack").contains("behind"));
+    assert!(run(&cluster, "queue receive jobs --max 1 --ack").contains("first"));
+    expect_error(&cluster, "queue receive jobs --max 1", &skip_command("jobs", 1));
+    expect_error(&cluster, "queue peek jobs", &skip_command("jobs", 1));
+
+    expect_error(&cluster, &skip_command("log", 0), "is readable");
+    expect_error(&cluster, &skip_command("log", u64::MAX), "is in no stored batch");
+    for (name, offset) in LOST {
+        assert!(run(&cluster, &skip_command(name, offset)).contains("lost records: 1"), "{name}");
+        expect_error(&cluster, &skip_command(name, offset), "nothing was skipped");
+    }
+
+    check_remainder(&cluster).await;
+    wait_for_text(&cluster, "cluster health", "healthy: all").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_queue_moves_the_dead_letters_behind_a_lost_batch() {
+    let mut cluster = launch("lost-dead-letter", 1).await;
+    for command in [
+        "queue create dead",
+        "queue create jobs --set dead_letter=dead",
+        "queue send jobs victim",
+        "queue send jobs intact",
+    ] {
+        run(&cluster, command);
+    }
+    damage(&cluster.node(1).spec.data);
+    run(&cluster, "queue alter jobs --set time_to_live_ms=1");
+    wait_for_text(&cluster, "queue peek jobs --from 1 --output json", "moving").await;
+    run(&cluster, "queue delete jobs");
+    wait_for_text(&cluster, "queue peek dead", "intact").await;
+    assert!(run(&cluster, "queue peek dead").contains("kontiki-lost"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recovery_saves_all_but_the_lost_batches_and_reports_them() {
+    let (kept, data) = take_data(start_and_damage("recovered-batches").await);
+    let target = kept.path().join("backups");
+    let report = report(&recover(&[&data[0]], &target));
+    assert_eq!(report["complete"], false);
+    let lost = report["shards"][1]["lost"].as_array().unwrap().iter().map(|it| {
+        assert_eq!(it["first_offset"], it["last_offset"]);
+        (it["name"].as_str().unwrap(), it["first_offset"].as_u64().unwrap())
+    });
+    assert_eq!(Vec::from_iter(lost), LOST);
+
+    let restored = launch("restored-batches", 1).await;
+    run(&restored, &format!("backup restore {}", target.display()));
+    assert!(run(&restored, "queue receive jobs --max 1 --ack").contains("first"));
+    check_remainder(&restored).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_is_not_skipped_while_a_replica_may_have_a_copy() {
+    let mut cluster = launch("repairable", 3).await;
+    run(&cluster, "topic create log");
+    cluster.wait_until_stable(3).await;
+    expect_success(&run_with(&cluster, "produce log", VICTIM));
+    for node in &cluster.nodes {
+        wait::until("the batch on every node", || async {
+            let mut paths = files::list_recursive(&node.spec.data.join("segments")).into_iter();
+            let has_batch =
+                |path: &Path| matches!(files::find_bytes(path, VICTIM.as_bytes()), Ok(Some(_)));
+            paths.any(|path| has_batch(&path)).then_some(()).ok_or("not yet")
+        })
+        .await;
+    }
+    for node in &mut cluster.nodes {
+        node.terminate().await;
+    }
+    for node in &mut cluster.nodes[..2] {
+        damage(&node.spec.data);
+        node.start();
+    }
+    let skip = format!("--timeout 2 {}", skip_command("log", 0));
+    wait::until("a leader that cannot repair the batch", || async {
+        let output = run_with(&cluster, &skip, "");
+        assert!(!output.status.success(), "{output:?}");
+        let error = String::from_utf8_lossy(&output.stderr).into_owned();
+        if error.contains("no other replica has provided a copy") { Ok(()) } else { Err(error) }
+    })
+    .await;
+    cluster.node(3).start();
+    cluster.wait_ready().await;
+    expect_error(&cluster, &skip_command("log", 0), "is readable");
+    assert_eq!(run(&cluster, "consume log --until-end"), "victim\n");
+}
