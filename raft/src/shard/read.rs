@@ -60,8 +60,8 @@ impl Shard {
         if mutant::is(Mutant::ServeOnExpiredLease) && self.lease_holds() {
             return Ok(self.applied());
         }
-        // Check the leader lease again afterwards, because it may have expired meanwhile. openraft's
-        // own check is not enough, because it does not allow for clock drift.
+        // Check the leader lease again afterwards, because it may have expired meanwhile.
+        // openraft's own check is not enough, because it does not allow for clock drift.
         if self.lease_holds()
             && let Ok(index) = self.confirm(ReadPolicy::LeaseRead, is_local).await
             && self.lease_holds()
