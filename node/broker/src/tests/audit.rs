@@ -105,6 +105,20 @@ async fn change_data(session: &Session) {
     }
 }
 
+/// Creates a queue, because the verb of a skip depends on what its name refers to.
+async fn create_jobs(broker: &Broker, file: &mut AuditFile) {
+    let session = broker.session(Listener::unnamed(Protocol::Grpc), Client::anonymous());
+    session.create_queue(create("jobs", &[])).await.expect("the queue is new");
+    file.take(broker);
+}
+
+async fn skip_batches(session: &Session) {
+    call! {
+        session.skip_damaged("x", 0, 0);
+        session.skip_damaged("jobs", 0, 0);
+    }
+}
+
 async fn change_cluster(session: &Session) {
     let (node, shard) = (NodeId(9), ShardId(9));
     call! {
@@ -261,6 +275,7 @@ async fn every_denial_is_logged_once_in_every_protocol() {
         .await
         .unwrap()
         .client;
+    create_jobs(&broker, &mut file).await;
     let prepared = prepared(&broker).await;
     for protocol in Protocol::ALL {
         let session = broker.session(Listener::unnamed(protocol), eve.clone());
@@ -272,6 +287,7 @@ async fn every_denial_is_logged_once_in_every_protocol() {
         // All calls together exceed the number of denials that are logged per second.
         tokio::time::sleep(Duration::from_secs(1)).await;
         Box::pin(use_schemas(&session)).await;
+        Box::pin(skip_batches(&session)).await;
         assert!(Box::pin(session.preview_route("x", publication("", ""))).await.is_err());
         assert!(session.add_node(NodeId(9), "").await.is_err());
         let entries = file.take(&broker);
@@ -293,6 +309,8 @@ async fn every_change_and_nothing_else_is_logged_once_in_every_protocol() {
     for protocol in Protocol::ALL {
         let (broker, mut file) = start().await;
         let session = broker.session(Listener::unnamed(protocol), Client::anonymous());
+        create_jobs(&broker, &mut file).await;
+        Box::pin(skip_batches(&session)).await;
         Box::pin(change_data(&session)).await;
         Box::pin(read_and_write(&session)).await;
         Box::pin(use_transactions(&session, prepared(&broker).await)).await;

@@ -187,7 +187,7 @@ async fn fetched_batches_count_against_the_memory_limit_until_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn corrupt_records_are_not_served_and_the_replica_fails() {
+async fn a_damaged_payload_fails_its_reads_but_only_a_corrupt_row_fails_the_replica() {
     let mut options = Options::default();
     options.route.retry_ms = 10;
     let node = node_with(options).await;
@@ -197,22 +197,46 @@ async fn corrupt_records_are_not_served_and_the_replica_fails() {
     let shard = node.broker.node().raft.shard(location.shard).expect("the shard is local");
     corrupt_first(&node, &shard, location.partition);
     let result = node.fetch("t", &[(0, 0)], NO_WAIT).await.remove(0).expect_err("corrupt");
+    assert_eq!((result.kind, result.code), (Kind::Conflict, Code::BATCH_LOST), "{result}");
+    assert!(!shard.has_failed());
+
+    let row = key::batch(shard.view().1, location.partition, Offset(0));
+    node.disk.faults().corrupt_row(Family::State, &row);
+    let result = node.fetch("t", &[(0, 0)], NO_WAIT).await.remove(0).expect_err("corrupt");
     assert_eq!(result.kind, Kind::Unavailable, "{result}");
     assert!(shard.has_failed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn corruption_found_during_replay_fails_the_replica_but_not_the_node() {
+async fn a_damaged_payload_in_the_replayed_log_fails_only_its_reads() {
     let node = node_with(Options::default()).await;
     node.create("t", 1, Overrides::default()).await;
     node.produce("t", 0, vec![record(&vec![1; 200_000])]).await.expect("write succeeds");
     let location = node.broker.node().catalog.locate("t", 0).expect("t exists");
     let shard = node.broker.node().raft.shard(location.shard).expect("the shard is local");
     corrupt_first(&node, &shard, location.partition);
-    // The crash loses the unsynced state but keeps the Raft log. Replaying the log on restart reads
-    // the corrupt payload.
+    // The crash loses the unsynced state but keeps the Raft log.
     let disk = node.disk.clone();
     disk.faults().crash(CrashRetention::SYNCED);
+    let node = node_on(disk, Options::default()).await;
+    let leads = || node.broker.node().raft.shard(location.shard).is_some_and(|it| it.role().ready);
+    eventually("the replica leads", leads).await;
+    node.produce("t", 0, vec![record(b"later")]).await.expect("write succeeds");
+    let mut fetched = node.fetch("t", &[(0, 0)], NO_WAIT).await;
+    assert_eq!(fetched.remove(0).expect_err("lost").code, Code::BATCH_LOST);
+    assert!(node.fetch("t", &[(0, 1)], NO_WAIT).await.remove(0).is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_corrupt_row_found_at_the_start_fails_the_replica_but_not_the_node() {
+    let node = node_with(Options::default()).await;
+    node.create("t", 1, Overrides::default()).await;
+    node.produce("t", 0, vec![record(b"first")]).await.expect("write succeeds");
+    let location = node.broker.node().catalog.locate("t", 0).expect("t exists");
+    let shard = node.broker.node().raft.shard(location.shard).expect("the shard is local");
+    let (disk, row) = (node.disk.clone(), key::partition(shard.view().1, location.partition));
+    disk.faults().crash(CrashRetention::ALL);
+    disk.faults().corrupt_row(Family::State, &row);
     let node = node_on(disk, Options::default()).await;
     let lost =
         || node.broker.node().raft.failed().iter().any(|(shard, _)| *shard == location.shard);
