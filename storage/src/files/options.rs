@@ -23,7 +23,8 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             segment_bytes: 64 << 20,
-            free_bytes_min: 128 << 20,
+            // Less than the engine's reserve, so that compaction can run on a full disk.
+            free_bytes_min: 80 << 20,
             preallocate: true,
             open_files_max: 256,
         }

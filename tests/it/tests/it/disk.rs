@@ -66,7 +66,7 @@ async fn corrupt_payload_is_repaired_from_peers() {
         fixture.verify_while_writing().await;
         fixture.wait_for_progress().await;
     }
-    // The node is rebuilt from its peers, becomes the leader and serves the repaired record.
+    // The node repairs the batch from its peers, and serves the record as the leader.
     fixture.cluster.wait_until_stable(3).await;
     fixture.cluster.transfer_leadership(shard, corrupted).await;
     fixture.verify_while_writing().await;

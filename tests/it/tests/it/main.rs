@@ -15,6 +15,10 @@
 //! | `requests` | request/reply with the caller and the worker on different nodes |
 //! | `node_failures` | killing, pausing and restarting nodes during writes |
 //! | `disk` | lost and corrupt disks |
+//! | `catch_up` | replicas that return after the log was purged, or with an empty disk |
+//! | `damaged_batches` | record batches without an intact copy |
+//! | `slow_disks` | elections and publishes while syncs are slow |
+//! | `sizes` | empty, 50 kB and maximum-size messages on every path |
 //! | `compaction` | compacted topics: node failures, disk space, backup and restore |
 //! | `schemas` | the registry, converted reads, export and import |
 //! | `access` | authentication and authorization |
@@ -46,9 +50,11 @@
 mod access;
 mod added_shards;
 mod backups;
+mod catch_up;
 mod command_line;
 mod compaction;
 mod cqrs;
+mod damaged_batches;
 mod disk;
 mod event_commands;
 mod events;
@@ -73,7 +79,9 @@ mod released;
 mod requests;
 mod schemas;
 mod self_recovery;
+mod sizes;
 mod slow_consumers;
+mod slow_disks;
 mod subscriptions;
 mod traces;
 mod tracking;
