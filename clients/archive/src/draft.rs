@@ -97,8 +97,10 @@ impl<'a> Draft<'a> {
         }
         target.put(&manifest::path(&self.name), bytes.into()).await?;
         target.sync().await?;
-        // Best effort: the marker has no meaning beside a manifest.
-        let _ = timeout(BEST_EFFORT_TIMEOUT, target.delete(&marker)).await;
+        // Best effort: if the manifest were lost, a valid marker would let `prune` delete the rest.
+        if !matches!(timeout(BEST_EFFORT_TIMEOUT, target.delete(&marker)).await, Ok(Ok(()))) {
+            let _ = timeout(BEST_EFFORT_TIMEOUT, target.put(&marker, Bytes::new())).await;
+        }
         Ok(manifest)
     }
 
@@ -110,7 +112,8 @@ impl<'a> Draft<'a> {
         let deletion = async {
             // A backup must never appear complete while files are missing.
             target.delete(&manifest::path(&name)).await?;
-            target.delete_directory(&name).await
+            target.delete_data_files(&name).await?;
+            target.delete(&marker_path(&name)).await
         };
         let error = match timeout(DISCARD_TIMEOUT, deletion).await {
             Ok(Ok(())) => return,

@@ -18,6 +18,19 @@ pub(crate) fn path(name: &str, shard: u32, file: usize) -> String {
     format!("{name}/shard-{shard}/{file:06}.zst")
 }
 
+/// Whether [`path`] names a shard's directory like this.
+pub(crate) fn is_directory_name(name: &str) -> bool {
+    name.strip_prefix("shard-").is_some_and(|shard| shard.parse::<u32>().is_ok())
+}
+
+/// Whether [`path`] names a file like this, or it is the temporary file of an unfinished write.
+pub(crate) fn is_file_name(name: &str) -> bool {
+    let is_number = |text: &str| text.parse::<u64>().is_ok();
+    name.split_once(".zst").is_some_and(|(number, suffix)| {
+        is_number(number) && (suffix.is_empty() || suffix.strip_prefix('#').is_some_and(is_number))
+    })
+}
+
 /// Returns the SHA-256 digest in hexadecimal, as `sha256sum` prints it.
 pub(crate) fn hex_digest(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(64);

@@ -71,7 +71,7 @@ fn remainder_path(name: &str) -> String {
     format!("{name}/deleting.json")
 }
 
-/// Returns the backups to delete: the partly deleted and abandoned ones, then the oldest complete ones.
+/// Returns the backups to delete: partly deleted and abandoned ones, then the oldest complete ones.
 async fn expired(
     target: &Target,
     created: &CreatedBackup,
@@ -81,10 +81,12 @@ async fn expired(
     for ListedBackup { name, state } in list(target).await? {
         let (manifest, progress) = match state {
             BackupState::Complete(manifest) => (manifest, Progress::Complete),
-            BackupState::Incomplete => {
-                let Some(found) = identify(target, &name).await? else { continue };
-                found
-            }
+            BackupState::Incomplete => match identify(target, &name).await {
+                Ok(Some(found)) => found,
+                Err(error) if error.is_store_unavailable() => return Err(error),
+                // In a shared bucket, the files of another cluster may be unreadable.
+                Ok(None) | Err(_) => continue,
+            },
             BackupState::Corrupt(_) => continue,
         };
         let id = manifest.backup_id.get(..8).unwrap_or_default();
@@ -125,7 +127,12 @@ async fn is_abandoned(target: &Target, name: &str, created: &CreatedBackup) -> R
 async fn delete(target: &Target, backup: &Candidate) -> Result<(), Error> {
     let remainder = remainder_path(&backup.name);
     match backup.progress {
-        Progress::Unfinished => return target.delete_directory(&backup.name).await,
+        Progress::Unfinished => {
+            // Remove the marker first, so that a suspended command cannot complete the backup.
+            target.put(&remainder, backup.manifest.clone().seal().1.into()).await?;
+            delete_files(target, backup).await?;
+            return target.delete(&remainder).await;
+        }
         Progress::PartlyDeleted => {
             delete_files(target, backup).await?;
             return target.delete(&remainder).await;
@@ -142,9 +149,14 @@ async fn delete(target: &Target, backup: &Candidate) -> Result<(), Error> {
     deleted
 }
 
-/// Deletes the files that the manifest lists and a leftover marker, and no others.
+/// Deletes a backup's marker and data files, and no others.
 async fn delete_files(target: &Target, backup: &Candidate) -> Result<(), Error> {
-    let mut paths = vec![marker_path(&backup.name)];
+    target.delete(&marker_path(&backup.name)).await?;
+    // The marker of an unfinished backup lists no files.
+    if backup.manifest.shards.is_empty() {
+        return target.delete_data_files(&backup.name).await;
+    }
+    let mut paths = Vec::new();
     for shard in &backup.manifest.shards {
         let path = |number| file::path(&backup.name, shard.shard, number);
         paths.extend((0..shard.files.len()).map(path));

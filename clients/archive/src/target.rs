@@ -12,7 +12,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 
 use crate::bucket::{self, KEY_BYTES_MAX};
 use crate::retry::Retry;
-use crate::{Error, variables};
+use crate::{Error, file, variables};
 
 /// Number of objects that are deleted concurrently.
 const DELETE_CONCURRENCY: usize = 8;
@@ -125,20 +125,22 @@ impl Target {
         deletions.buffer_unordered(DELETE_CONCURRENCY).try_collect().await
     }
 
-    /// Deletes a top-level directory. The files that describe its subdirectories are deleted last.
-    pub(crate) async fn delete_directory(&self, name: &str) -> Result<(), Error> {
-        let paths = self.objects(name).await?.into_iter().map(|object| object.location.to_string());
-        let (nested, own) = paths.partition(|path| path.matches('/').count() > 1);
-        self.delete_all(nested).await?;
-        self.delete_all(own).await?;
-        // Empty directories and the temporary files of unfinished writes are not listed.
-        let Some(directory) = &self.directory else { return Ok(()) };
-        match tokio::fs::remove_dir_all(directory.join(name)).await {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(Error::Target(format!("failed to delete {self}/{name}: {error}")))
-            }
-            Ok(()) | Err(_) => Ok(()),
+    /// Deletes the data files of a backup whose manifest does not list them, and no other files.
+    pub(crate) async fn delete_data_files(&self, name: &str) -> Result<(), Error> {
+        if let Some(directory) = &self.directory {
+            // The store lists no temporary files, and follows symbolic links.
+            let backup = directory.join(name);
+            let removed = tokio::task::spawn_blocking(move || remove_data_files(&backup)).await;
+            let removed = removed.unwrap_or_else(|error| Err(error.into()));
+            let failed = |error| Error::Target(format!("failed to delete {self}/{name}: {error}"));
+            return removed.map_err(failed);
         }
+        let paths = self.objects(name).await?.into_iter().map(|object| object.location.to_string());
+        let is_data = |path: &String| match path.split('/').collect::<Vec<_>>()[..] {
+            [_, directory, file] => file::is_directory_name(directory) && file::is_file_name(file),
+            _ => false,
+        };
+        self.delete_all(paths.filter(is_data).collect()).await
     }
 
     /// Returns the time of the last write in a top-level directory by the store's clock, in seconds
@@ -174,6 +176,31 @@ impl Target {
         let failed = |error| Error::Target(format!("failed to sync {}: {error}", self.location));
         synced.and_then(|synced| synced).map_err(failed)
     }
+}
+
+/// Removes the data files in the directory of a backup, and the directories that are then empty.
+fn remove_data_files(backup: &LocalPath) -> std::io::Result<()> {
+    let entries = match std::fs::read_dir(backup) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for shard in entries {
+        let shard = shard?;
+        let is_own = shard.file_name().to_str().is_some_and(file::is_directory_name);
+        if !is_own || !shard.file_type()?.is_dir() {
+            continue;
+        }
+        for entry in std::fs::read_dir(shard.path())? {
+            let entry = entry?;
+            if entry.file_name().to_str().is_some_and(file::is_file_name) {
+                std::fs::remove_file(entry.path())?;
+            }
+        }
+        // This fails if other files remain.
+        let _ = std::fs::remove_dir(shard.path());
+    }
+    let _ = std::fs::remove_dir(backup);
+    Ok(())
 }
 
 #[cfg(test)]

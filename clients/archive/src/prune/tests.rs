@@ -120,3 +120,19 @@ async fn only_own_unfinished_backups_without_recent_writes_are_deleted() {
         [running, foreign, unmarked, created.name]
     );
 }
+
+#[tokio::test]
+async fn other_files_in_an_abandoned_backup_are_kept() {
+    let (dir, target) = target();
+    let abandoned = abandon(&dir, &target, "ours", [30, 25]).await;
+    let (backup, elsewhere) = (dir.path().join(&abandoned), TempDir::new().unwrap());
+    let kept = [backup.join("shard-0/notes.txt"), elsewhere.path().join("000000.zst")];
+    for path in &kept {
+        std::fs::File::create(path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    }
+    std::os::unix::fs::symlink(elsewhere.path(), backup.join("shard-7")).unwrap();
+    let created = store(&target, "ours", 9).await;
+    assert_eq!(prune(&target, &created, keep(5)).await.deleted, [abandoned.as_str()]);
+    assert!(!dir.path().join(file::path(&abandoned, 0, 0)).exists());
+    assert!(kept.iter().all(|path| path.exists()));
+}
