@@ -345,8 +345,8 @@ impl RaftNode {
         let invalid = |reason: String| StartError::Raft { shard, reason };
         let halted = reversion::check(inner.staging.engine.as_ref(), shard, replica)?;
         let supervisor = inner.supervisor.for_shard(shard);
-        let log =
-            ShardLog::open(shard, inner.log_context()).map_err(|error| open_error(shard, error))?;
+        let log = ShardLog::open(shard, inner.log_context())
+            .map_err(|error| suspension::open_error(shard, error))?;
         let progress = Arc::new(Progress::new(shard));
         // When reopening a replica, keep its apply lock: segment compaction may still hold it.
         let lock = self.shard(shard).map(|old| old.apply_lock()).unwrap_or_default();
@@ -362,7 +362,7 @@ impl RaftNode {
             lock: lock.clone(),
         };
         let machine = StateMachine::open(context, inner.machines.create(shard))
-            .map_err(|error| open_error(shard, error))?;
+            .map_err(|error| suspension::open_error(shard, error))?;
         let promise = VotePromise::from_vote(log.vote().as_ref(), replica, bound_until);
         let config = openraft::Config { enable_elect: promise.is_none(), ..options.raft(shard) };
         let config = config.validate().map_err(|error| invalid(error.to_string()))?;
@@ -586,16 +586,5 @@ async fn stop(shard: &Shard) {
     shard.0.submitter.close();
     if let Err(error) = shard.0.raft.shutdown().await {
         tracing::warn!(shard = %shard.id(), %error, "replica did not shut down cleanly");
-    }
-}
-
-/// Converts an I/O error from opening a replica, recovering the storage error inside it.
-fn open_error(shard: ShardId, error: std::io::Error) -> StartError {
-    let text = error.to_string();
-    let corrupt = error.kind() == std::io::ErrorKind::InvalidData;
-    match error.downcast::<Error>() {
-        Ok(error) => StartError::Storage(error),
-        Err(_) if corrupt => StartError::Storage(Error::corrupt(format!("shard {shard}"), text)),
-        Err(_) => StartError::Raft { shard, reason: text },
     }
 }

@@ -122,7 +122,7 @@ async fn step(node: &RaftNode, shard: &Shard, position: &mut Position) -> u64 {
         }
         Err(error) => {
             position.skip_shard();
-            tracing::error!(shard = %shard.id(), %error, "the scrub failed to read a replica's rows");
+            tracing::error!(shard = %shard.id(), %error, "the scrub failed to read rows");
             // Stopping the only replica would not repair it.
             if error.is_corrupt() && shard.status().voters.len() > 1 {
                 shard.suspend("the scrub found corrupt or unreadable rows").await;

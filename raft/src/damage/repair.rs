@@ -93,12 +93,17 @@ pub(super) async fn attempt(
                 node.0.metrics.repaired_batches.inc();
                 return Outcome::Readable;
             }
+            // The disk cannot read new data either, so another replica must serve the shard.
+            Err(error) if error.is_corrupt() => {
+                owner.shard.quarantine_for(&error).await;
+                return Outcome::Unused;
+            }
             Err(error) => tracing::debug!(%shard, %error, "failed to store a repaired batch"),
         },
         Search::Lost => {
             if !was_lost {
                 tracing::error!(%shard, %partition, base_offset, last_offset,
-                    "no replica has an intact copy of a record batch; run `kontiki cluster health`");
+                    "no replica has an intact copy of a batch; run `kontiki cluster health`");
             }
             damage.batch = Some(DamagedBatch { is_lost: true, ..owner.batch });
         }
@@ -208,6 +213,7 @@ async fn replace(
     let stored = blocking::run(|| staging.payloads.append(owner.space.shard, &[payload]))?;
     let _after = staging.payloads.pin();
     node.commits().write(WriteBatch::new(), true).await.map_err(|error| Error::clone(&error))?;
+    blocking::run(|| node.0.damage.try_read(stored[0]))?;
     let relocation = [Relocation { owner: owner.key.clone(), from, to: stored[0] }];
     // The replica may have been replaced meanwhile, and its successor has another lock.
     let shard = node.shard(owner.space.shard).ok_or_else(Error::stopped)?;

@@ -149,12 +149,12 @@ pub(super) async fn on_rejection(
             let Ok(snapshot) = take_snapshot(&factory.source.staging, factory.shard) else {
                 return factory.progress.unreadable.notify_one();
             };
-            let mut role = factory.progress.role.subscribe();
+            let (mut role, mode) = (factory.progress.role.subscribe(), Mode::RangesIfIncomplete);
             tokio::select! {
                 biased;
                 _ = role.wait_for(|role| !role.leads || role.term != vote.leader_id.term) => {}
                 // After a failure, the follower's next rejection starts another copy.
-                _ = send_and_report(&factory, target, vote, snapshot, Mode::RangesIfIncomplete) => {}
+                _ = send_and_report(&factory, target, vote, snapshot, mode) => {}
             }
         }));
     }

@@ -149,6 +149,17 @@ impl RaftNode {
     }
 }
 
+/// Converts an I/O error from opening a replica, recovering the storage error inside it.
+pub(super) fn open_error(shard: ShardId, error: std::io::Error) -> StartError {
+    let text = error.to_string();
+    let corrupt = error.kind() == std::io::ErrorKind::InvalidData;
+    match error.downcast::<Error>() {
+        Ok(error) => StartError::Storage(error),
+        Err(_) if corrupt => StartError::Storage(Error::corrupt(format!("shard {shard}"), text)),
+        Err(_) => StartError::Raft { shard, reason: text },
+    }
+}
+
 /// Builds the error for a replica that failed to start. openraft reports only text, so the kind of
 /// error is inferred from the replica's state.
 pub(super) fn start_error(

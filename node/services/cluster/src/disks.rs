@@ -147,6 +147,7 @@ impl Cluster {
                 && !self.is_known_stalled(node)
                 && !self.has_halted(&status, *replica)
                 && self.0.raft.reachable(node)
+                && self.is_caught_up(shard, &status, *replica)
         };
         let Some(to) = transfer_target(&status, has_space) else { return };
         match shard.transfer_leader(to).await {

@@ -1,4 +1,4 @@
-//! The follower's side of a range copy: compares, removes and fetches rows, and installs the result.
+//! The follower's side of a range copy: compares, removes and fetches rows, and installs them.
 
 use std::time::Duration;
 

@@ -120,6 +120,8 @@ impl Queues {
         // A target that the catalog lists but its shard does not is still being created.
         let is_listed = self.node.catalog.read(|catalog| catalog.partition(target).is_some());
         match retried {
+            // The message could not be read, so the target has not refused it.
+            Err(error) if error.is_damaged_batch() => Some(Step::default()),
             Err(error) if is_missing(&error) && !is_listed || may_be_message_error(&error) => None,
             retried => Some(retried.unwrap_or_default().0),
         }

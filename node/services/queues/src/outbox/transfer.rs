@@ -127,8 +127,8 @@ async fn send_to_targets(
     };
     let bytes: usize = run.messages.iter().map(size).sum();
     let concurrency = (COPIES_BYTES_MAX / bytes.max(1)).clamp(1, PROPOSALS_MAX);
-    let copies = u32::try_from(run.targets.len()).unwrap_or(u32::MAX);
-    let deadline = Instant::now() + STEP_TIMEOUT + batch::replication_time(bytes) * copies;
+    let timeout =
+        STEP_TIMEOUT + batch::replication_time(bytes * concurrency.min(run.targets.len()));
     let mut failures = Vec::new();
     let mut sends: Vec<BoxFuture<'_, Option<TargetFailure>>> =
         Vec::with_capacity(run.targets.len());
@@ -139,6 +139,8 @@ async fn send_to_targets(
             continue;
         }
         sends.push(Box::pin(async move {
+            // A send that has waited for a stalled target still gets its full time.
+            let deadline = Instant::now() + timeout;
             let span = start_span(source, route, run, target);
             let sends = send_to_target(queues, source, route, run, target, deadline).await;
             span.finish(sends.as_ref().err());
