@@ -170,9 +170,8 @@ impl ShardReport {
             let LostRecords { name, partition, first_offset, last_offset, .. } = lost;
             let kind = if lost.is_queue { "queue" } else { "topic" };
             format!(
-                "offsets {first_offset} to {last_offset} of {kind} {name:?}, \
-                 partition {partition}, \
-                 are lost: no directory has an intact copy"
+                "offsets {first_offset} to {last_offset} of {kind} {name:?}, partition \
+                 {partition}, are lost: no directory has an intact copy"
             )
         }));
         details.extend(self.notes.iter().cloned());

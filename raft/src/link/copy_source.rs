@@ -1,5 +1,4 @@
-//! What all snapshots and range copies that a node sends have in common: its storage and one rate
-//! limit.
+//! The storage and the rate limit that all snapshots and range copies of a sending node share.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

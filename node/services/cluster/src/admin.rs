@@ -253,22 +253,8 @@ impl Cluster {
         };
         match Action::try_from(request.action) {
             Ok(Action::TransferLeader) => {
-                if self.is_known_stalled(replica.node()) {
-                    let reason = format!("the disk of node {} is stalled", replica.node());
-                    return Err(failed(ControlError::Rejected(reason)));
-                }
-                if self.has_halted(&shard.status(), replica) {
-                    let reason = format!("{subject} has halted on node {}", replica.node());
-                    return Err(failed(ControlError::Rejected(reason)));
-                }
-                if !self.wait_for_successor(&shard, replica).await {
-                    let reason = format!(
-                        "node {} has not caught up on {subject}: wait until `kontiki cluster \
-                         health` succeeds, then retry",
-                        replica.node()
-                    );
-                    return Err(failed(ControlError::Rejected(reason)));
-                }
+                let checked = self.check_successor(&shard, replica).await;
+                checked.map_err(|reason| failed(ControlError::Rejected(reason)))?;
                 let mut role = shard.watch();
                 shard.transfer_leader(replica).await.map_err(failed)?;
                 let transferred = role.wait_for(|role| role.leader == Some(replica));
@@ -307,6 +293,28 @@ impl Cluster {
                 "an action that is valid for this shard",
             )),
         }
+    }
+
+    /// Returns the reason why `replica` cannot take over the leadership of a shard, if any.
+    async fn check_successor(
+        &self,
+        shard: &kontiki_raft::Shard,
+        replica: ReplicaId,
+    ) -> Result<(), String> {
+        let (id, node) = (shard.id(), replica.node());
+        if self.is_known_stalled(node) {
+            return Err(format!("the disk of node {node} is stalled"));
+        }
+        if self.has_halted(&shard.status(), replica) {
+            return Err(format!("shard {id} has halted on node {node}"));
+        }
+        if !self.wait_for_successor(shard, replica).await {
+            return Err(format!(
+                "node {node} has not caught up on shard {id}: wait until `kontiki cluster health` \
+                 succeeds, then retry"
+            ));
+        }
+        Ok(())
     }
 
     async fn leader_of(&self, shard: ShardId) -> Option<NodeId> {
