@@ -5,38 +5,26 @@
 //! it. The record is kept in memory: after a restart, a reader or the scrub finds the damage again.
 
 mod repair;
+mod task;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use kontiki_storage::engine::{Order, ScanLimit};
+use kontiki_storage::Error;
 use kontiki_storage::id::{PartitionId, SegmentId, ShardId};
 use kontiki_storage::payload::{PayloadLocation, PayloadStats, Payloads, SegmentInfo, SegmentPin};
-use kontiki_storage::{Error, Family, View, blocking, key};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::node::{NodeInner, RaftNode};
-use crate::snapshot::stored_payload;
+pub(crate) use self::task::run;
 
 /// The maximum number of damaged payloads that are recorded, and of repaired ones whose former
 /// location stays readable. The segments of further damage are verified again later.
 const RECORDS_MAX: usize = 4_096;
-
-/// The result of a failed repair is reused for this long, so that readers cannot flood the peers.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Interval at which failed repairs are repeated in the background.
-const BACKGROUND_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Interval at which the peers are asked again for a lost batch that nobody reads. Their errors may
-/// have been transient.
-const LOST_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A record batch whose payload is damaged on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +78,9 @@ struct Records {
     repaired: BTreeMap<PayloadLocation, PayloadLocation>,
 }
 
+type Repairer =
+    Box<dyn Fn(PayloadLocation) -> BoxFuture<'static, Result<(), RepairError>> + Send + Sync>;
+
 /// A node's payload store, with a record of the payloads that failed to be read.
 pub(crate) struct DamageMonitor {
     store: Arc<dyn Payloads>,
@@ -97,13 +88,14 @@ pub(crate) struct DamageMonitor {
     found: Notify,
     /// Also allows only one repair at a time.
     peers: tokio::sync::Mutex<repair::Peers>,
-    node: OnceLock<Weak<NodeInner>>,
+    /// Set once the node runs.
+    repairer: OnceLock<Repairer>,
 }
 
 impl DamageMonitor {
     pub(crate) fn new(store: Arc<dyn Payloads>) -> Arc<Self> {
         let (records, peers) = (Mutex::default(), tokio::sync::Mutex::default());
-        Arc::new(Self { store, records, found: Notify::new(), peers, node: OnceLock::new() })
+        Arc::new(Self { store, records, found: Notify::new(), peers, repairer: OnceLock::new() })
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {
@@ -145,55 +137,9 @@ impl DamageMonitor {
         })
     }
 
-    /// Returns a segment to verify, unless too many records are waiting for their repair.
-    fn next_suspect(&self) -> Option<SegmentId> {
-        let mut records = self.records();
-        if records.damaged.len() < RECORDS_MAX / 2 { records.suspects.pop_first() } else { None }
-    }
-
-    /// Records all damaged payloads of a segment. Damage often affects more than one.
-    fn verify(&self, view: &dyn View, segment: SegmentId) -> Result<(), Error> {
-        let mut references = key::payload_refs(segment);
-        loop {
-            let limit = ScanLimit::rows(1_024);
-            let rows = view.scan(Family::State, references.clone(), Order::Forward, limit)?;
-            let Some((last, _)) = rows.last() else { return Ok(()) };
-            references = references.after(last);
-            for (_, owner) in rows {
-                let Some(value) = view.get(Family::State, &owner)? else { continue };
-                let location = stored_payload(&owner, &value)?;
-                if let Some(at) = location.filter(|at| self.try_read(*at).is_err()) {
-                    self.record_new(at);
-                }
-            }
-        }
-    }
-
-    /// See [`RaftNode::repair`].
+    /// See [`RaftNode::repair`](crate::RaftNode::repair).
     pub(crate) async fn repair(&self, location: PayloadLocation) -> Result<(), RepairError> {
-        self.attempt(location, RETRY_INTERVAL).await
-    }
-
-    /// Tries a repair. For a lost batch, the peers are asked at most once per `lost_interval`.
-    async fn attempt(
-        &self,
-        location: PayloadLocation,
-        lost_interval: Duration,
-    ) -> Result<(), RepairError> {
-        let node = self.node.get().and_then(Weak::upgrade).ok_or(RepairError::Unavailable)?;
-        let mut peers = self.peers.lock().await;
-        let mut damage = self.records().damaged.get(&location).copied().unwrap_or_default();
-        let is_lost = damage.batch.is_some_and(|batch| batch.is_lost);
-        let interval = if is_lost { lost_interval } else { RETRY_INTERVAL };
-        let may_search = damage.searched_at.is_none_or(|at| at.elapsed() >= interval);
-        let (node, peers) = (RaftNode(node), may_search.then_some(&mut *peers));
-        let outcome = Box::pin(repair::attempt(&node, location, &mut damage, peers)).await;
-        if outcome == repair::Outcome::Damaged {
-            self.record(location, damage);
-            return Err(damage.error());
-        }
-        self.records().damaged.remove(&location);
-        if outcome == repair::Outcome::Readable { Ok(()) } else { Err(RepairError::Unavailable) }
+        self.repairer.get().ok_or(RepairError::Unavailable)?(location).await
     }
 }
 
@@ -236,56 +182,5 @@ impl Payloads for DamageMonitor {
 
     fn stats(&self) -> PayloadStats {
         self.store.stats()
-    }
-}
-
-impl RaftNode {
-    /// Returns the node's payload store. A failed read returns [`Error::DamagedPayload`], and the
-    /// payload is then repaired in the background.
-    #[must_use]
-    pub fn payloads(&self) -> Arc<dyn Payloads> {
-        Arc::clone(&self.0.staging.payloads)
-    }
-
-    /// Replaces a damaged payload with an intact copy from another replica. Afterwards, `location`
-    /// can be read again. Cancel safe.
-    ///
-    /// # Errors
-    /// No intact copy exists, or none is available now.
-    pub async fn repair(&self, location: PayloadLocation) -> Result<(), RepairError> {
-        self.0.damage.repair(location).await
-    }
-
-    /// Returns the batches that are known to be damaged on this node.
-    #[must_use]
-    pub fn damaged_batches(&self) -> Vec<DamagedBatch> {
-        self.0.damage.records().damaged.values().filter_map(|damage| damage.batch).collect()
-    }
-}
-
-/// Lets `monitor` repair payloads of `node`, and returns the task that does so in the background.
-pub(crate) fn run(
-    monitor: Arc<DamageMonitor>,
-    node: Weak<NodeInner>,
-) -> impl Future<Output = ()> + use<> {
-    monitor.node.get_or_init(|| node.clone());
-    async move {
-        loop {
-            // The timeout is the normal way to continue.
-            let _ = tokio::time::timeout(BACKGROUND_INTERVAL, monitor.found.notified()).await;
-            let damaged: Vec<PayloadLocation> = monitor.records().damaged.keys().copied().collect();
-            for location in damaged {
-                // The outcome is logged and recorded.
-                let _ = monitor.attempt(location, LOST_INTERVAL).await;
-                tokio::task::yield_now().await;
-            }
-            let Some(engine) = node.upgrade().map(|it| it.staging.engine.clone()) else { return };
-            while let Some(segment) = monitor.next_suspect() {
-                if let Err(error) = blocking::run(|| monitor.verify(engine.as_ref(), segment)) {
-                    tracing::error!(%segment, %error, "failed to verify a segment");
-                }
-                tokio::task::yield_now().await;
-            }
-        }
     }
 }

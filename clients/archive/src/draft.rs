@@ -153,7 +153,7 @@ mod tests {
     async fn a_backup_whose_files_were_deleted_gets_no_manifest() {
         let (_directory, target, header) = target();
         let draft = Draft::begin(&target, &header).await.unwrap();
-        target.delete_directory(&draft.name).await.unwrap();
+        target.delete(&marker_path(&draft.name)).await.unwrap();
         let error = draft.finish::<Error>(Ok(Vec::new())).await.unwrap_err();
         assert!(error.to_string().contains("was deleted while it was written"), "{error}");
         assert_eq!(target.list_directories().await.unwrap(), [""; 0]);

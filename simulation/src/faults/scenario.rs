@@ -128,9 +128,6 @@ struct ActiveScenario {
     scenario: Scenario,
     /// The nodes that the fault hits; the first is the main victim.
     victims: Vec<u32>,
-    /// The number of payloads that this fault made unreadable. The cluster has recovered only once
-    /// their repair has begun.
-    unreadable: Option<usize>,
     record: ScenarioRecord,
     is_held: bool,
     is_done: bool,
@@ -153,8 +150,6 @@ impl Fault for ScenarioFault {
         let mut followers: Vec<u32> = cluster.members().filter(|node| *node != leader).collect();
         followers.shuffle(&mut self.rng);
         let victims = inject(cluster, scenario, leader, &followers, number);
-        let unreadable =
-            (scenario == Scenario::UnreadableLeader).then(|| unreadable_count(cluster, leader));
         let suites = Topics::of(&cluster.params.clients).suites.into_iter();
         let record = ScenarioRecord {
             name: scenario.name().to_owned(),
@@ -169,14 +164,8 @@ impl Fault for ScenarioFault {
         };
         let detail = format!("{}: leader n{leader}, victims {victims:?}", scenario.name());
         cluster.record_event(None, scenario.name(), "");
-        self.running = Some(ActiveScenario {
-            scenario,
-            victims,
-            unreadable,
-            record,
-            is_held: true,
-            is_done: false,
-        });
+        self.running =
+            Some(ActiveScenario { scenario, victims, record, is_held: true, is_done: false });
         Ok(detail)
     }
 
@@ -233,12 +222,27 @@ impl ActiveScenario {
 
     fn health_problems(&self, cluster: &Cluster) -> Vec<String> {
         let mut health_problems = cluster.health_problems(LAG_MAX);
-        if let Some(count) = self.unreadable
-            && unreadable_count(cluster, self.victims[0]) >= count
-        {
-            health_problems.push(format!("none of the {count} unreadable payloads was repaired"));
+        if self.scenario == Scenario::UnreadableLeader {
+            let unreadable = cluster.unreadable_payloads(self.victims[0]);
+            let count = unreadable.expect("no scenario corrupts a row").len();
+            health_problems.extend((count > 0).then(|| format!("{count} payloads are unreadable")));
+        }
+        // A second range copy would be small here, but rereads the whole shard.
+        if self.scenario == Scenario::SlowRebuild && self.installed_snapshots(cluster) > 1 {
+            health_problems.push("the entries after the first snapshot were purged".to_owned());
         }
         health_problems
+    }
+
+    /// Returns the number of snapshots that the main victim has installed since the fault began.
+    fn installed_snapshots(&self, cluster: &Cluster) -> usize {
+        let probes = cluster.probes.lock().expect("no code panics while holding this lock");
+        let installed = probes.iter().filter(|probe| {
+            (probe.node, probe.shard) == (self.victims[0], SHARD)
+                && probe.at > self.record.from
+                && matches!(probe.deed, ReplicaEvent::Installed { .. })
+        });
+        installed.count()
     }
 
     /// Returns an explanation if the scenario failed to cause the situation that it is meant to
@@ -253,12 +257,7 @@ impl ActiveScenario {
                 (dials == 0).then_some("no node dialed a changed address")
             }
             Scenario::SlowRebuild => {
-                let probes = cluster.probes.lock().expect("no code panics while holding this lock");
-                let has_installed = probes.iter().any(|probe| {
-                    (probe.node, probe.shard) == (self.victims[0], SHARD)
-                        && probe.at > self.record.from
-                        && matches!(probe.deed, ReplicaEvent::Installed { .. })
-                });
+                let has_installed = self.installed_snapshots(cluster) > 0;
                 (!has_installed).then_some("the replica was rebuilt without a snapshot")
             }
             // Verified elsewhere: a disk stall when it ends, and unreadable payloads by waiting for
@@ -370,10 +369,6 @@ fn set_latency(cluster: &mut Cluster, node: u32, latency: Option<Duration>) {
     for other in others {
         cluster.set_fixed_latency(node, other, latency);
     }
-}
-
-fn unreadable_count(cluster: &Cluster, node: u32) -> usize {
-    cluster.unreadable_payloads(node).expect("no scenario corrupts a row").len()
 }
 
 fn status(cluster: &Cluster, node: u32) -> Option<Status> {

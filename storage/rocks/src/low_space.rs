@@ -12,9 +12,7 @@ use rocksdb::properties;
 
 use crate::engine::Store;
 use crate::options::Options;
-
-/// Maximum size of a write buffer while the disk is nearly full.
-pub const WRITE_BUFFER_BYTES: usize = 4 << 20;
+use crate::tuning::write_buffer_bytes;
 
 /// Disk space for the new WAL file and the concurrent writes of a flush.
 const FLUSH_MARGIN_BYTES: u64 = 8 << 20;
@@ -22,15 +20,6 @@ const FLUSH_MARGIN_BYTES: u64 = 8 << 20;
 /// Whether the disk is nearly full. The limit is higher if it already `was_low`, to avoid flapping.
 pub fn is_low(options: &Options, free: u64, was_low: bool) -> bool {
     free < (options.free_bytes_min / 2).saturating_mul(if was_low { 4 } else { 3 })
-}
-
-/// Returns the size of a column family's write buffer.
-pub fn write_buffer_bytes(options: &Options, family: Family, is_low: bool) -> usize {
-    let configured = match family {
-        Family::Log => options.log_write_buffer_bytes,
-        Family::State => options.state_write_buffer_bytes,
-    };
-    if is_low { configured.min(WRITE_BUFFER_BYTES) } else { configured }
 }
 
 impl Store {

@@ -7,7 +7,6 @@ use rocksdb::{
     DBRecoveryMode, LruCacheOptions, WriteBufferManager,
 };
 
-use crate::low_space;
 use crate::options::Options;
 
 /// Flushes a write buffer once it holds 500 range tombstones, which slow down every read, or once
@@ -55,7 +54,19 @@ pub fn cache(options: &Options) -> Cache {
     Cache::new_lru_cache_opts(&cache)
 }
 
-/// Returns the descriptors of all column families. `is_low`: the disk is [nearly full](low_space).
+/// Maximum size of a write buffer while the disk is nearly full.
+const LOW_WRITE_BUFFER_BYTES: usize = 4 << 20;
+
+/// Returns the size of a column family's write buffer.
+pub fn write_buffer_bytes(options: &Options, family: Family, is_low: bool) -> usize {
+    let configured = match family {
+        Family::Log => options.log_write_buffer_bytes,
+        Family::State => options.state_write_buffer_bytes,
+    };
+    if is_low { configured.min(LOW_WRITE_BUFFER_BYTES) } else { configured }
+}
+
+/// Returns the descriptors of all column families. `is_low`: the disk is nearly full.
 pub fn families(
     options: &Options,
     cache: &Cache,
@@ -64,14 +75,14 @@ pub fn families(
 ) -> Vec<ColumnFamilyDescriptor> {
     let descriptor = |f: Family| {
         let mut cf = family(f, cache);
-        cf.set_write_buffer_size(low_space::write_buffer_bytes(options, f, is_low));
+        cf.set_write_buffer_size(write_buffer_bytes(options, f, is_low));
         cf.set_disable_auto_compactions(!compacts || is_low);
         ColumnFamilyDescriptor::new(f.name(), cf)
     };
     // The default family is unused, but the largest write buffer determines how much space is
     // preallocated for the first WAL file.
     let mut unused = rocksdb::Options::default();
-    unused.set_write_buffer_size(low_space::WRITE_BUFFER_BYTES);
+    unused.set_write_buffer_size(LOW_WRITE_BUFFER_BYTES);
     let unused = ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, unused);
     Family::ALL.into_iter().map(descriptor).chain([unused]).collect()
 }

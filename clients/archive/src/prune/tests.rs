@@ -91,9 +91,11 @@ async fn a_partly_deleted_backup_is_incomplete_and_is_deleted_later() {
 /// Leaves the files of a killed command. `ages_h` has the ages of its marker and its file in hours.
 async fn abandon(dir: &TempDir, target: &Target, cluster_id: &str, ages_h: [u64; 2]) -> String {
     let second = i64::try_from(target.list_directories().await.unwrap().len()).unwrap();
-    let name = store(target, cluster_id, second).await.name;
+    let CreatedBackup { name, mut manifest } = store(target, cluster_id, second).await;
     let path = |file: String| dir.path().join(file);
-    std::fs::rename(path(manifest::path(&name)), path(marker_path(&name))).unwrap();
+    manifest.shards.clear();
+    std::fs::write(path(marker_path(&name)), manifest.seal().1).unwrap();
+    std::fs::remove_file(path(manifest::path(&name))).unwrap();
     for (file, age_h) in [marker_path(&name), file::path(&name, 0, 0)].into_iter().zip(ages_h) {
         let file = std::fs::File::open(path(file)).unwrap();
         let modified = file.metadata().unwrap().modified().unwrap();
