@@ -96,7 +96,9 @@ impl Router {
         if error.code == Code::NO_QUORUM {
             self.record_no_quorum(shard, by);
         }
-        let hint = error.leader.filter(|leader| *leader != by);
+        // A hint at an unreachable node would be removed by the next attempt. Each such change
+        // wakes all waiting requests, which would then retry without their backoff.
+        let hint = error.leader.filter(|leader| *leader != by && self.0.raft.reachable(*leader));
         self.0.hints.send_if_modified(|hints| match hint {
             Some(leader) => hints.insert(shard, leader) != Some(leader),
             None => hints.get(&shard) == Some(&by) && hints.remove(&shard).is_some(),
