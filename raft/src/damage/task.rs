@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::SegmentId;
 use kontiki_storage::payload::{PayloadLocation, Payloads};
@@ -63,7 +64,9 @@ impl RaftNode {
     /// # Errors
     /// No intact copy exists, or none is available now.
     pub async fn repair(&self, location: PayloadLocation) -> Result<(), RepairError> {
-        self.try_repair(location, RETRY_INTERVAL).await
+        // Erase the type: every read awaits it, and it would exceed the compiler's recursion limit.
+        let attempt: BoxFuture<'_, _> = Box::pin(self.try_repair(location, RETRY_INTERVAL));
+        attempt.await
     }
 
     /// Tries a repair. For a lost batch, the peers are asked at most once per `lost_interval`.
