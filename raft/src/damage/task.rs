@@ -64,7 +64,7 @@ impl RaftNode {
     /// # Errors
     /// No intact copy exists, or none is available now.
     pub async fn repair(&self, location: PayloadLocation) -> Result<(), RepairError> {
-        // Erase the type: every read awaits it, and it would exceed the compiler's recursion limit.
+        // Erase the type: every read awaits it, and compiles more slowly with a deeply nested one.
         let attempt: BoxFuture<'_, _> = Box::pin(self.try_repair(location, RETRY_INTERVAL));
         attempt.await
     }

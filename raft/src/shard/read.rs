@@ -2,6 +2,7 @@
 //! entries.
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use kontiki_storage::id::{LogIndex, ReplicaId};
 use openraft::ReadPolicy;
 use openraft::async_runtime::Instant as _;
@@ -41,7 +42,9 @@ impl Shard {
     /// # Errors
     /// This replica is not the leader, has no quorum, or has stopped.
     pub async fn read_barrier(&self) -> Result<LogIndex, ReadError> {
-        self.barrier(true).await
+        // Erase the type: nested in a read, it exceeds the compiler's recursion limit.
+        let barrier: BoxFuture<'_, _> = Box::pin(self.barrier(true));
+        barrier.await
     }
 
     /// Like [`read_barrier`](Self::read_barrier), for a read from another replica, which must first
