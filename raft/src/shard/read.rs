@@ -42,9 +42,7 @@ impl Shard {
     /// # Errors
     /// This replica is not the leader, has no quorum, or has stopped.
     pub async fn read_barrier(&self) -> Result<LogIndex, ReadError> {
-        // Erase the type: nested in a read, it exceeds the compiler's recursion limit.
-        let barrier: BoxFuture<'_, _> = Box::pin(self.barrier(true));
-        barrier.await
+        self.barrier(true).await
     }
 
     /// Like [`read_barrier`](Self::read_barrier), for a read from another replica, which must first
@@ -56,7 +54,12 @@ impl Shard {
         self.barrier(false).await
     }
 
-    async fn barrier(&self, is_local: bool) -> Result<LogIndex, ReadError> {
+    /// Boxed, because the future exceeds the compiler's recursion limit when nested in a request.
+    fn barrier(&self, is_local: bool) -> BoxFuture<'_, Result<LogIndex, ReadError>> {
+        Box::pin(self.barrier_unboxed(is_local))
+    }
+
+    async fn barrier_unboxed(&self, is_local: bool) -> Result<LogIndex, ReadError> {
         if self.0.progress.has_failed() {
             return Err(ReadError::Stopped);
         }
