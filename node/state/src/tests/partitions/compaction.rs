@@ -301,6 +301,13 @@ fn skip(base_offset: u64) -> Command {
 }
 
 #[test]
+fn skip_encoding_is_frozen() {
+    let command = shard::Command::from(skip(6));
+    assert_eq!(hex(&command.encode()), "01820081821483010603");
+    assert_eq!(shard::Command::decode(&command.encode()), Ok(command));
+}
+
+#[test]
 fn skipped_batches_leave_gaps_and_a_marker_at_the_log_end() {
     let mut shard = four_batches();
     shard.set_policy(CleanupPolicy::Delete);

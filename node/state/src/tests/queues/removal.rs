@@ -72,6 +72,10 @@ fn the_encoding_is_frozen() {
     let offsets = vec![Offset(3), Offset(4)];
     let command = shard::Command::from(Command::Remove { queue: QUEUE, offsets });
     assert_eq!(hex(&command.encode()), "01820281820f8207820304");
+    let postpone = Command::Postpone { queue: QUEUE, leases: vec![(3, 4)], delay_ms: 60_000 };
+    let command = shard::Command::from(postpone);
+    assert_eq!(hex(&command.encode()), "01820281821583078182030419ea60");
+    assert_eq!(shard::Command::decode(&command.encode()), Ok(command));
 }
 
 #[test]
