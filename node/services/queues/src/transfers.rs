@@ -74,6 +74,7 @@ pub(super) async fn run(queues: &Arc<Queues>) {
             }
         }
         state.paused.retain(|_, at| *at > now);
+        state.damaged.retain(|_, at| *at > now);
         state.round = state.round.wrapping_add(1);
         for shard in led.iter().cycle().skip(state.round % led.len().max(1)).take(led.len()) {
             let capacity = PROPOSALS_MAX.saturating_sub(state.busy.len());
@@ -141,6 +142,8 @@ struct TransferState {
     busy: HashSet<PartitionId>,
     /// Queues that must wait before moving more messages to other queues, and until when.
     paused: HashMap<PartitionId, Instant>,
+    /// Queues that could not read a parked message, and until when scans omit them.
+    damaged: HashMap<PartitionId, Instant>,
     /// For each shard, the queue whose outgoing messages were moved most recently. Used for
     /// round-robin order.
     last: HashMap<ShardId, PartitionId>,
@@ -152,16 +155,18 @@ struct TransferState {
 
 impl TransferState {
     fn new(backoff: Backoff) -> Self {
-        let (busy, paused, last, known) = Default::default();
-        Self { busy, paused, last, round: 0, known, retries: ParkedTargets::new(backoff) }
+        let (busy, paused, damaged, last, known) = Default::default();
+        Self { busy, paused, damaged, last, round: 0, known, retries: ParkedTargets::new(backoff) }
     }
 
     /// Finds the queues of a shard that have messages to retry, and schedules retries for the
     /// target queues that did not accept them.
     async fn find_parked(&mut self, queues: &Arc<Queues>, shard: &Shard) {
         let term = Some(shard.role().term);
-        let changed =
-            |queue: &PartitionId| self.known.get(queue).is_none_or(|known| known.term != term);
+        let changed = |queue: &PartitionId| {
+            self.known.get(queue).is_none_or(|known| known.term != term)
+                && !self.damaged.contains_key(queue)
+        };
         for queue in queues.timers.parked(shard.id(), QUEUES_PER_SCAN, changed) {
             let (view, space) = shard.view();
             let known = ParkedSource { shard: shard.id(), term: None, targets: 0 };
@@ -211,6 +216,14 @@ impl TransferState {
                     ),
                 }
                 self.paused.insert(queue, now + self.retries.backoff.first);
+            }
+            // The target has refused nothing, so its backoff must not slow down its other sources.
+            // This source leaves the schedule until a later scan finds it again.
+            TransferJob::Parked(target, _) if done.as_ref().is_err_and(Error::is_damaged_batch) => {
+                self.retries.finish(target, source, Ok(None), now);
+                self.remove_target(source);
+                self.reload(source);
+                self.damaged.insert(source, now + self.retries.backoff.first);
             }
             TransferJob::Parked(target, source) => {
                 if let Err(error) = &done {
@@ -362,6 +375,8 @@ impl ParkedTargets {
 
 #[cfg(test)]
 mod tests {
+    use kontiki_shards::{Code, Kind};
+
     use super::*;
 
     const TARGET: Target = (PartitionId(9), None);
@@ -399,6 +414,21 @@ mod tests {
         assert_eq!(retries.next(at).map(|(_, source, from)| (source, from.number)), Some((ONE, 7)));
         assert!(retries.finish(TARGET, ONE, Ok(None), at));
         assert_eq!((retries.next_at(), retries.queues.len()), (None, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lost_batch_does_not_delay_the_other_sources_of_its_target() {
+        let mut state = TransferState::new(retries().backoff);
+        assert!(state.retries.add(TARGET, ONE) && state.retries.add(TARGET, TWO));
+        let at = Instant::now();
+        assert_eq!(turn(&mut state.retries, at), Some((ONE, 1)));
+        let lost = Error::new(Kind::Conflict, Code::BATCH_LOST, "lost");
+        state.finish(TransferJob::Parked(TARGET, ONE), Err(lost), at);
+        for batch_size in [1, 4, 16] {
+            assert_eq!(turn(&mut state.retries, at), Some((TWO, batch_size)));
+            state.retries.finish(TARGET, TWO, Ok(Some(7)), at);
+        }
+        assert_eq!(state.damaged.get(&ONE), Some(&(at + FIRST)));
     }
 
     #[tokio::test(start_paused = true)]
