@@ -44,6 +44,8 @@ pub(super) async fn run(queues: &Arc<Queues>) {
                 busy.remove(&queue);
                 let pause = match done {
                     Ok(pause) => pause.unwrap_or(PAUSE_MAX).min(PAUSE_MAX),
+                    // A damaged batch is logged once, when it is found.
+                    Err(error) if error.is_damaged_batch() => RETRY_PAUSE,
                     Err(error) => {
                         tracing::warn!(%queue, %error, "redrive step failed; retrying");
                         RETRY_PAUSE

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use kontiki_raft::Shard;
+use kontiki_raft::{DamagedBatch, Shard};
 use kontiki_shards::{Error, Kind};
 use kontiki_state::partition::BatchHeader;
 use kontiki_state::queue::{RedriveStatus, RedriveTask, Transfer, read as rows};
@@ -25,6 +25,7 @@ pub(crate) fn tasks(
     view: &dyn View,
     space: Space,
     queue: PartitionId,
+    damaged: &[DamagedBatch],
 ) -> Result<Vec<(u64, RedriveTask)>, StorageError> {
     let mut tasks = rows::redrives(view, space, queue)?;
     for (_, task) in
@@ -41,7 +42,29 @@ pub(crate) fn tasks(
             )
         });
     }
+    for (_, task) in tasks.iter_mut().filter(|(_, it)| it.status.is_active()) {
+        if let Some(batch) = lost_batch(queue, task, damaged) {
+            task.failure = Some(format!(
+                "unable to pass the lost batch at offsets {} to {}: run `kontiki cluster health` \
+                 for advice",
+                batch.base_offset, batch.last_offset
+            ));
+        }
+    }
     Ok(tasks)
+}
+
+/// Returns the first lost batch among the offsets that `task` may still have to read.
+fn lost_batch<'a>(
+    queue: PartitionId,
+    task: &RedriveTask,
+    damaged: &'a [DamagedBatch],
+) -> Option<&'a DamagedBatch> {
+    let from = if task.in_transfer.unwrap_or(0) > 0 { 0 } else { task.position.0 };
+    (damaged.iter())
+        .filter(|it| it.is_lost && it.partition == queue)
+        .filter(|it| it.last_offset >= from && it.base_offset < task.end.0)
+        .min_by_key(|it| it.base_offset)
 }
 
 /// Returns a target of `task` for which redriven messages are parked.

@@ -333,7 +333,9 @@ fn scan_messages(
 async fn redrives(reading: &ReadContext<'_>, queue: PartitionId) -> Result<ReadOutput, Error> {
     let states = reading.states(&[queue.0]).await?;
     states.into_iter().next().ok_or_else(deleted_error)??;
-    let look = |view: &dyn View, space: Space| crate::redrive_wait::tasks(view, space, queue);
+    let damaged = reading.node.raft.damaged_batches();
+    let look =
+        |view: &dyn View, space: Space| crate::redrive_wait::tasks(view, space, queue, &damaged);
     let tasks = reading.read_confirmed(look).await?;
     Ok(Response::Redrives(tasks).into())
 }

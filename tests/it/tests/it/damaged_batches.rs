@@ -1,4 +1,5 @@
-//! Record batches without an intact copy: reads, `topic skip-damaged` and `recover`.
+//! Record batches without an intact copy: reads, background tasks, `topic skip-damaged` and
+//! `recover`.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -6,6 +7,7 @@ use std::process::{Output, Stdio};
 
 use kontiki_it::{Cluster, LaunchConfig, files, wait};
 use kontiki_proto::{codes, v1};
+use tokio_stream::StreamExt as _;
 
 use crate::command_line::{expect_success, kontiki};
 use crate::recovery::{recover, report, take_data};
@@ -55,6 +57,10 @@ async fn launch(name: &str, nodes: u32) -> Cluster {
     Cluster::launch(name, nodes, LaunchConfig { config, ..LaunchConfig::default() }).await
 }
 
+fn read_log(cluster: &Cluster) -> String {
+    std::fs::read_to_string(&cluster.nodes[0].spec.log).unwrap()
+}
+
 fn damage(data: &Path) {
     for path in files::list_recursive(&data.join("segments")) {
         while let Some(at) = files::find_bytes(&path, VICTIM.as_bytes()).unwrap() {
@@ -102,11 +108,29 @@ async fn start_and_damage(name: &str) -> Cluster {
     cluster
 }
 
-async fn wait_for_text(cluster: &Cluster, command: &str, text: &str) {
+async fn wait_for_output(cluster: &Cluster, command: &str, is_expected: impl Fn(&str) -> bool) {
     wait::until(command, || async {
         let output = run_with(cluster, command, "");
-        let is_found = String::from_utf8_lossy(&output.stdout).contains(text);
+        let is_found = is_expected(&String::from_utf8_lossy(&output.stdout));
         if is_found { Ok(()) } else { Err(format!("{output:?}")) }
+    })
+    .await;
+}
+
+async fn wait_for_text(cluster: &Cluster, command: &str, text: &str) {
+    wait_for_output(cluster, command, |output| output.contains(text)).await;
+}
+
+/// The content of three consecutive batches, of which the one at offset 1 gets lost.
+const BODIES: [&str; 3] = ["one", VICTIM, "three"];
+
+/// Waits until the available messages of `queue` are exactly `bodies`, in order.
+async fn wait_for_bodies(cluster: &Cluster, queue: &str, bodies: &[&str]) {
+    wait_for_output(cluster, &format!("queue peek {queue}"), |output| {
+        // A message's body is the line before its state.
+        let lines = Vec::from_iter(output.lines().map(str::trim));
+        let found = lines.windows(2).filter(|it| it[1] == "available").map(|it| it[0]);
+        found.eq(bodies.iter().copied())
     })
     .await;
 }
@@ -182,6 +206,117 @@ async fn only_reads_of_a_lost_batch_fail_until_it_is_skipped() {
 
     check_remainder(&cluster).await;
     wait_for_text(&cluster, "cluster health", "healthy: all").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tasks_of_topics_wait_at_a_lost_batch_until_it_is_skipped() {
+    let mut cluster = launch("lost-in-topics", 1).await;
+    let create = "--set cleanup_policy=compact --set compaction_lag_ms_min=86400000";
+    for (topic, second) in [("keys", VICTIM), ("source", VICTIM), ("old", VICTIM), ("fine", "two")]
+    {
+        run(&cluster, &format!("topic create {topic} {create}"));
+        for record in ["a=one", &format!("b={second}"), "a=three"] {
+            let produce = format!("produce {topic} --key-separator =");
+            expect_success(&run_with(&cluster, &produce, record));
+        }
+    }
+    damage(&cluster.node(1).spec.data);
+    for topic in ["source", "fine"] {
+        run(&cluster, &format!("queue create {topic}-copy"));
+        let feed = format!("subscription create {topic} {topic} --from earliest");
+        run(&cluster, &format!("{feed} --queue {topic}-copy"));
+    }
+    wait_for_text(&cluster, "subscription describe source", &skip_command("source", 1)).await;
+    wait_for_bodies(&cluster, "source-copy", &["one"]).await;
+    wait_for_bodies(&cluster, "fine-copy", &["one", "two", "three"]).await;
+
+    for topic in ["keys", "fine"] {
+        let settings = "--set compaction_lag_ms_min=0 --set lookups=true";
+        run(&cluster, &format!("topic alter {topic} {settings}"));
+    }
+    wait_for_output(&cluster, "consume fine --until-end", |it| it == "two\nthree\n").await;
+    assert_eq!(run(&cluster, "topic list-keys fine"), "a\nb\n");
+    // The index has not passed the batch, so it must not return the outdated value.
+    expect_error(&cluster, "topic get keys a", &skip_command("keys", 1));
+
+    let backups = cluster.node(1).spec.data.with_file_name("backups");
+    let backup = format!("backup create {}", backups.display());
+    expect_error(&cluster, &backup, "topic skip-damaged");
+
+    // Retention deletes the batch in `old` without a skip.
+    run(&cluster, "topic alter old --set cleanup_policy=delete --set retention_ms=1");
+    for topic in ["keys", "source"] {
+        run(&cluster, &skip_command(topic, 1));
+    }
+    wait_for_bodies(&cluster, "source-copy", &["one", "three"]).await;
+    wait_for_output(&cluster, "consume keys --until-end", |it| it == "three\n").await;
+    assert_eq!(run(&cluster, "topic list-keys keys --values"), "a\tthree\n");
+    wait_for_text(&cluster, "cluster health", "healthy: all").await;
+    run(&cluster, &backup);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transfers_wait_at_a_lost_batch_until_it_is_skipped() {
+    let mut cluster = launch("lost-in-transfers", 1).await;
+    let expiring = "--set dead_letter=dead --set time_to_live_ms=1";
+    for queue in ["back", "failed", "dead --set length_max=1"] {
+        run(&cluster, &format!("queue create {queue}"));
+    }
+    run(&cluster, "queue send dead occupant");
+    for queue in ["parked", "fine"] {
+        run(&cluster, &format!("queue create {queue} {expiring}"));
+    }
+    for body in BODIES {
+        run(&cluster, &format!("queue send failed {body}"));
+    }
+    for message in ["parked victim", "parked behind", "fine other"] {
+        run(&cluster, &format!("queue send {message}"));
+    }
+    wait::until("parked dead letters", || async {
+        let count = read_log(&cluster).matches("parking them").count();
+        (count >= 2).then_some(()).ok_or(count)
+    })
+    .await;
+    damage(&cluster.node(1).spec.data);
+
+    run(&cluster, "queue redrive failed --to back --detach");
+    wait_for_bodies(&cluster, "back", &["one"]).await;
+    wait_for_text(&cluster, "queue redrives failed", "lost batch at offsets 1 to 1").await;
+    run(&cluster, "queue alter dead --set length_max=-1");
+    wait_for_bodies(&cluster, "dead", &["occupant", "other"]).await;
+
+    run(&cluster, &skip_command("failed", 1));
+    run(&cluster, &skip_command("parked", 0));
+    wait_for_text(&cluster, "queue redrives failed", "completed").await;
+    wait_for_bodies(&cluster, "back", &["one", "three"]).await;
+    wait_for_bodies(&cluster, "dead", &["occupant", "other", "", "behind"]).await;
+    let log = read_log(&cluster);
+    assert!(!log.contains("redrive step failed"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_receive_stream_continues_past_a_lost_batch() {
+    let mut cluster = launch("lost-in-stream", 1).await;
+    run(&cluster, "queue create jobs");
+    for body in BODIES {
+        run(&cluster, &format!("queue send jobs {body}"));
+    }
+    damage(&cluster.node(1).spec.data);
+    let first =
+        v1::StreamingReceiveRequest { queue: "jobs".to_owned(), credit: 3, ..Default::default() };
+    let requests = tokio_stream::once(first).chain(tokio_stream::pending());
+    let stream = cluster.api(1).queues().streaming_receive(requests).await;
+    let (mut stream, mut bodies) = (stream.unwrap().into_inner(), Vec::new());
+    for count in [2, 3] {
+        while bodies.len() < count {
+            let messages = stream.message().await.unwrap().unwrap().messages;
+            bodies.extend(messages.into_iter().map(|message| message.body));
+        }
+        run(&cluster, "queue send jobs later");
+    }
+    assert_eq!(bodies, ["one", "three", "later"]);
+    wait_for_text(&cluster, "cluster health", &skip_command("jobs", 1)).await;
+    assert!(read_log(&cluster).contains("no replica has an intact copy of a batch"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
