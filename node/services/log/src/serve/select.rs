@@ -4,7 +4,8 @@
 //! One request examines at most `broker.subscribe.examined_records` records and
 //! `broker.subscribe.examined_bytes` of batches, and stops after [`EXAMINED_MAX`]. The next request
 //! continues from there. Matching records are returned uncompressed, under the same byte limit. A
-//! single batch or record may exceed that limit.
+//! single batch or record may exceed that limit. A record above the size limit of a batch is
+//! compressed again.
 //!
 //! Subscriptions stop at the last stable offset, and skip aborted batches and markers.
 
@@ -12,13 +13,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_filter::{Evaluation, Filter, Meta};
-use kontiki_records::{BatchBuilder, Decompressor, Limits, RecordRef};
+use kontiki_records::{BatchBuilder, Compression, Decompressor, Limits, RecordRef};
 use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::filters::{YIELD_STEPS, YieldBudget};
 use kontiki_shards::leader_read::{
     ReadContext, ReadOutput, StorageResult, deleted_error, is_purged,
 };
+use kontiki_shards::options::bounds::BATCH_BYTES_MAX;
 use kontiki_shards::wire::{
     Attach, Isolation, Positions, Response, Select, SelectPart, SelectedPart, SelectedRecords,
 };
@@ -317,8 +319,7 @@ impl Budget {
         if offsets.is_empty() {
             return Ok(None);
         }
-        let chosen = builder.finish(kontiki_records::Compression::None, None)?;
-        Ok(Some((chosen.into_bytes(), offsets)))
+        Ok(Some((encode(builder)?, offsets)))
     }
 
     /// Reserves space in the response for a matching record. If it does not fit, stops the
@@ -347,6 +348,14 @@ impl Budget {
             self.records = 0;
         }
     }
+}
+
+/// Encodes the matching records of a batch. A record that was stored compressed can exceed the size
+/// limit of a batch, and thus that of a message between nodes, unless it is compressed again.
+fn encode(mut matching: BatchBuilder) -> Result<Bytes, Error> {
+    let fits = matching.bytes() <= BATCH_BYTES_MAX as usize;
+    let compression = if fits { Compression::None } else { Compression::Zstd };
+    Ok(matching.finish(compression, None)?.into_bytes())
 }
 
 struct RecordHeaders<'r>(&'r RecordRef<'r>);

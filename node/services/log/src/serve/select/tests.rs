@@ -74,6 +74,28 @@ async fn expensive_filter_stops_soon_after_the_time_limit() {
 }
 
 #[tokio::test]
+async fn a_record_above_the_size_limit_of_a_batch_is_returned_compressed() {
+    let mut budget = Budget {
+        records: 10_000,
+        bytes: 1 << 20,
+        has_selection: false,
+        until: Instant::now() + Duration::from_secs(3_600),
+        turn: YieldBudget::default(),
+        decompressor: Decompressor::default(),
+        decompressed_bytes_max: 128 << 20,
+    };
+    let (filter, mut selected) = (Filter::cel("key == null").ok(), SelectedRecords::default());
+    let batch = batch(1, &"x".repeat(BATCH_BYTES_MAX as usize));
+    let chosen = budget.filter_batch(&batch, filter.as_ref(), Meta::default(), &mut selected).await;
+    let (bytes, offsets) = chosen.expect("a valid batch").expect("the record matches");
+    assert!(bytes.len() <= BATCH_BYTES_MAX as usize, "{} bytes", bytes.len());
+    let chosen = kontiki_records::Batch::parse(bytes, &STORED_LIMITS).expect("a valid batch");
+    let record = chosen.records(&STORED_LIMITS).expect("valid records").next();
+    let value = record.expect("one record").expect("a valid record").value;
+    assert_eq!((value.map(|it| it.len()), offsets), (Some(BATCH_BYTES_MAX as usize), vec![0]));
+}
+
+#[tokio::test]
 async fn records_of_a_sparse_batch_keep_their_offsets() {
     let keep = |record: &RecordRef<'_>| [12, 15, 16].contains(&record.offset);
     let kept = batch(9, "v").at(10, 1).retain(&STORED_LIMITS, &mut Decompressor::default(), keep);
