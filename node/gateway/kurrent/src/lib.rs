@@ -9,6 +9,7 @@
 //! | `persistent` | persistent subscriptions |
 //! | `discovery` | the nodes and the methods that clients can use |
 //! | `routes`, `authentication` | the services of a listener, and the session of a call |
+//! | `responses` | the byte limit of a call's queued responses |
 //! | `event`, `id`, `link`, `filter`, `error` | conversions |
 //! | `wire` | generated code |
 
@@ -27,6 +28,7 @@ mod link;
 mod options;
 mod persistent;
 mod records;
+mod responses;
 mod routes;
 mod streams;
 mod wire;

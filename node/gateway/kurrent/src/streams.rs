@@ -27,6 +27,7 @@ use crate::authentication::session;
 use crate::error::{missing, status};
 use crate::gateway::Gateway;
 use crate::id::UuidForm;
+use crate::responses::Backpressure;
 use crate::wire::streams::read_options::Mode;
 use crate::wire::streams::streams_server::Streams;
 use crate::wire::streams::{
@@ -65,7 +66,8 @@ impl Streams for Service {
         let id = Uuid::from_u64_pair(session.time_ms().cast_unsigned(), id);
         let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
         let gateway = Arc::clone(&self.gateway);
-        let output = Output { session, gateway, form, resolves_links, responses };
+        let backpressure = Backpressure::default();
+        let output = Output { session, gateway, form, resolves_links, responses, backpressure };
         tokio::spawn(async move {
             let serving = Box::pin(async {
                 match mode {

@@ -27,6 +27,7 @@ use crate::error::{missing, status};
 use crate::event::recorded;
 use crate::id::{self, UuidForm};
 use crate::link::{self, Resolved};
+use crate::responses::Backpressure;
 use crate::wire::persistent::{
     Ack, Confirmation, Delivery, Nack, NackAction, ReadOptions, ReadRequest, ReadResponse,
     read_request, read_response,
@@ -161,6 +162,7 @@ impl<'a> Reader<'a> {
         }
         let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
         expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let backpressure = Backpressure::default();
         loop {
             let (is_drained, may_settle) = (self.unsent.is_empty(), self.consumer.may_settle());
             let unsent = self.unsent.iter();
@@ -181,8 +183,8 @@ impl<'a> Reader<'a> {
                 event = self.consumer.next(is_drained) => {
                     self.on_event(event.map_err(|error| member.status(error))?)?;
                 }
-                permit = responses.reserve(), if next.is_some() => {
-                    if let Ok(permit) = permit
+                permit = backpressure.reserve(responses), if next.is_some() => {
+                    if let Some(permit) = permit
                         && let Some(index) = next
                         && let Some((id, event, retries)) = self.unsent.remove(index)
                         && self.deliveries.mark_sent(id, event.position)
@@ -190,7 +192,7 @@ impl<'a> Reader<'a> {
                         let resolves = member.subscription.definition.settings.resolve_links;
                         let resolving = link::resolve(&member.session, self.store, event, resolves);
                         let resolved = resolving.await.map_err(status)?;
-                        permit.send(Ok(response(resolved, retries, self.form)));
+                        backpressure.send(permit, response(resolved, retries, self.form));
                     }
                 }
             }

@@ -12,6 +12,7 @@ use crate::event::recorded;
 use crate::gateway::Gateway;
 use crate::id::UuidForm;
 use crate::link::{self, Resolved};
+use crate::responses::Backpressure;
 use crate::wire::streams::read_response::Content;
 use crate::wire::streams::{ReadEvent, ReadResponse};
 
@@ -24,6 +25,7 @@ pub(super) struct Output {
     pub(super) form: UuidForm,
     pub(super) resolves_links: bool,
     pub(super) responses: mpsc::Sender<Result<ReadResponse, Status>>,
+    pub(super) backpressure: Backpressure,
 }
 
 impl Output {
@@ -32,8 +34,10 @@ impl Output {
     }
 
     pub(super) async fn send(&self, content: Content) -> Result<(), Status> {
-        let sent = self.responses.send(Ok(ReadResponse { content: Some(content) })).await;
-        sent.map_err(|_| Status::cancelled("the client has disconnected"))
+        let permit = self.backpressure.reserve(&self.responses).await;
+        let permit = permit.ok_or_else(|| Status::cancelled("the client has disconnected"))?;
+        self.backpressure.send(permit, ReadResponse { content: Some(content) });
+        Ok(())
     }
 
     pub(super) async fn send_events(&self, events: Vec<Event>) -> Result<(), Status> {
