@@ -15,7 +15,7 @@ use crate::response::{ApiError, Result};
 use crate::{exchanges, fields, properties};
 
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
-/// A `get` stops receiving messages once their bodies reach this total size.
+/// A `get` stops receiving messages once they reach this total size, including their headers.
 const GET_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) async fn publish(host: &VirtualHost, exchange: &str, body: &Value) -> Result<Value> {
@@ -107,8 +107,14 @@ async fn receive_messages(host: &VirtualHost, queue: &Queue, count: usize) -> Re
         if batch.is_empty() {
             break;
         }
-        bytes += batch.iter().map(|message| message.body.len()).sum::<usize>();
+        bytes += batch.iter().map(message_bytes).sum::<usize>();
         all.extend(batch);
     }
     Ok(all)
+}
+
+fn message_bytes(message: &Message) -> usize {
+    let headers = message.headers.iter().flat_map(|it| [Some(&it.name), it.value.as_ref()]);
+    let parts = headers.chain([message.key.as_ref(), Some(&message.body)]);
+    parts.flatten().fold(0, |bytes, part| bytes + part.len())
 }
