@@ -60,10 +60,24 @@ class Client(Protocol):
         self.write(name, Message(message.body, {}, message.headers))
 
 
-def address(listener: str) -> str:
-    """Returns a listener's first address in the output of `kontiki dev`."""
+def addresses(listener: str) -> list[str]:
+    """Returns a listener's addresses in the output of `kontiki dev`, by node id."""
     lines = map(str.split, Path(sys.argv[1]).read_text().splitlines())
-    return next(words[1] for words in lines if words[:1] == [listener]).split(",")[0]
+    return next(words[1] for words in lines if words[:1] == [listener]).split(",")
+
+
+def address(listener: str) -> str:
+    return addresses(listener)[0]
+
+
+def aws(service: str, endpoint: str) -> Any:
+    return boto3.client(
+        service,
+        endpoint_url="http://" + endpoint.removeprefix("http://"),
+        region_name="us-east-1",
+        aws_access_key_id="test",
+        aws_secret_access_key="test",
+    )
 
 
 def command(*arguments: str) -> str:
@@ -173,13 +187,7 @@ class Sqs(Client):
     place = "queue"
 
     def __init__(self) -> None:
-        self.client = boto3.client(
-            "sqs",
-            endpoint_url="http://" + address("sqs").removeprefix("http://"),
-            region_name="us-east-1",
-            aws_access_key_id="test",
-            aws_secret_access_key="test",
-        )
+        self.client = aws("sqs", address("sqs"))
 
     def url(self, name: str) -> Any:
         return self.client.get_queue_url(QueueName=name)["QueueUrl"]
