@@ -54,8 +54,8 @@ pub struct Store {
     pub db_options: rocksdb::Options,
     cache: Cache,
     reserve: Reserve,
-    /// Whether RocksDB is configured for a [nearly full disk](low_space).
-    pub is_low: AtomicBool,
+    /// Whether RocksDB is configured for a [nearly full disk](low_space); `None` if unknown.
+    pub is_low: Mutex<Option<bool>>,
     poison: Arc<OnceLock<String>>,
     /// If a corrupt or unreadable file has made the store reject all writes, the error for that
     /// file.
@@ -131,7 +131,7 @@ impl Store {
             wal: Mutex::new(Wal::new(dir, options.journal_bytes, inventory)),
             journal_allowed: AtomicBool::new(false),
             reserve,
-            is_low: AtomicBool::new(is_low),
+            is_low: Mutex::new(Some(is_low)),
             options,
             db_options,
             cache,

@@ -5,8 +5,6 @@
 //! write buffer's size for each WAL file. So the write buffers are made small, and only
 //! [`crate::reclaim`] compacts, which does check.
 
-use std::sync::atomic::Ordering;
-
 use kontiki_storage::Family;
 use rocksdb::properties;
 
@@ -17,9 +15,13 @@ use crate::tuning::write_buffer_bytes;
 /// Disk space for the new WAL file and the concurrent writes of a flush.
 const FLUSH_MARGIN_BYTES: u64 = 8 << 20;
 
+/// A larger reserve does not raise the limits. RocksDB has enough space above them, and the node may
+/// still accept records there, which need compactions.
+const RESERVE_BYTES_MAX: u64 = 128 << 20;
+
 /// Whether the disk is nearly full. The limit is higher if it already `was_low`, to avoid flapping.
 pub fn is_low(options: &Options, free: u64, was_low: bool) -> bool {
-    free < (options.free_bytes_min / 2).saturating_mul(if was_low { 4 } else { 3 })
+    free < options.free_bytes_min.min(RESERVE_BYTES_MAX) / 2 * if was_low { 4 } else { 3 }
 }
 
 impl Store {
@@ -30,13 +32,13 @@ impl Store {
 
     /// Reconfigures RocksDB if the disk has become nearly full, or has space again.
     pub fn adapt_to_free_space(&self, free: u64) {
-        let was_low = self.is_low.load(Ordering::Relaxed);
-        let is_low = is_low(&self.options, free, was_low);
+        let mut applied = self.is_low.lock().expect("nothing panics under this lock");
+        let is_low = is_low(&self.options, free, *applied != Some(false));
         // Smaller write buffers are flushed at once, so wait until the reserve has made room.
-        if is_low == was_low || (is_low && free < self.flush_bytes()) {
+        if *applied == Some(is_low) || (is_low && free < self.flush_bytes()) {
             return;
         }
-        self.is_low.store(is_low, Ordering::Relaxed);
+        *applied = Some(is_low);
         for family in Family::ALL {
             let bytes = write_buffer_bytes(&self.options, family, is_low).to_string();
             let disabled = is_low.to_string();
@@ -45,7 +47,8 @@ impl Store {
             let set = || self.db.set_options_cf(self.handle(family), &changes);
             if let Err(error) = kontiki_storage::blocking::run(set) {
                 tracing::warn!(%error, "failed to adapt RocksDB to the free disk space; retrying");
-                self.is_low.store(was_low, Ordering::Relaxed);
+                // RocksDB may have applied the change and only failed to write the file.
+                *applied = None;
             }
         }
     }

@@ -9,7 +9,7 @@ use kontiki_storage::{Engine, Family, View, WriteBatch};
 use rocksdb::properties;
 
 use crate::tests::engine::{crash_image, numbers, sync, test_options, with_journal};
-use crate::{RocksEngine, reclaim, wal};
+use crate::{RocksEngine, low_space, reclaim, wal};
 
 const ROWS: u32 = 12_000;
 
@@ -212,11 +212,25 @@ fn a_nearly_full_disk_gets_small_flushes_and_no_automatic_compactions() {
         engine.store.db.live_files().unwrap()
     };
     engine.store.adapt_to_free_space(100 << 20);
-    (0..ROWS * 2 / 3).for_each(|n| write(&engine, |it| it.put(Family::State, key(n), value(n))));
+    for n in 0..ROWS * 2 / 3 {
+        write(&engine, |batch| batch.put(Family::State, key(n), value(n)));
+        // A flush that starts late would merge several write buffers into one file.
+        if n % 500 == 0 {
+            settled_files();
+        }
+    }
     let files = settled_files();
-    assert!(files.len() > 4 && files.iter().all(|file| file.level == 0 && file.size < 5 << 20));
+    assert!(files.len() > 4, "{files:?}");
+    assert!(files.iter().all(|file| file.level == 0 && file.size < 5 << 20), "{files:?}");
     engine.store.adapt_to_free_space(u64::MAX);
     assert!(settled_files().iter().any(|file| file.level > 0));
+}
+
+#[test]
+fn a_large_reserve_does_not_stop_compactions_on_a_disk_with_space() {
+    let options = crate::Options { free_bytes_min: 1 << 30, ..test_options() };
+    assert!(!low_space::is_low(&options, 1 << 30, true));
+    assert!(low_space::is_low(&options, 100 << 20, false));
 }
 
 #[test]
