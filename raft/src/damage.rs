@@ -61,6 +61,8 @@ struct Damage {
     applied: u64,
     /// When the peers were last asked for the payload.
     searched_at: Option<Instant>,
+    /// Since when the device has failed to read the payload; `None` if its contents are wrong.
+    unreadable_since: Option<Instant>,
 }
 
 impl Damage {

@@ -56,26 +56,26 @@ enum Search {
 }
 
 /// Tries to repair the payload at `location`, and updates the record of its `damage`. Without
-/// `peers`, only checks whether it still needs a repair.
+/// `peers`, only checks whether a row still refers to it.
 pub(super) async fn attempt(
     node: &RaftNode,
     location: PayloadLocation,
     damage: &mut Damage,
     peers: Option<&mut Peers>,
 ) -> Outcome {
+    let find = || {
+        let log = |error: &_| tracing::error!(%error, "failed to find a damaged payload's row");
+        find_owner(node, location).inspect_err(log).ok().flatten()
+    };
+    // A device can take seconds to report a bad sector, so it is read only before a search.
+    let Some(peers) = peers else {
+        return if find().is_some() { Outcome::Damaged } else { Outcome::Unused };
+    };
     // The error may have been transient, or another caller may have repaired the payload.
     let Err(error) = blocking::run(|| node.0.damage.try_read(location)) else {
         return Outcome::Readable;
     };
-    let owner = match find_owner(node, location) {
-        Ok(Some(owner)) => owner,
-        Ok(None) => return Outcome::Unused,
-        Err(error) => {
-            tracing::error!(%error, "failed to find the row of a damaged payload");
-            return Outcome::Unused;
-        }
-    };
-    let Some(peers) = peers else { return Outcome::Damaged };
+    let Some(owner) = find() else { return Outcome::Unused };
     let DamagedBatch { shard, partition, base_offset, last_offset, .. } = owner.batch;
     let was_lost = damage.batch.is_some_and(|batch| batch.is_lost);
     if damage.batch.is_none() {
@@ -84,11 +84,15 @@ pub(super) async fn attempt(
         damage.applied = owner.shard.applied().0;
     }
     damage.batch = Some(owner.batch);
+    damage.unreadable_since =
+        error.is_unreadable().then(|| damage.unreadable_since.unwrap_or_else(Instant::now));
     let found = search(node, peers, &owner, location, damage.applied).await;
     damage.searched_at = Some(Instant::now());
     match found {
         Search::Found(payload) => match replace(node, &owner, location, payload).await {
-            Ok(()) => {
+            // The row has changed meanwhile, so the next attempt looks it up again.
+            Ok(false) => {}
+            Ok(true) => {
                 tracing::info!(%shard, %partition, base_offset, "repaired a record batch");
                 node.0.metrics.repaired_batches.inc();
                 return Outcome::Readable;
@@ -107,7 +111,10 @@ pub(super) async fn attempt(
             }
             damage.batch = Some(DamagedBatch { is_lost: true, ..owner.batch });
         }
-        Search::Incomplete => {}
+        // A replica that stops does not make a lost batch repairable again.
+        Search::Incomplete => {
+            damage.batch = Some(DamagedBatch { is_lost: was_lost, ..owner.batch })
+        }
         // Such a release can only rebuild the whole replica.
         Search::Unsupported => {
             owner.shard.quarantine_for(&error).await;
@@ -200,13 +207,13 @@ async fn fetch(
     Ok(response.map_err(|_| Status::deadline_exceeded("timed out"))??.into_inner())
 }
 
-/// Stores `payload`, and points its row to it.
+/// Stores `payload`, and points its row to it. Returns false if that row no longer exists.
 async fn replace(
     node: &RaftNode,
     owner: &Owner,
     from: PayloadLocation,
     payload: Bytes,
-) -> Result<(), Error> {
+) -> Result<bool, Error> {
     let staging = &node.0.staging;
     // No row refers to the copy yet, so only the pins keep its segment.
     let _before = staging.payloads.pin();
@@ -217,12 +224,14 @@ async fn replace(
     let relocation = [Relocation { owner: owner.key.clone(), from, to: stored[0] }];
     // The replica may have been replaced meanwhile, and its successor has another lock.
     let shard = node.shard(owner.space.shard).ok_or_else(Error::stopped)?;
-    blocking::run(|| {
+    let moved = blocking::run(|| {
         let _guard = shard.0.lock.lock().expect("no code panics while it holds the apply lock");
         staging.accounting.relocate(staging.engine.as_ref(), owner.space, &relocation)
     })?;
-    node.0.damage.record_repair(from, stored[0]);
-    Ok(())
+    if moved > 0 {
+        node.0.damage.record_repair(from, stored[0]);
+    }
+    Ok(moved > 0)
 }
 
 impl RaftNode {

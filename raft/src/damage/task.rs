@@ -15,7 +15,7 @@ use crate::node::{NodeInner, RaftNode};
 use crate::snapshot::stored_payload;
 
 /// The result of a failed repair is reused for this long, so that readers cannot flood the peers.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Interval at which failed repairs are repeated in the background.
 const BACKGROUND_INTERVAL: Duration = Duration::from_secs(2);
@@ -23,6 +23,9 @@ const BACKGROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval at which the peers are asked again for a lost batch that nobody reads. Their errors may
 /// have been transient.
 const LOST_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A read error is considered transient for this long.
+const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 impl DamageMonitor {
     /// Returns a segment to verify, unless too many records are waiting for their repair.
@@ -95,6 +98,16 @@ impl RaftNode {
     #[must_use]
     pub fn damaged_batches(&self) -> Vec<DamagedBatch> {
         self.0.damage.records().damaged.values().filter_map(|damage| damage.batch).collect()
+    }
+
+    /// Returns the lost batches, except those whose read error may still be transient.
+    #[must_use]
+    pub fn permanently_lost_batches(&self) -> Vec<DamagedBatch> {
+        let records = self.0.damage.records();
+        let permanent = records.damaged.values().filter(|damage| {
+            damage.unreadable_since.is_none_or(|since| since.elapsed() >= UNREADABLE_TIMEOUT)
+        });
+        permanent.filter_map(|damage| damage.batch).filter(|batch| batch.is_lost).collect()
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests of the repair of payloads between in-memory nodes with real connections.
 
+use kontiki_storage::memory::ReadError;
+
 use super::*;
 use crate::Options;
 use crate::tests::cluster::{Cluster, PAYLOAD_BYTES, SHARD, payload, until};
@@ -52,6 +54,26 @@ async fn a_batch_is_lost_only_if_every_replica_has_reported_damage() {
     assert_eq!(node.repair(location).await, Err(RepairError::Lost(lost)));
     cluster.assert_readable(0, 5..10);
     cluster.store(10..11, PAYLOAD_BYTES).await;
+
+    cluster.crash(2).await;
+    tokio::time::sleep(task::RETRY_INTERVAL).await;
+    assert_eq!(node.repair(location).await, Err(RepairError::Lost(lost)));
+}
+
+#[tokio::test]
+async fn a_recent_read_error_is_not_a_permanent_loss() {
+    let cluster = cluster_with_batches(Cluster::options()).await;
+    for index in 0..3 {
+        cluster.corrupt(index, 3);
+        let location = cluster.location(index, 4).unwrap();
+        assert!(cluster.disks[index].faults().fail_payload_reads(location, ReadError::Unreadable));
+    }
+    let node = &cluster.nodes[0];
+    cluster.read(0, 4).unwrap_err();
+    let lost = || node.damaged_batches().iter().filter(|batch| batch.is_lost).count();
+    until("both losses", || lost() == 2).await;
+    let permanent = node.permanently_lost_batches();
+    assert!(permanent.iter().map(|batch| batch.base_offset).eq([3]), "{permanent:?}");
 }
 
 #[tokio::test]
@@ -91,7 +113,12 @@ async fn a_leader_sends_a_copy_instead_of_an_entry_that_it_cannot_repair() {
 
 #[tokio::test]
 async fn the_scrub_repairs_a_batch_that_nobody_reads_and_remembers_its_last_pass() {
-    let mut cluster = cluster_with_batches(Cluster::options()).await;
+    let without_scrub = Options { scrub_bytes_per_second: 0, ..Cluster::options() };
+    let mut cluster = cluster_with_batches(without_scrub).await;
+    cluster.options = Cluster::options();
+    cluster.crash(2).await;
+    cluster.start(2).await;
+    cluster.wait_equal(2, 0).await;
     let location = cluster.corrupt(2, 9);
     let metrics = cluster.nodes[2].0.metrics.clone();
     until("a complete pass", || metrics.scrub_completed.get() > 0).await;

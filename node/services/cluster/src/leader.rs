@@ -154,6 +154,7 @@ impl Cluster {
             let wanted: BTreeSet<ReplicaId> = target.iter().copied().collect();
             if voters != wanted {
                 self.wait_caught_up(shard, &wanted).await?;
+                self.check_repaired(shard, &voters, &wanted)?;
                 // Every node needs catalog updates, so a removed catalog voter stays on as a
                 // learner.
                 let retain = shard.id() == ShardId::CATALOG;
@@ -198,6 +199,30 @@ impl Cluster {
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
+    }
+
+    /// Checks that no voter leaves while it may have the only intact copy of a damaged batch. The
+    /// removal of a node that is down is not delayed, because that node may never return.
+    fn check_repaired(
+        &self,
+        shard: &Shard,
+        voters: &BTreeSet<ReplicaId>,
+        wanted: &BTreeSet<ReplicaId>,
+    ) -> Result<(), String> {
+        let is_abandoned = |node: NodeId| {
+            let state = self.with_catalog(|catalog| catalog.node(node).map(|it| it.state));
+            state != Some(NodeState::Active) && !self.0.raft.reachable(node)
+        };
+        let mut nodes = voters.iter().map(|voter| voter.node());
+        let leaves = |node: NodeId| wanted.iter().all(|replica| replica.node() != node);
+        let damaged = self.0.raft.damaged_batches();
+        if damaged.iter().any(|batch| batch.shard == shard.id() && !batch.is_lost)
+            && nodes.clone().any(leaves)
+            && !nodes.any(is_abandoned)
+        {
+            return Err("a damaged batch is not repaired yet; see `kontiki cluster health`".into());
+        }
+        Ok(())
     }
 
     /// Whether a replica is up to date enough to be among the new voters.

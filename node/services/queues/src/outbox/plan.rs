@@ -188,8 +188,8 @@ async fn load(
 /// Replaces the lost batches of a deleted queue with placeholders. An operator can no longer name
 /// that queue, and the intact messages behind them would be discarded with it.
 async fn skip_lost_batches(node: &Node, source: &Source<'_>) -> Result<(), Error> {
-    let (partition, mut lost) = (source.queue, node.raft.damaged_batches());
-    lost.retain(|it| it.is_lost && it.partition == partition);
+    let (partition, mut lost) = (source.queue, node.raft.permanently_lost_batches());
+    lost.retain(|it| it.partition == partition);
     for lost in lost.iter().filter(|_| node.supports(FeatureLevel::LOST_BATCHES)) {
         let ((view, space), base_offset) = (source.shard.view(), Offset(lost.base_offset));
         let Some(batch) = rows::batch_of(view.as_ref(), space, partition, base_offset)? else {
