@@ -385,8 +385,8 @@ impl Run {
 
     /// Repairs all faults and waits, with a time limit, for the cluster to become healthy.
     fn heal(&mut self) -> Result<(), Violation> {
-        if self.cluster.has_low_disk(0) && self.cluster.params.spare_disk_bytes.is_some() {
-            self.cluster.record_event(None, "small disk filled", "");
+        for (event, node) in self.cluster.filled_disks() {
+            self.cluster.record_event(None, event, &host(node));
         }
         self.cluster.repair();
         self.cluster.record_event(None, "calm", "all faults have ended");

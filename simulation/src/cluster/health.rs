@@ -2,6 +2,7 @@
 
 use kontiki_raft::Status;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
+use kontiki_storage::payload::Payloads as _;
 
 use super::Cluster;
 use crate::check::Observation;
@@ -48,6 +49,21 @@ impl Cluster {
         let others = self.running_nodes().filter(|node| *node != except);
         let mut brokers = others.filter_map(|node| self.nodes[&node].broker());
         brokers.any(|broker| broker.raft().watch_disk().borrow().low)
+    }
+
+    /// Returns the nodes whose small disks are filled, each with the name of its coverage event.
+    #[must_use]
+    pub fn filled_disks(&self) -> Vec<(&'static str, u32)> {
+        let limits = &self.params.raft;
+        let event = |node: u32| {
+            let used = self.nodes[&node].payloads()?.stats().disk_bytes;
+            match self.params.disk_bytes(node).saturating_sub(used) {
+                free if free < limits.free_bytes_append_min => Some("small disk refused entries"),
+                free if free < limits.free_bytes_propose_min => Some("small disk refused records"),
+                _ => None,
+            }
+        };
+        self.running_nodes().filter_map(|node| Some((event(node)?, node))).collect()
     }
 
     /// Returns a shard that is being copied to `node`, and the sending node.

@@ -74,10 +74,11 @@ impl SeedParams {
                 | Profile::Nemesis
                 | Profile::Swarm
         );
-        if may_fill && rng.random_bool(0.3) {
-            self.spare_disk_bytes = Some(rng.random_range(volume / 2..volume * 3));
+        // Tiny messages are stored in rows, which take no space.
+        if may_fill && self.message_sizes != Tiny && rng.random_bool(0.4) {
+            self.spare_disk_bytes = Some(rng.random_range(volume / 4..volume * 3 / 2));
             // As with the defaults, the lower limit exceeds any entry.
-            self.raft.free_bytes_propose_min = volume;
+            self.raft.free_bytes_propose_min = volume * 5 / 8;
             self.raft.free_bytes_append_min = volume / 2;
         }
         self
@@ -105,7 +106,7 @@ mod tests {
             (0..200).map(|seed| SeedParams::new(seed, Profile::Default, None, None)).collect();
         assert!(all.iter().all(|params| params.raft.validate().is_ok()));
         let drawn = all.iter().map(|it| (it.message_sizes, it.disk_bytes(1) == u64::MAX));
-        assert_eq!(drawn.collect::<BTreeSet<_>>().len(), 8);
+        assert_eq!(drawn.collect::<BTreeSet<_>>().len(), 7);
         assert!(all.iter().any(|params| params.raft.copy_bytes_per_second > 0));
     }
 }
