@@ -15,8 +15,8 @@ use crate::tuning::write_buffer_bytes;
 /// Disk space for the new WAL file and the concurrent writes of a flush.
 const FLUSH_MARGIN_BYTES: u64 = 8 << 20;
 
-/// A larger reserve does not raise the limits. RocksDB has enough space above them, and the node may
-/// still accept records there, which need compactions.
+/// A larger reserve does not raise the limits. RocksDB has enough space above them, and the node
+/// may still accept records there, which need compactions.
 const RESERVE_BYTES_MAX: u64 = 128 << 20;
 
 /// Whether the disk is nearly full. The limit is higher if it already `was_low`, to avoid flapping.
