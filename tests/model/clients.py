@@ -1,0 +1,103 @@
+"""The client of each protocol, created on first use."""
+
+import contextlib
+from functools import cached_property
+from typing import Any, TypeVar
+
+import boto3
+import confluent_kafka
+import kontiki
+import kurrentdbclient
+import pika
+from cluster import Cluster
+from confluent_kafka.admin import AdminClient
+from google.protobuf.message import Message
+
+R = TypeVar("R", bound=Message)
+# Only ends a call that hangs.
+TIMEOUT_S = 60
+
+
+class Clients:
+    """Connections to one node, which forwards the requests for other leaders."""
+
+    def __init__(self, cluster: Cluster, node: int) -> None:
+        self.cluster = cluster
+        self.node = node
+        self.closing = contextlib.ExitStack()
+        self.native = kontiki.Client(cluster.addresses("client", node))
+        self.closing.callback(self.native.close)
+
+    def close(self) -> None:
+        self.closing.close()
+
+    def call(self, method: str, request: Message, response: type[R]) -> R:
+        """Calls an idempotent method for which the Python package has no wrapper."""
+        return self.native.connection.call(method, request, response, idempotent=True)
+
+    def kafka_options(self) -> dict[str, Any]:
+        return {
+            "bootstrap.servers": self.cluster.addresses("kafka", self.node),
+            "log_level": 0,
+            "reconnect.backoff.ms": 20,
+            "reconnect.backoff.max.ms": 200,
+        }
+
+    def kafka_producer(self, options: dict[str, Any]) -> confluent_kafka.Producer:
+        limits = {"message.max.bytes": 8 << 20, "message.timeout.ms": TIMEOUT_S * 1000}
+        return confluent_kafka.Producer(self.kafka_options() | limits | options)
+
+    def kafka_consumer(
+        self, group: str, isolation: str = "read_committed"
+    ) -> contextlib.closing[confluent_kafka.Consumer]:
+        options = {
+            "group.id": group,
+            "isolation.level": isolation,
+            "auto.offset.reset": "earliest",
+            "enable.auto.commit": False,
+            "enable.partition.eof": True,
+            "check.crcs": True,
+            "fetch.wait.max.ms": 10,
+        }
+        consumer = confluent_kafka.Consumer(self.kafka_options() | options)
+        return contextlib.closing(consumer)
+
+    @cached_property
+    def kafka_admin(self) -> AdminClient:
+        return AdminClient(self.kafka_options())
+
+    @cached_property
+    def amqp(self) -> Any:
+        url = f"amqp://{self.cluster.address('amqp', self.node)}?heartbeat=0"
+        connection = pika.BlockingConnection(pika.URLParameters(url))
+        self.closing.callback(
+            lambda: connection.close() if connection.is_open else None
+        )
+        return connection
+
+    @cached_property
+    def kurrentdb(self) -> kurrentdbclient.KurrentDBClient:
+        address = self.cluster.address("kurrentdb", self.node)
+        url = f"kurrentdb://{address}?Tls=false&DefaultDeadline={TIMEOUT_S}"
+        client = kurrentdbclient.KurrentDBClient(url)
+        self.closing.callback(client.close)
+        return client
+
+    @cached_property
+    def sqs(self) -> Any:
+        return self.aws("sqs")
+
+    @cached_property
+    def sns(self) -> Any:
+        return self.aws("sns")
+
+    def aws(self, service: str) -> Any:
+        client = boto3.client(
+            service,
+            endpoint_url=f"http://{self.cluster.address('sqs', self.node)}",
+            region_name="us-east-1",
+            aws_access_key_id="test",
+            aws_secret_access_key="test",
+        )
+        self.closing.callback(client.close)
+        return client

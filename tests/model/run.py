@@ -1,0 +1,111 @@
+"""Runs seeded random operations on a cluster, and compares each reader with a model."""
+
+import argparse
+import itertools
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import kontiki
+import settings
+from checks import Failure
+from cluster import Cluster
+from execution import Executor
+from plan import Draw, Step, draw_plan
+from world import RULES
+
+STEPS = 60
+
+
+def all_features() -> list[str]:
+    """Returns the names that enough plans consider, so that no list can be outdated."""
+    features = set(RULES)
+    for seed in range(200):
+        draw = Draw(seed, frozenset())
+        draw_plan(draw, STEPS)
+        features |= draw.features
+    return sorted(features)
+
+
+def parse_options() -> argparse.Namespace:
+    features = all_features()
+    parser = argparse.ArgumentParser(
+        "scripts/model", description=__doc__, epilog=f"Features: {', '.join(features)}"
+    )
+    add = parser.add_argument
+    add("first_seed", nargs="?", type=int, default=1)
+    add("count", nargs="?", type=int, help="number of seeds (default: 10)")
+    add("--minutes", type=float, help="start further seeds for this long")
+    add(
+        "--without",
+        action="append",
+        default=[],
+        choices=features,
+        metavar="FEATURE",
+        help="omit an area, operation, protocol, setting, value or rule (repeatable)",
+    )
+    add(
+        "--shorten-seconds",
+        type=float,
+        default=120,
+        help="time for shortening each failure (default: 120)",
+    )
+    add("--replay", type=Path, metavar="FILE", help="run the operations of a failure")
+    add("--verbose", action="store_true", help="print each operation and its duration")
+    return parser.parse_args()
+
+
+def plans(options: argparse.Namespace) -> Iterator[tuple[str, list[Step]]]:
+    if options.replay:
+        lines = filter(str.strip, options.replay.read_text().splitlines())
+        yield str(options.replay), [Step.parse(line) for line in lines]
+        return
+    started = time.monotonic()
+    count = 10 if options.count is None and not options.minutes else options.count
+    for seed in itertools.islice(itertools.count(options.first_seed), count):
+        if options.minutes and time.monotonic() - started > options.minutes * 60:
+            return
+        yield f"seed {seed}", draw_plan(Draw(seed, frozenset(options.without)), STEPS)
+
+
+def results(cluster: Cluster, options: argparse.Namespace) -> Iterator[bool]:
+    cluster.start()
+    with kontiki.Client(cluster.addresses("client")) as client:
+        settings.check_declared(cluster, client)
+    executor = Executor(cluster, frozenset(options.without), options.verbose)
+    for name, steps in plans(options):
+        started = time.monotonic()
+        if (failed := executor.run(steps)) is None:
+            print(f"ok     {name} ({time.monotonic() - started:.1f} s)", flush=True)
+        else:
+            print(f"FAILED {name}: {failed.detail}", flush=True)
+            short = executor.shorten(failed, options.shorten_seconds)
+            print(f"  {len(short.steps)} of {len(failed.steps)} operations:")
+            print(*(f"    {step}" for step in short.steps), sep="\n")
+            print(f"  {short.detail}", flush=True)
+        yield failed is None
+
+
+def main() -> int:
+    options = parse_options()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    outcomes: list[bool] = []
+    with tempfile.TemporaryDirectory(prefix="kontiki-model.") as directory:
+        cluster = Cluster(Path(directory))
+        try:
+            for outcome in results(cluster, options):
+                outcomes.append(outcome)
+        except (Failure, OSError, KeyboardInterrupt) as error:
+            print(f"FAILED run: {str(error) or 'interrupted'}")
+            outcomes.append(False)
+        finally:
+            cluster.destroy()
+    print(f"model: {outcomes.count(True)} passed, {outcomes.count(False)} failed")
+    return 0 if outcomes and all(outcomes) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
