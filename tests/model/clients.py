@@ -5,6 +5,7 @@ from functools import cached_property
 from typing import Any, TypeVar
 
 import boto3
+import botocore.config
 import confluent_kafka
 import kontiki
 import kurrentdbclient
@@ -98,6 +99,8 @@ class Clients:
             region_name="us-east-1",
             aws_access_key_id="test",
             aws_secret_access_key="test",
+            # A retry would hide a refusal, or repeat its effect.
+            config=botocore.config.Config(retries={"total_max_attempts": 1}),
         )
         self.closing.callback(client.close)
         return client

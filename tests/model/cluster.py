@@ -18,6 +18,7 @@ SETTINGS = (
     # Background work must happen within the few seconds that a seed takes.
     "broker.compaction.check_ms=100",
     "broker.timers.retention_check_ms=200",
+    "broker.timers.topics_check_ms=200",
     # A client must not bring back a topic that the test has deleted.
     "kafka.create_topics=false",
 )

@@ -6,17 +6,19 @@ import traceback
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-import faults  # noqa: F401 (registers operations)
+import events
+import exchanges  # noqa: F401 (registers operations)
+import feeds
+import queue_readers
 import topic_readers
 import topic_writers
+import units  # noqa: F401 (registers operations)
 from checks import Failure
 from cluster import Cluster
 from plan import OPERATIONS, Step
 from world import World
 
-# The time that background work may take. Shortening waits less, and then confirms its
-# result with the full time.
-PATIENCE_S = 30
+# Shortening waits less for background work, and confirms its result with the full time.
 SHORT_PATIENCE_S = 3
 
 
@@ -34,6 +36,10 @@ def settle(world: World) -> None:
     for topic in world.topics.values():
         topic.allow_cleanup(world.has_rule("retention-spares-transactions"))
         topic_readers.check_offsets(world, topic)
+    for feed in world.feeds.values():
+        feeds.await_feed(world, feed)
+    for queue in world.queues.values():
+        queue_readers.check_queue(world, queue)
 
 
 def check_everything(world: World) -> None:
@@ -41,24 +47,49 @@ def check_everything(world: World) -> None:
         topic_readers.consume(world, name)
         topic_readers.look_up(world, name)
         topic_readers.check_lag(world, topic)
+    if world.store:
+        events.read_store(world)
+        for stream in list(world.store.streams):
+            events.read_stream(world, stream)
 
 
 def delete_everything(world: World) -> None:
-    topic_writers.close_producers(world)
+    native = world.clients.native
+    for producer in list(world.transactions):
+        topic_writers.end_transaction(world, producer, commit=False)
+    world.producers.clear()
+    events.delete_store(world)
+    for feed in world.feeds.values():
+        native.delete_feed(feed.name, missing_ok=True)
+    for arn in world.sns_topics:
+        world.clients.sns.delete_topic(TopicArn=arn)
+    names = [it.name for it in world.exchanges.values()]
+    for name in names + [world.prefix + "dlx"] * bool(world.queues):
+        world.cluster.command("exchange", "delete", name)
     for topic in world.topics.values():
-        world.clients.native.delete_topic(topic.name, missing_ok=True)
+        native.delete_topic(topic.name, missing_ok=True)
+    for queue in world.queues.values():
+        native.delete_queue(queue.name, missing_ok=True)
 
 
 class Executor:
-    def __init__(self, cluster: Cluster, without: frozenset[str], verbose: bool):
+    def __init__(
+        self,
+        cluster: Cluster,
+        without: frozenset[str],
+        patience_s: float,
+        verbose: bool,
+    ) -> None:
+        self.patience_s = patience_s
         self.cluster = cluster
         self.without = without
         self.verbose = verbose
         self.numbers = itertools.count()
 
-    def run(self, steps: list[Step], patience_s: float = PATIENCE_S) -> Failed | None:
+    def run(self, steps: list[Step], patience_s: float = 0) -> Failed | None:
+        patience_s = patience_s or self.patience_s
         prefix = f"r{next(self.numbers)}-"
-        world = World(self.cluster, prefix, self.without, patience_s)
+        world = World(self.cluster, prefix, self.without, patience_s, settle)
         done: list[Step] = []
         failed = None
         try:
@@ -114,6 +145,10 @@ class Executor:
         slow = {name for name in names if "faults" in OPERATIONS[name].areas}
         for removed in [slow, *({name} for name in names)]:
             kept = [it for it in best.steps[:-1] if it.name not in removed]
+            if len(kept) < len(best.steps) - 1:
+                improves([*kept, best.steps[-1]])
+        for target in ("t1", "t0", "q1", "q0", "s2", "s1", "s0"):
+            kept = [it for it in best.steps[:-1] if target not in it.arguments.values()]
             if len(kept) < len(best.steps) - 1:
                 improves([*kept, best.steps[-1]])
         size = len(best.steps) // 2

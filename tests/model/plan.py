@@ -19,7 +19,7 @@ CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
 class Omitted(Exception):
-    """Every alternative of a choice is omitted."""
+    """An operation cannot be drawn, as when every alternative is omitted."""
 
 
 class Draw:
@@ -32,6 +32,8 @@ class Draw:
         # The features that were considered, which `--without` can therefore name.
         self.features: set[str] = set()
         self.last_id = 0
+        # The producers that have written since the end of their last transaction.
+        self.producers: list[str] = []
         # A client keeps its codec, and starting one for each write would be slow.
         self.codecs = self.random.sample(CODECS, 2)
 

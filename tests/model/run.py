@@ -53,6 +53,12 @@ def parse_options() -> argparse.Namespace:
         default=120,
         help="time for shortening each failure (default: 120)",
     )
+    add(
+        "--patience-seconds",
+        type=float,
+        default=30,
+        help="time that background work may take (default: 30)",
+    )
     add("--replay", type=Path, metavar="FILE", help="run the operations of a failure")
     add("--verbose", action="store_true", help="print each operation and its duration")
     return parser.parse_args()
@@ -75,7 +81,9 @@ def results(cluster: Cluster, options: argparse.Namespace) -> Iterator[bool]:
     cluster.start()
     with kontiki.Client(cluster.addresses("client")) as client:
         settings.check_declared(cluster, client)
-    executor = Executor(cluster, frozenset(options.without), options.verbose)
+    executor = Executor(
+        cluster, frozenset(options.without), options.patience_seconds, options.verbose
+    )
     for name, steps in plans(options):
         started = time.monotonic()
         if (failed := executor.run(steps)) is None:

@@ -5,13 +5,14 @@ new setting fails the test until it has an entry here.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 import kontiki
 from checks import equal
 from cluster import Cluster
 from plan import CODECS, Draw
+from values import KEY_HEADER
 
 
 @dataclass(frozen=True)
@@ -19,7 +20,7 @@ class Excluded:
     reason: str
 
 
-# The first value of a setting is its documented default.
+# The first value of a setting is its documented default, unless its name is a pattern.
 Table = dict[str, tuple[str, ...] | Excluded]
 Settings = dict[str, str]
 
@@ -56,6 +57,94 @@ TOPIC_PROFILES: list[Settings] = [
     {"retention_ms": HOUR},
 ]
 
+# Where a short time would make the outcome depend on the speed of the machine, the
+# value is an hour: the setting is then in use, and must change nothing. The names of
+# other objects get the prefix of the run.
+ONE_CONSUMER = Excluded("the model does not track which consumers are attached")
+QUEUE: Table = {
+    "attempts_counted": ("deliveries", "failures"),
+    "attempts_max": ("0", "1", "2"),
+    "auto_delete": ONE_CONSUMER,
+    "backoff.class.NAME": ("base=10,factor=1,max=10",),
+    "backoff_base_ms": ("100", "0", "10"),
+    "backoff_factor": ("2", "1"),
+    "backoff_first_exponent": ("0", "1"),
+    "backoff_jitter": ("0", "0.5"),
+    "backoff_max_ms": ("60000", "200"),
+    "breaker_failure_rate": ("0", "1"),
+    "breaker_half_open_probes": ("5", "1"),
+    "breaker_min_attempts": ("20", "1000"),
+    "breaker_open_ms": ("30000", "1000"),
+    "breaker_window_ms": ("60000", "10000"),
+    "bytes_max": ("-1", "1073741824"),
+    "consumer_timeout_ms": ("30000", "60000"),
+    "dead_letter": ("", "PREFIX-dlq"),
+    "dead_letter_exchange": ("", "PREFIX-dlx"),
+    "dead_letter_routing_key": ("", "dead"),
+    "deduplication": ("explicit", "content"),
+    "deduplication_header": ("", KEY_HEADER),
+    "deduplication_scope": ("queue", "group"),
+    "deduplication_window_ms": ("300000", HOUR),
+    "delay_ms": ("0", "50"),
+    "durability": DURABILITY,
+    "exclusive": ONE_CONSUMER,
+    "expires_ms": ("-1", HOUR),
+    "fair_groups": ("false", "true"),
+    "fifo": ("false", "true"),
+    "in_flight_max": ("100000", "1", "2"),
+    "label.KEY": ("free text",),
+    "lease_ms": ("30000", HOUR),
+    "length_counted": ("all", "waiting"),
+    "length_max": ("-1", "2", "5"),
+    "limit_scope": ("stored", "ready"),
+    "message_bytes_max": MESSAGE_BYTES_MAX,
+    "overflow": ("reject", "drop-head", "dead-letter-head", "reject-dead-letter"),
+    "priority_max": ("0", "5"),
+    "priority_min": ("0", "2"),
+    "priority_order": ("strict", "weighted"),
+    "purge_interval_ms": ("0", "1"),
+    "purge_scope": ("waiting", "all"),
+    "rejected_may_return": ("false", "true"),
+    "retention_ms": ("-1", HOUR),
+    "retroactive_delay": ("false", "true"),
+    "schema_subject": NO_SCHEMAS,
+    "send_rate_max": ("0", "100000"),
+    "send_rate_scope": ("queue", "group"),
+    "single_active_consumer": ONE_CONSUMER,
+    "time_to_live_ms": ("-1", HOUR),
+    "track_ms": ("0", HOUR),
+}
+QUEUE_PROFILES: list[Settings] = [
+    {"dead_letter": "PREFIX-dlq"},
+    {"dead_letter": "PREFIX-dlq", "attempts_max": "2", "track_ms": HOUR},
+    {"dead_letter_exchange": "PREFIX-dlx", "attempts_max": "1"},
+    {"dead_letter": "PREFIX-dlq", "length_max": "2", "overflow": "dead-letter-head"},
+    {"dead_letter": "PREFIX-dlq", "length_max": "5", "overflow": "reject-dead-letter"},
+    {"dead_letter": "PREFIX-dlq", "fifo": "true"},
+    {"fifo": "true", "deduplication_scope": "group"},
+    {"priority_max": "5"},
+]
+
+# The options of `kontiki exchange create`.
+KINDS = ("direct", "topic", "fanout", "headers")
+EXCHANGE: Table = {
+    "alternate": ("", "x1"),
+    "auto-delete": Excluded("the model does not delete exchanges by itself"),
+    "delayed": ("false", "true"),
+    "hash-header": ("", KEY_HEADER),
+    "internal": ("false", "true"),
+    "kind": (*KINDS, "consistent-hash", "modulus-hash", "random"),
+    "label": ("", "team=billing"),
+}
+EXCHANGE_PROFILES: list[Settings] = [{"kind": kind} for kind in KINDS]
+
+# The options of `kontiki event alter`.
+STREAM: Table = {
+    "max-age-ms": Excluded("the model has no clock"),
+    "max-count": ("0", "1", "2", "5"),
+    "truncate-before": ("0", "1", "2", "5"),
+}
+
 
 def defaults(table: Table) -> Settings:
     return {name: it[0] for name, it in table.items() if isinstance(it, tuple)}
@@ -78,19 +167,38 @@ def check_names(kind: str, declared: Iterable[str], table: Iterable[str]) -> Non
 
 
 def check_declared(cluster: Cluster, client: kontiki.Client) -> None:
-    # The error for an unknown setting lists all names, including patterns such as
-    # `label.KEY`. A description lists the defaults.
-    def listed(error: Exception) -> list[str]:
-        return re.findall(r"[\w.]+", str(error).partition("expected one of")[2])
+    client.create_topic("topic")
+    client.create_queue("queue")
+    topic, queue = client.describe_topic("topic"), client.describe_queue("queue")
+    check_table("topic", TOPIC, topic.settings, client.create_topic)
+    check_table("queue", QUEUE, queue.settings, client.create_queue)
+    client.delete_topic("topic")
+    client.delete_queue("queue")
 
-    client.create_topic("declared")
-    described = client.describe_topic("declared").settings
-    client.delete_topic("declared")
+    def in_help(pattern: str, *command: str) -> set[str]:
+        text = cluster.command(*command, "--help")
+        return set(re.findall(pattern, text, re.MULTILINE))
+
+    option, choice = r"^ +--([\w-]+)", r"^ +- ([\w-]+):"
+    options = in_help(option, "exchange", "create") - in_help(option)
+    check_names("exchange options", options, EXCHANGE)
+    kinds = in_help(choice, "exchange", "create") - in_help(choice)
+    drawn = EXCHANGE["kind"]
+    check_names("exchange kinds", kinds, drawn if isinstance(drawn, tuple) else ())
+    limits = in_help(option, "event", "alter") - in_help(option, "event")
+    check_names("stream limits", limits, STREAM)
+
+
+def check_table(
+    kind: str, table: Table, described: Settings, create: Callable[..., None]
+) -> None:
+    # A description has the defaults. Only the error for an unknown setting also lists
+    # patterns such as `label.KEY`.
     names = list(described)
     try:
-        client.create_topic("undeclared", settings={"unknown": ""})
+        create("unknown", settings={"unknown": ""})
     except kontiki.InvalidError as error:
-        names += listed(error)
-    check_names("topic settings", names, TOPIC)
-    for name, value in defaults(TOPIC).items():
-        equal("settings", f"the default of {name}", described[name], value)
+        names += re.findall(r"[\w.]+", str(error).partition("expected one of")[2])
+    check_names(f"{kind} settings", names, table)
+    for name, value in defaults(table).items():
+        equal("settings", f"the default of {name}", described.get(name, value), value)

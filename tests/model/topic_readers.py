@@ -258,6 +258,9 @@ def await_cleanup(world: World, topic: str) -> None:
                 require(not left, "compaction", f"{subject} still has offsets {left}")
 
     world.eventually(is_clean)
+    if model.spares_recent and model.has_policy("compact"):
+        # No condition shows that compaction has decided to do nothing.
+        time.sleep(0.5)
     consume(world, topic)
 
 

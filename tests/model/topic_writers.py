@@ -11,7 +11,7 @@ import values
 from checks import equal, refused
 from confluent_kafka.admin import NewTopic  # type: ignore[attr-defined]
 from kontiki.v1 import log_pb2, topics_pb2
-from plan import CODECS, Arguments, Draw, operation
+from plan import CODECS, Arguments, Draw, Omitted, operation
 from settings import HOUR, Settings
 from topic_model import Partition, Record, Topic
 from values import Item, Payload
@@ -82,6 +82,7 @@ def create_topic(
         return
     if topic in world.topics:
         close_producers(world)
+        world.detach(topic)
         world.clients.native.delete_topic(name)
     model = world.topics[topic] = Topic(name, merged, [])
     model.partitions = [Partition() for _ in range(partitions)]
@@ -224,6 +225,7 @@ def produce(
 
 def draw_transaction(draw: Draw) -> Arguments:
     number = draw.one(0, 0, 1)
+    draw.producers.append(f"p{number}")
     return {
         "topic": any_topic(draw),
         "items": draw.items(),
@@ -242,11 +244,15 @@ def produce_in_transaction(
     produce(world, topic, items, via, codec, is_old=is_old, transaction=producer)
 
 
-@operation(
-    "topics transactions",
-    5,
-    lambda draw: {"producer": draw.one("p0", "p0", "p1"), "commit": draw.chance(0.65)},
-)
+def draw_decision(draw: Draw) -> Arguments:
+    if not draw.producers:
+        raise Omitted
+    producer = draw.one(*draw.producers)
+    draw.producers = [it for it in draw.producers if it != producer]
+    return {"producer": producer, "commit": draw.chance(0.65)}
+
+
+@operation("topics transactions", 7, draw_decision)
 def end_transaction(world: World, producer: str, commit: bool) -> None:
     if (client := world.transactions.pop(producer, None)) is None:
         return
@@ -364,3 +370,5 @@ def close_producers(world: World) -> None:
     for producer in list(world.transactions):
         end_transaction(world, producer, commit=False)
     world.producers.clear()
+    # An abort releases the records behind the transaction, also to feeds.
+    world.settle()

@@ -1,11 +1,15 @@
 """The state of one run: the model, and the clients that act on the real cluster."""
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 import checks
 import confluent_kafka
 from cluster import Cluster
+from event_model import Store
+from exchange_model import Exchange
+from queue_model import Queue
 from topic_model import Topic
 
 from clients import Clients
@@ -16,12 +20,29 @@ RULES = (
     "markers-are-not-lag",
     "kafka-topics-spare-recent-records",
     "retention-spares-transactions",
+    "sns-topic-scope",
+    "live-subscribers-see-every-append",
+    "persistent-subscriptions-skip-deleted-events",
 )
+
+
+@dataclass
+class Feed:
+    name: str
+    source: str
+    queue: str
+    # The next offset to copy from each partition.
+    offsets: dict[int, int] = field(default_factory=dict)
 
 
 class World:
     def __init__(
-        self, cluster: Cluster, prefix: str, without: frozenset[str], patience_s: float
+        self,
+        cluster: Cluster,
+        prefix: str,
+        without: frozenset[str],
+        patience_s: float,
+        settle: Callable[["World"], None],
     ) -> None:
         self.cluster = cluster
         # Runs share the cluster, so their objects have different names.
@@ -32,7 +53,25 @@ class World:
         # Kafka's producers reconnect by themselves, so they outlive `clients`.
         self.producers: dict[tuple[Any, ...], confluent_kafka.Producer] = {}
         self.transactions: dict[str, confluent_kafka.Producer] = {}
+        self.settle: Callable[[], None] = lambda: settle(self)
+        # The model, by the short names that operations use.
         self.topics: dict[str, Topic] = {}
+        self.queues: dict[str, Queue] = {}
+        self.exchanges: dict[str, Exchange] = {}
+        self.feeds: dict[str, Feed] = {}
+        self.store: Store | None = None
+        self.sns_topics: list[str] = []
+
+    def detach(self, name: str) -> None:
+        """Prepares the deletion of an object, which takes its bindings with it."""
+        for exchange in self.exchanges.values():
+            exchange.bindings = {it for it in exchange.bindings if it.target != name}
+        for key, feed in list(self.feeds.items()):
+            if feed.source == name and name in self.topics:
+                # The feed reads a new topic of that name from its first record.
+                feed.offsets.clear()
+            elif name in (feed.source, feed.queue):
+                self.clients.native.delete_feed(self.feeds.pop(key).name)
 
     def has_rule(self, rule: str) -> bool:
         assert rule in RULES

@@ -1,0 +1,66 @@
+"""The expected contents of the event store, as docs/events.md defines them."""
+
+from collections import defaultdict
+from dataclasses import dataclass, field
+
+from values import Payload
+
+# The store that KurrentDB clients use.
+STORE = "_events"
+
+
+@dataclass(eq=False)
+class Event:
+    # Its key is the name of the stream.
+    payload: Payload
+    revision: int
+    position: int
+    tag: str | None
+    is_hidden: bool = False
+
+
+@dataclass
+class Stream:
+    events: list[Event] = field(default_factory=list)
+    count_max: int = 0
+    is_deleted: bool = False
+    is_tombstoned: bool = False
+    # The next revision of its persistent subscription, if it has one.
+    subscribed: int | None = None
+
+    @property
+    def visible(self) -> list[Event]:
+        return [it for it in self.events if not it.is_hidden]
+
+    @property
+    def exists(self) -> bool:
+        return bool(self.events) and not self.is_deleted
+
+    def hide_before(self, revision: int) -> None:
+        for event in self.events[: max(revision, 0)]:
+            event.is_hidden = True
+
+    def apply_limit(self) -> None:
+        if self.count_max:
+            self.hide_before(len(self.events) - self.count_max)
+
+
+@dataclass
+class Store:
+    bytes_max: int
+    streams: defaultdict[str, Stream] = field(
+        default_factory=lambda: defaultdict(Stream)
+    )
+    events: list[Event] = field(default_factory=list)
+    # Changes and deletions of streams take positions too.
+    head: int = 0
+
+    def append(self, name: str, payloads: list[Payload], tag: str | None) -> None:
+        stream = self.streams[name]
+        stream.is_deleted = False
+        for payload in payloads:
+            self.head += 1
+            event = Event(payload, len(stream.events), self.head, tag)
+            stream.events.append(event)
+            self.events.append(event)
+        stream.apply_limit()

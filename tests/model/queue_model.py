@@ -1,0 +1,174 @@
+"""The expected contents of a queue, as docs/queues.md defines them."""
+
+from dataclasses import dataclass, field
+from typing import Any, Literal
+
+from settings import Settings
+from values import Payload
+
+State = Literal["available", "leased", "scheduled"]
+
+
+@dataclass(eq=False)
+class Message:
+    payload: Payload
+    # The header that repeats the key. Events have none.
+    label: bytes | None
+    # Messages of one source keep their order.
+    source: str = "send"
+    # For these three, None means that the docs leave it open, so any value is adopted.
+    group: str | None = None
+    priority: int | None = None
+    failures: int | None = 0
+    deliveries: int = 0
+    state: State = "available"
+    # The queue that dead-lettered it, and the reason.
+    origin: "Queue | None" = None
+    reason: str | None = None
+    # A feed may have missed the record, because it was removed first.
+    is_optional: bool = False
+    is_tracked: bool = False
+    # The id that the queue assigned, once the message was seen there.
+    id: str | None = None
+    # The received message, while the test holds its lease.
+    lease: Any = None
+
+
+@dataclass(eq=False)
+class Queue:
+    name: str
+    settings: Settings
+    dead_letters: "Queue | None" = None
+    messages: list[Message] = field(default_factory=list)
+    deduplicated: set[tuple[object, ...]] = field(default_factory=set)
+    sns_topic: str | None = None
+
+    def has(self, setting: str) -> bool:
+        return self.settings[setting] == "true"
+
+    def having(self, state: State) -> list[Message]:
+        return [it for it in self.messages if it.state == state]
+
+    @property
+    def is_limited(self) -> bool:
+        return self.settings["length_max"] != "-1"
+
+    @property
+    def is_full(self) -> bool:
+        limit = int(self.settings["length_max"])
+        return self.is_limited and len(self.messages) >= limit
+
+    @property
+    def refuses(self) -> bool:
+        drops = self.settings["overflow"].endswith("-head") and self.having("available")
+        return self.is_full and not drops
+
+    def priority(self, requested: int) -> int:
+        capped = min(requested, int(self.settings["priority_max"]))
+        return capped if capped >= int(self.settings["priority_min"]) else 0
+
+    def identity(self, message: Message, explicit: str) -> tuple[object, ...] | None:
+        """Returns the value by which a sent message is deduplicated."""
+        by_group = self.settings["deduplication_scope"] == "group"
+        scope = message.group if by_group else None
+        if explicit:
+            return scope, explicit.encode()
+        if self.settings["deduplication_header"]:
+            return scope, message.label
+        if self.settings["deduplication"] == "content":
+            return scope, "body", message.payload.value
+        return None
+
+    def send(self, message: Message, identity: tuple[object, ...] | None) -> bool:
+        """Applies deduplication and overflow. Returns whether the message is stored."""
+        if identity in self.deduplicated:
+            return False
+        overflow = self.settings["overflow"]
+        if self.refuses:
+            if overflow == "reject-dead-letter":
+                self.dead_letter(message, "maxlen")
+            return False
+        if self.is_full:
+            head = self.having("available")[0]
+            self.messages.remove(head)
+            if overflow == "dead-letter-head":
+                self.dead_letter(head, "maxlen")
+        if identity is not None:
+            self.deduplicated.add(identity)
+        message.is_tracked = self.settings["track_ms"] != "0"
+        self.messages.append(message)
+        return True
+
+    def dead_letter(self, message: Message, reason: str) -> None:
+        if message in self.messages:
+            self.messages.remove(message)
+        routes = self.settings["dead_letter"] or self.settings["dead_letter_exchange"]
+        if routes and self.dead_letters:
+            source = f"dead letter {message.payload.id}"
+            moved = Message(message.payload, message.label, source, message.group)
+            moved.origin, moved.reason = self, reason
+            self.dead_letters.messages.append(moved)
+
+    def deliverable(self) -> list[Message]:
+        """Returns the messages of which the next receive must return one."""
+        if len(self.having("leased")) >= int(self.settings["in_flight_max"]):
+            return []
+        available = self.having("available")
+        if self.has("fifo"):
+            heads = {it.group: it for it in reversed(self.messages)}
+            return [it for it in available if heads[it.group] is it]
+        if self.settings["priority_order"] == "strict" and not self.has("fair_groups"):
+            top = max((it.priority or 0 for it in available), default=0)
+            return [it for it in available if (it.priority or 0) == top]
+        return available
+
+    def is_exhausted(self, message: Message) -> bool:
+        counts_failures = self.settings["attempts_counted"] == "failures"
+        attempts = message.failures if counts_failures else message.deliveries
+        return 0 < int(self.settings["attempts_max"]) <= (attempts or 0)
+
+    def settle(self, message: Message, action: str) -> None:
+        message.state, message.lease = "available", None
+        if action == "fail" and message.failures is not None:
+            message.failures += 1
+        if action == "acknowledge":
+            self.messages.remove(message)
+        elif action == "reject":
+            self.dead_letter(message, "rejected")
+        elif self.is_exhausted(message):
+            self.dead_letter(message, "delivery_limit")
+
+    def purge(self) -> None:
+        self.messages = self.having("leased")
+        if self.settings["purge_scope"] == "all":
+            self.messages, self.deduplicated = [], set()
+
+
+def is_valid(settings: Settings) -> bool:
+    is_fifo = settings["fifo"] == "true"
+    has_target = settings["dead_letter"] or settings["dead_letter_exchange"]
+    return not (
+        (settings["overflow"] == "dead-letter-head" and not has_target)
+        or int(settings["priority_min"]) > int(settings["priority_max"])
+        or (is_fifo and settings["priority_max"] != "0")
+        or (is_fifo and settings["fair_groups"] == "true")
+        or (settings["dead_letter"] and settings["dead_letter_exchange"])
+        or (
+            settings["dead_letter_routing_key"] and not settings["dead_letter_exchange"]
+        )
+    )
+
+
+def is_predictable(queue: Queue) -> bool:
+    """Whether the docs define one outcome for these settings and these messages."""
+    settings = queue.settings
+    if settings["deduplication_header"] and settings["deduplication"] == "content":
+        return False
+    if any(map(queue.is_exhausted, queue.having("available"))):
+        return False
+    return not queue.is_limited or (
+        len(queue.messages) <= int(settings["length_max"])
+        and settings["priority_max"] == "0"
+        and settings["limit_scope"] == "stored"
+        and (settings["length_counted"] == "all" or not queue.having("leased"))
+    )
