@@ -239,8 +239,14 @@ def alter_stream(world: World, stream: str, changes: Settings) -> None:
     if model.is_tombstoned or not changes:
         return
     limits: dict[str, Any] = {}
+    if "max-age-ms" in changes:
+        limits["age_max"] = int(changes["max-age-ms"]) / 1000
     if "max-count" in changes:
-        model.count_max = limits["count_max"] = int(changes["max-count"])
+        count = int(changes["max-count"])
+        is_raised = 0 < model.count_max < (count or len(model.events))
+        if is_raised and not world.has_rule("hidden-events-stay-hidden"):
+            return
+        model.count_max = limits["count_max"] = count
     if "truncate-before" in changes:
         before = min(int(changes["truncate-before"]), len(model.events))
         limits["truncate_before"] = before

@@ -109,7 +109,7 @@ def toggle_binding(
         "exchange": any_exchange(draw),
         "item": draw.item(),
         "key": draw.one(*ROUTING_KEYS),
-        "via": draw.feature("grpc", "amqp", "units"),
+        "via": draw.feature("grpc", "amqp", "amqp-transaction", "units"),
     },
 )
 def publish(world: World, exchange: str, item: Item, key: str, via: str) -> None:
@@ -129,8 +129,10 @@ def publish(world: World, exchange: str, item: Item, key: str, via: str) -> None
     # A refusal by one target would leave the outcome for the others open.
     if any(queue.is_limited for queue in queues):
         return
-    if via == "amqp":
-        queue_writers.publish_amqp(world, model.name, key, message)
+    if via.startswith("amqp"):
+        queue_writers.publish_amqp(
+            world, model.name, key, message, in_transaction=via != "amqp"
+        )
     elif via == "units":
         world.clients.native.unit().publish(model.name, key, sent).commit()
     else:

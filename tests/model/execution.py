@@ -30,11 +30,20 @@ class Failed:
     detail: str
 
 
+def allow_cleanup(world: World) -> None:
+    for topic in world.topics.values():
+        topic.allow_cleanup(world.has_rule("retention-spares-transactions"))
+
+
+def is_fault(step: Step) -> bool:
+    return "faults" in OPERATIONS[step.name].areas
+
+
 def settle(world: World) -> None:
     """Waits for the background effects of a step, so that the next is predictable."""
     world.cluster.check_running()
+    allow_cleanup(world)
     for topic in world.topics.values():
-        topic.allow_cleanup(world.has_rule("retention-spares-transactions"))
         topic_readers.check_offsets(world, topic)
     for feed in world.feeds.values():
         feeds.await_feed(world, feed)
@@ -93,11 +102,15 @@ class Executor:
         done: list[Step] = []
         failed = None
         try:
-            for step in steps:
+            for step, following in itertools.zip_longest(steps, steps[1:]):
                 done.append(step)
                 started = time.monotonic()
                 OPERATIONS[step.name].run(world, **step.arguments)
-                settle(world)
+                if following and is_fault(following):
+                    # The fault interrupts the transfers that the step has started.
+                    allow_cleanup(world)
+                else:
+                    settle(world)
                 if self.verbose:
                     print(f"  {time.monotonic() - started:5.2f} s  {step}")
             check_everything(world)
@@ -142,7 +155,7 @@ class Executor:
 
         # Whole kinds of operation go first, and the slow ones before the others.
         names = sorted({step.name for step in best.steps[:-1]})
-        slow = {name for name in names if "faults" in OPERATIONS[name].areas}
+        slow = {step.name for step in best.steps if is_fault(step)}
         for removed in [slow, *({name} for name in names)]:
             kept = [it for it in best.steps[:-1] if it.name not in removed]
             if len(kept) < len(best.steps) - 1:

@@ -236,7 +236,9 @@ def possible_action(model: Queue, via: str, action: str) -> str:
 def receive(world: World, queue: str, via: str, actions: list[str]) -> None:
     """Receives one message for each action."""
     model = get_queue(world, queue)
-    for action in actions:
+    for index, action in enumerate(actions):
+        if index:
+            world.settle()
         allowed = model.deliverable()
         with RECEIVERS[via](world, model.name) as delivery:
             subject = f"{model.name} over {via}"
@@ -256,7 +258,6 @@ def receive(world: World, queue: str, via: str, actions: list[str]) -> None:
                 model.settle(message, action)
                 if via != "grpc":
                     message.failures = None
-        world.settle()
 
 
 def leased_message(world: World, model: Queue, delivery: Delivery) -> Message:

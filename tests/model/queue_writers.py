@@ -148,6 +148,7 @@ def publish_amqp(
     message: Message,
     priority: int = 0,
     deduplication_id: str = "",
+    in_transaction: bool = False,
 ) -> None:
     it = message.payload
     headers = {
@@ -162,8 +163,13 @@ def publish_amqp(
         headers={name: value for name, value in headers.items() if value},
     )
     with world.clients.amqp.channel() as channel:
-        channel.confirm_delivery()
+        if in_transaction:
+            channel.tx_select()
+        else:
+            channel.confirm_delivery()
         channel.basic_publish(exchange, routing_key, it.value, properties)
+        if in_transaction:
+            channel.tx_commit()
 
 
 def send_aws(

@@ -369,6 +369,6 @@ def close_producers(world: World) -> None:
     """Aborts open transactions, and drops the producers with their stale metadata."""
     for producer in list(world.transactions):
         end_transaction(world, producer, commit=False)
+        # An abort releases the records behind the transaction, also to feeds.
+        world.settle()
     world.producers.clear()
-    # An abort releases the records behind the transaction, also to feeds.
-    world.settle()

@@ -21,6 +21,7 @@ RULES = (
     "kafka-topics-spare-recent-records",
     "retention-spares-transactions",
     "sns-topic-scope",
+    "hidden-events-stay-hidden",
     "live-subscribers-see-every-append",
     "persistent-subscriptions-skip-deleted-events",
 )
