@@ -84,6 +84,10 @@ def toggle_binding(
     model = get_exchange(world, exchange)
     if model.kind in CHOOSING:
         key, label = "1", None
+    if model.kind != "headers":
+        # Unlike an argument, a filter is not part of a binding's identity.
+        same = (it for it in model.bindings if (it.target, it.key) == (target, key))
+        label = next((it.label for it in same), label)
     binding = Binding(target, key, label)
     if target == exchange or (model.kind in CHOOSING and model.bindings - {binding}):
         return

@@ -60,7 +60,9 @@ class Draw:
 
     def item(self) -> values.Item:
         self.last_id += 1
-        return self.last_id, self.weighted(values.KINDS), self.one(*values.KEYS)
+        # A key that is used once is placed by only one partitioner.
+        key = f"k{self.last_id}" if self.chance(0.2) else self.one(*values.KEYS)
+        return self.last_id, self.weighted(values.KINDS), key
 
     def items(self) -> list[values.Item]:
         items = [self.item() for _ in range(self.one(1, 1, 2, 3, 6))]

@@ -55,6 +55,7 @@ TOPIC_PROFILES: list[Settings] = [
     {"cleanup_policy": "compact", "lookups": "true"},
     {"cleanup_policy": "compact", "lookups": "true", "compaction_lag_ms_max": "100"},
     {"retention_ms": HOUR},
+    {"retention_bytes": "1"},
 ]
 
 # Where a short time would make the outcome depend on the speed of the machine, the
@@ -119,9 +120,10 @@ QUEUE_PROFILES: list[Settings] = [
     {"dead_letter": "PREFIX-dlq", "attempts_max": "2", "track_ms": HOUR},
     {"dead_letter_exchange": "PREFIX-dlx", "attempts_max": "1"},
     {"dead_letter": "PREFIX-dlq", "length_max": "2", "overflow": "dead-letter-head"},
-    {"dead_letter": "PREFIX-dlq", "length_max": "5", "overflow": "reject-dead-letter"},
+    {"dead_letter": "PREFIX-dlq", "length_max": "2", "overflow": "reject-dead-letter"},
     {"dead_letter": "PREFIX-dlq", "fifo": "true"},
     {"fifo": "true", "deduplication_scope": "group"},
+    {"length_max": "2", "purge_scope": "all"},
     {"priority_max": "5"},
 ]
 

@@ -291,7 +291,8 @@ def look_up(world: World, topic: str) -> None:
     listed = {(it.partition, it.key): it for it in listing}
     keys = [it.key or b"" for it in listing]
     equal("lookup", "the order of keys", keys, sorted(keys))
-    for key in sorted({key.encode() for key in values.KEYS if key}):
+    written = (it.payload.key for part in model.partitions for it in part.records)
+    for key in sorted({*keys, *filter(None, written), b"absent"}):
         homes = [
             number
             for number, partition in enumerate(model.partitions)
@@ -301,7 +302,7 @@ def look_up(world: World, topic: str) -> None:
             found = {"list": listed.get((number, key))}
             if number in homes:
                 found["get from a partition"] = lookups.get(key, partition=number)
-            if homes == [number] and model.is_hashed:
+            if homes in ([], [number]) and model.is_hashed:
                 found["get"] = lookups.get(key)
             allowed = lookup_results(partition, key)
             for how, record in found.items():

@@ -184,7 +184,7 @@ def draw_produce(draw: Draw) -> Arguments:
     via = draw.feature("grpc", "grpc", "kafka", "kafka", "kafka-idempotent")
     arguments: Arguments = {"topic": any_topic(draw), "items": draw.items(), "via": via}
     arguments["codec"] = draw.one(*(CODECS if via == "grpc" else draw.codecs))
-    if via != "grpc" and draw.chance(0.2, "librdkafka-partitioner"):
+    if via != "grpc" and draw.chance(0.35, "librdkafka-partitioner"):
         arguments["partitioner"] = "consistent_random"
     if draw.chance(0.2, "old-timestamps"):
         arguments["is_old"] = True
