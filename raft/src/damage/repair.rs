@@ -111,10 +111,8 @@ pub(super) async fn attempt(
             }
             damage.batch = Some(DamagedBatch { is_lost: true, ..owner.batch });
         }
-        // A replica that stops does not make a lost batch repairable again.
-        Search::Incomplete => {
-            damage.batch = Some(DamagedBatch { is_lost: was_lost, ..owner.batch })
-        }
+        // An earlier report of damage may have been transient, so it must not allow a skip now.
+        Search::Incomplete => {}
         // Such a release can only rebuild the whole replica.
         Search::Unsupported => {
             owner.shard.quarantine_for(&error).await;

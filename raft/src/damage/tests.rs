@@ -57,7 +57,7 @@ async fn a_batch_is_lost_only_if_every_replica_has_reported_damage() {
 
     cluster.crash(2).await;
     tokio::time::sleep(task::RETRY_INTERVAL).await;
-    assert_eq!(node.repair(location).await, Err(RepairError::Lost(lost)));
+    assert_eq!(node.repair(location).await, Err(RepairError::Unavailable));
 }
 
 #[tokio::test]
