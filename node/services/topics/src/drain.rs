@@ -139,9 +139,11 @@ impl Drains {
             self.lock().remove(&(shard.id(), queue));
             return Ok(if is_purged { DrainStep::Done } else { DrainStep::Delete });
         };
+        // A damaged batch keeps messages parked even after their target was created.
         let is_target_missing = state.in_outbox() == 0
             && rows::parked_targets(view.as_ref(), space, queue, None, 2)?
-                == [rows::MISSING_TARGET];
+                == [rows::MISSING_TARGET]
+            && node.raft.damaged_batches().iter().all(|batch| batch.partition != queue);
         let moving = state.moving();
         let at = Instant::now();
         let now = Progress { moving, is_target_missing, at, is_excess: false };
