@@ -61,7 +61,8 @@ struct Damage {
     applied: u64,
     /// When the peers were last asked for the payload.
     searched_at: Option<Instant>,
-    /// Since when the device has failed to read the payload; `None` if its contents are wrong.
+    /// Since when a lost payload has had a read error on any replica; `None` if all copies are
+    /// readable but wrong.
     unreadable_since: Option<Instant>,
 }
 

@@ -24,6 +24,7 @@ mod connections;
 mod consumer_failover;
 mod consumers;
 mod credentials;
+mod damage;
 mod draining;
 mod durability;
 mod eras;

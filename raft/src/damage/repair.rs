@@ -47,8 +47,10 @@ struct Owner {
 /// The result of asking all other replicas for a payload.
 enum Search {
     Found(Bytes),
-    /// No replica has an intact copy.
-    Lost,
+    /// No replica has an intact copy. `is_unreadable`: one of them had a read error.
+    Lost {
+        is_unreadable: bool,
+    },
     /// A replica that may have an intact copy did not respond.
     Incomplete,
     /// A replica runs a release that cannot serve single payloads.
@@ -84,8 +86,7 @@ pub(super) async fn attempt(
         damage.applied = owner.shard.applied().0;
     }
     damage.batch = Some(owner.batch);
-    damage.unreadable_since =
-        error.is_unreadable().then(|| damage.unreadable_since.unwrap_or_else(Instant::now));
+    let unreadable_since = damage.unreadable_since.take();
     let found = search(node, peers, &owner, location, damage.applied).await;
     damage.searched_at = Some(Instant::now());
     match found {
@@ -104,7 +105,10 @@ pub(super) async fn attempt(
             }
             Err(error) => tracing::debug!(%shard, %error, "failed to store a repaired batch"),
         },
-        Search::Lost => {
+        Search::Lost { is_unreadable } => {
+            if is_unreadable || error.is_unreadable() {
+                damage.unreadable_since = unreadable_since.or(damage.searched_at);
+            }
             if !was_lost {
                 tracing::error!(%shard, %partition, base_offset, last_offset,
                     "no replica has an intact copy of a batch; run `kontiki cluster health`");
@@ -163,7 +167,8 @@ async fn search(
         crc: location.crc,
     };
     // An incomplete replica may not know the current members.
-    let mut result = if owner.shard.is_incomplete() { Search::Incomplete } else { Search::Lost };
+    let lost = Search::Lost { is_unreadable: false };
+    let mut result = if owner.shard.is_incomplete() { Search::Incomplete } else { lost };
     let members = status.voters.iter().chain(&status.learners);
     let mut fetches = FuturesUnordered::new();
     for peer in members.map(|replica| replica.node()).filter(|peer| *peer != node.node()) {
@@ -183,9 +188,13 @@ async fn search(
             {
                 return Search::Found(payload);
             }
-            Ok(it) if it.is_damaged || !it.has_unapplied || it.applied >= applied => {}
+            Ok(it) if it.is_damaged || !it.has_unapplied || it.applied >= applied => {
+                if let Search::Lost { is_unreadable } = &mut result {
+                    *is_unreadable |= it.is_unreadable;
+                }
+            }
             Err(status) if status.code() == Code::Unimplemented => result = Search::Unsupported,
-            Ok(_) | Err(_) if matches!(result, Search::Lost) => result = Search::Incomplete,
+            Ok(_) | Err(_) if matches!(result, Search::Lost { .. }) => result = Search::Incomplete,
             Ok(_) | Err(_) => {}
         }
     }
@@ -245,8 +254,7 @@ impl RaftNode {
         // A replica that is not open yet may have any entry.
         let has_unapplied =
             replica.is_none_or(|it| !it.is_incomplete() && it.0.log.bounds().1 > applied);
-        let mut response =
-            ReadPayloadResponse { payload: None, is_damaged: false, applied, has_unapplied };
+        let mut response = ReadPayloadResponse { applied, has_unapplied, ..Default::default() };
         let _pin = staging.payloads.pin();
         let row_key = key::with_space(current_space(staging.engine.as_ref(), shard)?, &request.key);
         match staging.read_payload(&row_key) {
@@ -254,7 +262,9 @@ impl RaftNode {
                 response.payload =
                     payload.filter(|it| is_copy(&PayloadRef::Inline(it.clone()), request));
             }
-            Err(Error::DamagedPayload { .. }) => response.is_damaged = true,
+            Err(Error::DamagedPayload { source, .. }) => {
+                (response.is_damaged, response.is_unreadable) = (true, source.is_unreadable());
+            }
             Err(error) => return Err(error),
         }
         Ok(response)

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kontiki_storage::engine::{Order, ScanLimit};
-use kontiki_storage::id::SegmentId;
+use kontiki_storage::id::{SegmentId, ShardId};
 use kontiki_storage::payload::{PayloadLocation, Payloads};
 use kontiki_storage::{Error, Family, View, blocking, key};
 
 use super::repair::{self, Outcome};
-use super::{DamageMonitor, DamagedBatch, RECORDS_MAX, RepairError};
+use super::{Damage, DamageMonitor, DamagedBatch, RECORDS_MAX, RepairError};
 use crate::node::{NodeInner, RaftNode};
 use crate::snapshot::stored_payload;
 
@@ -26,6 +26,14 @@ const LOST_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A read error is considered transient for this long.
 const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+impl Damage {
+    /// Returns the batch if it is lost, unless a read error may still be transient.
+    fn permanent_loss(&self) -> Option<DamagedBatch> {
+        let is_final = self.unreadable_since.is_none_or(|at| at.elapsed() >= UNREADABLE_TIMEOUT);
+        self.batch.filter(|batch| batch.is_lost && is_final)
+    }
+}
 
 impl DamageMonitor {
     /// Returns a segment to verify, unless too many records are waiting for their repair.
@@ -73,7 +81,7 @@ impl RaftNode {
     }
 
     /// Tries a repair. For a lost batch, the peers are asked at most once per `lost_interval`.
-    async fn try_repair(
+    pub(super) async fn try_repair(
         &self,
         location: PayloadLocation,
         lost_interval: Duration,
@@ -103,11 +111,15 @@ impl RaftNode {
     /// Returns the lost batches, except those whose read error may still be transient.
     #[must_use]
     pub fn permanently_lost_batches(&self) -> Vec<DamagedBatch> {
-        let records = self.0.damage.records();
-        let permanent = records.damaged.values().filter(|damage| {
-            damage.unreadable_since.is_none_or(|since| since.elapsed() >= UNREADABLE_TIMEOUT)
-        });
-        permanent.filter_map(|damage| damage.batch).filter(|batch| batch.is_lost).collect()
+        self.0.damage.records().damaged.values().filter_map(Damage::permanent_loss).collect()
+    }
+
+    /// Whether this node may have a damaged batch of `shard` that another replica can still repair.
+    #[must_use]
+    pub fn awaits_repair(&self, shard: ShardId) -> bool {
+        self.0.damage.records().damaged.values().any(|damage| {
+            damage.batch.is_none_or(|it| it.shard == shard) && damage.permanent_loss().is_none()
+        })
     }
 }
 

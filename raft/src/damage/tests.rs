@@ -1,6 +1,9 @@
 //! Tests of the repair of payloads between in-memory nodes with real connections.
 
-use kontiki_storage::memory::ReadError;
+use std::time::Duration;
+
+use kontiki_storage::memory::{Device, ReadError};
+use kontiki_storage::{Family, WriteBatch, key};
 
 use super::*;
 use crate::Options;
@@ -65,15 +68,54 @@ async fn a_recent_read_error_is_not_a_permanent_loss() {
     let cluster = cluster_with_batches(Cluster::options()).await;
     for index in 0..3 {
         cluster.corrupt(index, 3);
-        let location = cluster.location(index, 4).unwrap();
+        cluster.corrupt(index, 4);
+        cluster.corrupt(index, 5);
+    }
+    // The error is on this node for one batch, and on a peer for the other.
+    for (index, offset) in [(0, 4), (2, 5)] {
+        let location = cluster.location(index, offset).unwrap();
         assert!(cluster.disks[index].faults().fail_payload_reads(location, ReadError::Unreadable));
     }
     let node = &cluster.nodes[0];
     cluster.read(0, 4).unwrap_err();
     let lost = || node.damaged_batches().iter().filter(|batch| batch.is_lost).count();
-    until("both losses", || lost() == 2).await;
+    until("all losses", || lost() == 3).await;
     let permanent = node.permanently_lost_batches();
     assert!(permanent.iter().map(|batch| batch.base_offset).eq([3]), "{permanent:?}");
+    assert!(node.awaits_repair(SHARD));
+}
+
+#[tokio::test]
+async fn a_damaged_payload_is_read_again_only_before_a_search() {
+    let cluster = cluster_with_batches(Cluster::options()).await;
+    let [location, ..] = [0, 1, 2].map(|index| cluster.corrupt(index, 3));
+    let node = &cluster.nodes[0];
+    assert!(matches!(node.repair(location).await, Err(RepairError::Lost(_))));
+    assert!(!node.awaits_repair(SHARD));
+    // The second flip restores the bit, which only a read can reveal.
+    cluster.corrupt(0, 3);
+    assert!(matches!(node.try_repair(location, Duration::MAX).await, Err(RepairError::Lost(_))));
+    assert_eq!(node.try_repair(location, Duration::ZERO).await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_batch_that_is_deleted_during_its_repair_does_not_count_as_repaired() {
+    let cluster = cluster_with_batches(Cluster::options()).await;
+    let (node, faults) = (&cluster.nodes[2], cluster.disks[2].faults());
+    let (location, stored) = (cluster.corrupt(2, 3), faults.payload_locations().len());
+    faults.set_stalled(Device::Payloads, true);
+    let delete = async {
+        until("the fetched copy", || faults.payload_locations().len() > stored).await;
+        let engine = &node.0.staging.engine;
+        let reference = key::payload_ref(location.segment, location.offset);
+        let mut batch = WriteBatch::new();
+        batch.delete(Family::State, engine.get(Family::State, &reference).unwrap().unwrap());
+        engine.write(batch).unwrap();
+        faults.set_stalled(Device::Payloads, false);
+    };
+    let (repaired, ()) = tokio::join!(node.repair(location), delete);
+    assert_eq!(repaired, Err(RepairError::Unavailable));
+    assert_eq!(node.0.metrics.repaired_batches.get(), 0);
 }
 
 #[tokio::test]

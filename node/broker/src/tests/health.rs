@@ -17,7 +17,7 @@ impl TestCluster {
 }
 
 /// Returns a cluster in which a busy machine causes no election.
-async fn three_nodes_with_stable_leaders() -> TestCluster {
+pub(super) async fn three_nodes_with_stable_leaders() -> TestCluster {
     let raft = kontiki_raft::Options {
         election_timeout_ms_min: 3_000,
         election_timeout_ms_max: 3_200,
@@ -190,30 +190,4 @@ async fn a_lost_batch_is_reported_with_its_offsets_and_the_next_step() {
     assert!(!health.is_healthy());
     assert!(node.broker.warning().is_some_and(|public| !public.contains("orders")));
     assert_eq!(node.broker.is_ready(), Ok(()));
-}
-
-#[tokio::test]
-async fn a_replica_with_the_only_intact_copy_of_a_batch_stays_until_the_repair() {
-    let cluster = three_nodes_with_stable_leaders().await;
-    cluster.nodes[&1].create("orders", 1, Overrides::default()).await;
-    let (leader, absent) = (cluster.leader("orders"), cluster.follower("orders").session.node().0);
-    let node = &cluster.nodes[&leader];
-    node.produce("orders", 0, vec![record(&[7; 5_000])]).await.unwrap();
-    let location = |id: u32| cluster.nodes[&id].disk.faults().payload_locations().pop();
-    eventually("all nodes store the batch", || (1..=3).all(|id| location(id).is_some())).await;
-    cluster.cut(absent);
-    for id in (1..=3).filter(|id| *id != absent) {
-        assert!(cluster.nodes[&id].disk.faults().corrupt_payload(location(id).unwrap()));
-    }
-    let (raft, damaged) = (node.broker.raft(), location(leader).unwrap());
-    raft.repair(damaged).await.unwrap_err();
-
-    let shard = node.broker.node().catalog.locate("orders", 0).unwrap().shard;
-    node.session.move_shard(shard, vec![node.session.node()]).await.unwrap();
-    let voters = || raft.shard(shard).unwrap().status().voters.len();
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    assert_eq!(voters(), 3);
-    cluster.heal(absent);
-    eventually("the move ends", || voters() == 1).await;
-    raft.payloads().read(damaged).unwrap();
 }

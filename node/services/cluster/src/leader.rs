@@ -154,7 +154,7 @@ impl Cluster {
             let wanted: BTreeSet<ReplicaId> = target.iter().copied().collect();
             if voters != wanted {
                 self.wait_caught_up(shard, &wanted).await?;
-                self.check_repaired(shard, &voters, &wanted)?;
+                self.check_repaired(shard, &voters, &wanted).await?;
                 // Every node needs catalog updates, so a removed catalog voter stays on as a
                 // learner.
                 let retain = shard.id() == ShardId::CATALOG;
@@ -203,7 +203,7 @@ impl Cluster {
 
     /// Checks that no voter leaves while it may have the only intact copy of a damaged batch. The
     /// removal of a node that is down is not delayed, because that node may never return.
-    fn check_repaired(
+    async fn check_repaired(
         &self,
         shard: &Shard,
         voters: &BTreeSet<ReplicaId>,
@@ -215,14 +215,17 @@ impl Cluster {
         };
         let mut nodes = voters.iter().map(|voter| voter.node());
         let leaves = |node: NodeId| wanted.iter().all(|replica| replica.node() != node);
-        let damaged = self.0.raft.damaged_batches();
-        if damaged.iter().any(|batch| batch.shard == shard.id() && !batch.is_lost)
-            && nodes.clone().any(leaves)
-            && !nodes.any(is_abandoned)
-        {
-            return Err("a damaged batch is not repaired yet; see `kontiki cluster health`".into());
+        if !nodes.clone().any(leaves) || nodes.any(is_abandoned) {
+            return Ok(());
         }
-        Ok(())
+        // A new replica has copied the leader's damage, which the leader forgets when it restarts.
+        let checked = wanted.iter().map(|replica| replica.node()).chain([self.0.node]);
+        self.find_unrepaired(shard.id(), checked.collect::<Vec<_>>()).await.map_or(Ok(()), |node| {
+            Err(format!(
+                "node {node} has not reported that its batches are intact; see `kontiki cluster \
+                 health`"
+            ))
+        })
     }
 
     /// Whether a replica is up to date enough to be among the new voters.

@@ -11,9 +11,6 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-/// The time for which the messages of a lost batch are set aside, in milliseconds.
-const POSTPONEMENT_MS: i64 = 60_000;
-
 pub(crate) struct LeaseGuard {
     node: Arc<Node>,
     shard: ShardId,
@@ -41,18 +38,20 @@ impl LeaseGuard {
         self.grants.retain(|grant| !is_delivered(grant));
     }
 
-    /// Schedules the messages at the offsets `lost` for later, and makes the others available.
+    /// Schedules the messages at `offsets` for later, and makes the others available.
     pub(crate) async fn postpone(
         mut self,
-        lost: Range<u64>,
+        offsets: Range<u64>,
+        delay_ms: i64,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let is_lost = |grant: &Grant| lost.contains(&grant.offset.0);
-        let leases = self.grants.iter().filter(|it| is_lost(it)).map(|it| (it.offset.0, it.lease));
+        let is_postponed = |grant: &Grant| offsets.contains(&grant.offset.0);
+        let leases =
+            self.grants.iter().filter(|it| is_postponed(it)).map(|it| (it.offset.0, it.lease));
         let (queue, leases) = (self.queue, leases.collect());
-        let command = Command::Postpone { queue, leases, delay_ms: POSTPONEMENT_MS };
+        let command = Command::Postpone { queue, leases, delay_ms };
         self.node.call_queue(self.shard, command, Vec::new(), deadline).await?;
-        self.grants.retain(|grant| !is_lost(grant));
+        self.grants.retain(|grant| !is_postponed(grant));
         if !self.grants.is_empty() {
             self.node.call_queue(self.shard, self.return_all(), Vec::new(), deadline).await?;
             self.grants.clear();

@@ -42,8 +42,11 @@ pub(crate) fn tasks(
             )
         });
     }
-    for (_, task) in tasks.iter_mut().filter(|(_, it)| it.status.is_active()) {
-        if let Some(batch) = lost_batch(queue, task, damaged) {
+    let mut lost: Vec<_> =
+        damaged.iter().filter(|it| it.is_lost && it.partition == queue).collect();
+    lost.sort_by_key(|batch| batch.base_offset);
+    for (_, task) in tasks.iter_mut().filter(|(_, it)| it.status.is_active() && !lost.is_empty()) {
+        if let Some(batch) = blocking_batch(view, space, queue, task, &lost)? {
             task.failure = Some(format!(
                 "unable to pass the lost batch at offsets {} to {}: run `kontiki cluster health` \
                  for advice",
@@ -54,17 +57,36 @@ pub(crate) fn tasks(
     Ok(tasks)
 }
 
-/// Returns the first lost batch among the offsets that `task` may still have to read.
-fn lost_batch<'a>(
+/// Returns the `lost` batch that holds up the messages in transfer. If nothing else does, returns
+/// the first one that `task` has yet to read.
+fn blocking_batch<'a>(
+    view: &dyn View,
+    space: Space,
     queue: PartitionId,
     task: &RedriveTask,
-    damaged: &'a [DamagedBatch],
-) -> Option<&'a DamagedBatch> {
-    let from = if task.in_transfer.unwrap_or(0) > 0 { 0 } else { task.position.0 };
-    (damaged.iter())
-        .filter(|it| it.is_lost && it.partition == queue)
-        .filter(|it| it.last_offset >= from && it.base_offset < task.end.0)
-        .min_by_key(|it| it.base_offset)
+    lost: &[&'a DamagedBatch],
+) -> Result<Option<&'a DamagedBatch>, StorageError> {
+    let mut heads = Vec::new();
+    if task.in_transfer.unwrap_or(0) > 0
+        && let Some(state) = rows::queue(view, space, queue)?
+    {
+        let first = rows::outbox(view, space, queue, &state, 1)?.pop();
+        heads.extend(first.map(|(_, row)| row.offset.0));
+        for target in rows::parked_targets(view, space, queue, None, TARGETS_MAX)? {
+            let first = rows::parked(view, space, queue, (target, 0), 1)?.pop();
+            let first = first.filter(|(_, row)| row.outgoing.transfer.explicit_target().is_some());
+            heads.extend(first.map(|(_, row)| row.outgoing.offset.0));
+        }
+    }
+    let is_head = |batch: &&DamagedBatch| {
+        heads.iter().any(|offset| (batch.base_offset..=batch.last_offset).contains(offset))
+    };
+    let is_ahead = |batch: &&DamagedBatch| {
+        task.failure.is_none()
+            && batch.last_offset >= task.position.0
+            && batch.base_offset < task.end.0
+    };
+    Ok(lost.iter().copied().find(is_head).or_else(|| lost.iter().copied().find(is_ahead)))
 }
 
 /// Returns a target of `task` for which redriven messages are parked.

@@ -37,6 +37,10 @@ use crate::waiter::{ReceiveWaiter, Turn};
 const PEEKED_OFFSETS_MAX: u64 = 20_000;
 /// Maximum number of batches that one peek reads.
 const PEEKED_BATCHES: usize = 256;
+/// The time for which the messages of a lost batch are set aside, in milliseconds.
+const LOST_DELAY_MS: i64 = 60_000;
+/// The same for a batch whose repair waits for an unreachable replica.
+const UNREPAIRED_DELAY_MS: i64 = 5_000;
 /// The pause before a polling consumer is attached again.
 const REATTACH_BACKOFF: Duration = Duration::from_millis(10);
 
@@ -118,8 +122,8 @@ async fn receive(
     let waits = Duration::from_millis(receive.wait_ms.into());
     let mut until = (reading.started + waits).min(reading.deadline);
     let limit = reading.node.options.queues.receive_bytes_max as u64;
-    // The error of a lost batch is returned only if no other message can be delivered, and never to
-    // a connected consumer. Its end would count against the attempts of its other messages, and
+    // The error of a postponed batch is returned only if no other message can be delivered, and
+    // never to a connected consumer. Its end would count against its other messages' attempts, and
     // could delete the queue.
     let mut lost = None;
     loop {
@@ -138,11 +142,10 @@ async fn receive(
         let MessageRecords { messages, payloads, damage, .. } =
             load(reading, queue, delivered, Some(limit)).await?;
         if let Some((offsets, error)) = damage.filter(|_| messages.is_empty()) {
-            if error.code != Code::BATCH_LOST || !reading.node.supports(FeatureLevel::LOST_BATCHES)
-            {
+            let Some(delay_ms) = postponement_ms(reading, queue, offsets.start, &error) else {
                 return Err(error);
-            }
-            Box::pin(leased.postpone(offsets, reading.deadline)).await?;
+            };
+            Box::pin(leased.postpone(offsets, delay_ms, reading.deadline)).await?;
             until = Instant::now();
             lost = receive.attachment.is_none().then_some(error);
             if until - reading.started > reading.deadline.saturating_duration_since(until) {
@@ -158,6 +161,26 @@ async fn receive(
         }
         return Ok(ReadOutput { response: Response::Received(messages), payloads });
     }
+}
+
+/// Returns how long to set aside the messages of a batch that failed with `error`. They keep their
+/// place until a repair has failed, so that a slow repair does not change the order.
+fn postponement_ms(
+    reading: &ReadContext<'_>,
+    queue: PartitionId,
+    base_offset: u64,
+    error: &Error,
+) -> Option<i64> {
+    if !reading.node.supports(FeatureLevel::LOST_BATCHES) {
+        return None;
+    }
+    if error.code == Code::BATCH_LOST {
+        return Some(LOST_DELAY_MS);
+    }
+    let damaged = reading.node.raft.damaged_batches();
+    let has_failed =
+        damaged.iter().any(|it| (it.partition, it.base_offset) == (queue, base_offset));
+    has_failed.then_some(UNREPAIRED_DELAY_MS)
 }
 
 /// Like [`lease`], but attaches a polling consumer again if it has just timed out.

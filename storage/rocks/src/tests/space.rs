@@ -227,6 +227,23 @@ fn a_nearly_full_disk_gets_small_flushes_and_no_automatic_compactions() {
 }
 
 #[test]
+fn a_failed_reconfiguration_is_repeated() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = crate::Options { free_bytes_min: 128 << 20, ..test_options() };
+    let mut engine = with_journal(dir.path(), options);
+    Arc::get_mut(&mut engine).unwrap().reclaimer = None;
+    // Directories with these names keep RocksDB from writing its options file.
+    let blocked = || (1..100).map(|number| dir.path().join(format!("OPTIONS-{number:06}.dbtmp")));
+    blocked().for_each(|path| std::fs::create_dir(path).unwrap());
+    engine.store.adapt_to_free_space(100 << 20);
+    assert_eq!(*engine.store.is_low.lock().unwrap(), None);
+    // RocksDB may have removed those that it tried to write.
+    blocked().filter(|path| path.exists()).for_each(|path| std::fs::remove_dir(path).unwrap());
+    engine.store.adapt_to_free_space(100 << 20);
+    assert_eq!(*engine.store.is_low.lock().unwrap(), Some(true));
+}
+
+#[test]
 fn a_large_reserve_does_not_stop_compactions_on_a_disk_with_space() {
     let options = crate::Options { free_bytes_min: 1 << 30, ..test_options() };
     assert!(!low_space::is_low(&options, 1 << 30, true));

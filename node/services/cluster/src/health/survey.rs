@@ -92,6 +92,25 @@ impl Cluster {
         }
     }
 
+    /// Polls the other nodes, and returns one of `nodes` whose replica of `shard` may await the
+    /// repair of a batch. A connected node that does not respond counts too.
+    pub(crate) async fn find_unrepaired(
+        &self,
+        shard: ShardId,
+        nodes: impl IntoIterator<Item = NodeId>,
+    ) -> Option<NodeId> {
+        let since = Instant::now();
+        self.poll_peers_within(self.0.options.call_timeout()).await;
+        let reports = self.0.health.survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        nodes.into_iter().find(|node| match reports.get(node) {
+            _ if *node == self.0.node => self.0.raft.awaits_repair(shard),
+            Some((at, report)) if *at >= since => {
+                report.shards.iter().any(|it| it.shard == shard.0 && it.awaits_repair)
+            }
+            Some(_) | None => self.0.raft.reachable(*node),
+        })
+    }
+
     /// Whether a peer has reported that this node, with its current disk, was removed.
     pub(crate) fn is_reported_removed(&self) -> bool {
         let removed = &self.0.health.survey.removed;
@@ -217,6 +236,7 @@ impl Cluster {
             lags,
             copies: shard.copies().into_iter().map(copy).collect(),
             incomplete: shard.is_incomplete(),
+            awaits_repair: self.0.raft.awaits_repair(shard.id()),
             halted_index: shard.halted_at().filter(|_| status.failed).map(|index| index.0),
         }
     }
