@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_records::{Batch, Compression, Limits, Producer};
-use kontiki_storage::memory::Disk;
+use kontiki_storage::memory::{Device, Disk};
 
 use super::browse;
 use super::node::{BEGIN_MS, TestNode, eventually, record, records};
@@ -217,6 +217,28 @@ async fn more_keys_than_the_map_holds_take_several_sweeps() {
     let expected: Vec<_> = (0..40).map(|key| format!("{}:k{key}=2", key + 40)).collect();
     assert_eq!(log(&node).await, expected.join(" "));
     assert!(node.metric("broker_compaction_sweeps_total") >= 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_postpones_only_the_replacement_of_batches() {
+    let options = CompactionOptions { map_bytes_max: 1 << 10, ..Default::default() };
+    let settings = [("cleanup_policy", "delete"), ("delete_retention_ms", "0"), EAGER];
+    let node = node_with(options, &settings).await;
+    // The map holds 25 keys, so the records of `b` are beyond the first one.
+    let filler = (0..30).map(|key| format!("k{key}=1")).collect::<Vec<_>>().join(" ");
+    write(&node, &["cold=1 a=1", "a=2", "a", &filler, "b=1", "b=2"]).await;
+    node.disk.faults().set_full(Device::Payloads, true);
+    eventually("the node notices the full disk", || node.broker.warning().is_some()).await;
+    set_policy(&node, "compact").await;
+    eventually("two sweeps fail", || node.metric("broker_compaction_failures_total") >= 2).await;
+    let stored = log(&node).await;
+    assert!(stored.starts_with("0:cold=1 1:a=1 3:a 4:k0=1"), "the tombstone stays: {stored}");
+    assert!(stored.ends_with("33:k29=1 35:b=2"), "{stored}");
+
+    node.disk.faults().set_full(Device::Payloads, false);
+    pass_seconds(60).await;
+    let stored = log(&node).await;
+    assert!(stored.starts_with("0:cold=1 4:k0=1"), "{stored}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -59,9 +59,15 @@ impl PendingChanges {
         self.changes.push((change, share));
     }
 
+    /// Drops the replacements. A command without payloads is accepted on a much fuller disk.
+    pub(super) fn retain_deletions(&mut self) {
+        self.changes.retain(|(change, _)| change.survivors.is_none());
+        self.bytes = 0;
+    }
+
     /// Proposes the changes as one command, and waits until it is applied.
     pub(super) async fn propose(
-        mut self,
+        &mut self,
         replica: &Replica,
         metrics: &CompactionMetrics,
     ) -> Result<(), Error> {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::mem;
 
 use kontiki_records::{Batch, Decompressor, RecordRef, Retained};
-use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_shards::{Code, Error};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Command, PartitionState, read};
 use kontiki_storage::id::{Offset, ProducerId};
@@ -19,7 +19,8 @@ use super::throttle::Throttle;
 use crate::isolation::BatchKind;
 use crate::metrics::CompactionMetrics;
 
-/// Sweeps a partition, if a sweep is still due.
+/// Sweeps a partition, if a sweep is still due. If the disk is too full to replace batches, the
+/// sweep still deletes whole batches, and then fails.
 pub(super) async fn run(
     replica: &Replica,
     metrics: &CompactionMetrics,
@@ -28,9 +29,21 @@ pub(super) async fn run(
     let now_ms = replica.now_ms();
     let Some(state) = due::due_state(replica, now_ms).await? else { return Ok(()) };
     throttle.restart();
-    let mut sweep = Sweep { replica, metrics, throttle, decompressor: Decompressor::default() };
-    let plan = sweep.map(&state, now_ms).await?;
-    let (end, kept) = (plan.end, sweep.rewrite(plan).await?);
+    let decompressor = Decompressor::default();
+    let mut sweep = Sweep { replica, metrics, throttle, decompressor, refusal: None };
+    let mut from = state.dirty_from();
+    let (end, kept) = loop {
+        let plan = sweep.map(&state, from, now_ms).await?;
+        let (end, is_full) = (plan.end, plan.is_full);
+        let kept = sweep.rewrite(plan).await?;
+        match &sweep.refusal {
+            None => break (end, kept),
+            // The next sweep would map the same batches again, and never reach the later ones.
+            Some(_) if is_full => from = end,
+            // Finishing would let tombstones expire whose older values are still stored.
+            Some(error) => return Err(error.clone()),
+        }
+    };
     sweep.finish(end, &kept).await?;
     metrics.sweeps.inc();
     Ok(())
@@ -45,6 +58,8 @@ struct Plan {
     keyed_from: Offset,
     /// The end of the mapped batches.
     end: Offset,
+    /// Whether the batch at `end` did not fit into `keys`.
+    is_full: bool,
     /// Tombstones, and markers of transactions without batches, are removed below this offset.
     horizon: Offset,
     /// The last stable offset when the sweep started. The record before it stays, so that readers
@@ -104,6 +119,8 @@ struct Sweep<'a> {
     metrics: &'a CompactionMetrics,
     throttle: Throttle,
     decompressor: Decompressor,
+    /// The error with which a full disk has refused to replace batches.
+    refusal: Option<Error>,
 }
 
 /// Returns a record's offset in the log. The base offset in a stored header is arbitrary.
@@ -112,22 +129,29 @@ fn offset_of(stored: &read::Batch, batch: &Batch, record: &RecordRef<'_>) -> Off
 }
 
 impl Sweep<'_> {
-    /// Maps the dirty batches, up to the last stable offset or the minimum lag, or until the map is
+    /// Maps the dirty batches from `from` on, as far as they may be swept, or until the map is
     /// full. Aborted batches and markers supersede nothing.
-    async fn map(&mut self, state: &PartitionState, now_ms: i64) -> Result<Plan, Error> {
+    async fn map(
+        &mut self,
+        state: &PartitionState,
+        from: Offset,
+        now_ms: i64,
+    ) -> Result<Plan, Error> {
         let replica = self.replica;
         let mut plan = Plan {
             keys: KeyMap::new(replica.node.options.compaction.map_bytes_max),
             newest: Vec::new(),
-            keyed_from: state.dirty_from(),
-            end: state.dirty_from(),
+            keyed_from: from,
+            end: from,
+            is_full: false,
             horizon: state.tombstone_horizon(now_ms),
             stable_end: state.last_stable_offset(),
         };
         'pages: while let Some(page) = replica.page(plan.end, plan.stable_end, |_| true).await? {
             for PageBatch { stored, records, .. } in &page.batches {
-                let fits = records.is_none() || plan.keys.has_capacity(stored.row.record_count);
-                if !fits || !due::is_sweepable(stored, state, now_ms) {
+                plan.is_full =
+                    records.is_some() && !plan.keys.has_capacity(stored.row.record_count);
+                if plan.is_full || !due::is_sweepable(stored, state, now_ms) {
                     break 'pages;
                 }
                 if let Some(batch) = records {
@@ -235,9 +259,15 @@ impl Sweep<'_> {
         })
     }
 
-    async fn propose(&mut self, pending: PendingChanges) -> Result<(), Error> {
+    async fn propose(&mut self, mut pending: PendingChanges) -> Result<(), Error> {
         self.throttle.pause().await;
-        pending.propose(self.replica, self.metrics).await?;
+        let mut result = pending.propose(self.replica, self.metrics).await;
+        if result.as_ref().is_err_and(|error| error.code == Code::DISK_FULL) {
+            self.refusal = result.err();
+            pending.retain_deletions();
+            result = pending.propose(self.replica, self.metrics).await;
+        }
+        result?;
         self.throttle.restart();
         Ok(())
     }
