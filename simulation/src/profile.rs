@@ -3,6 +3,7 @@
 
 mod consumers;
 mod growth;
+mod mixed;
 mod scenario;
 mod settings;
 mod sizes;
@@ -77,6 +78,14 @@ const FAULT_PROFILES: [Profile; 8] = [
     Profile::Leases,
     Profile::Identity,
     Profile::Calm,
+];
+
+/// The clients that check what happens to each message they send.
+const LEDGER_CLIENTS: [Workload; 4] = [
+    Workload::Overfiller,
+    Workload::QueueDeleter,
+    Workload::BindingPublisher,
+    Workload::LeaderOnlyProducer,
 ];
 
 impl Profile {
@@ -193,16 +202,23 @@ impl Profile {
         .find_map(|(profile, suite)| (profile == self).then_some(suite))
     }
 
-    /// Whether a seed adds the suites of [`Suite::ADDED`].
-    fn adds_suites(self, seed: u64) -> bool {
-        matches!(seed % 20, 10 | 18)
-            && (FAULT_PROFILES.contains(&self) || self == Self::Conservation)
+    /// Whether some seeds draw their clients from all features.
+    fn is_general(self) -> bool {
+        FAULT_PROFILES.contains(&self)
+            || matches!(self, Self::Conservation | Self::Restore | Self::Liveness)
     }
 
-    /// Whether a seed adds the suites of [`Suite::RESTARTABLE`].
-    fn adds_restartable_suites(self, seed: u64) -> bool {
-        matches!(self, Self::Restore | Self::Liveness)
-            && matches!(seed % 20, 10 | 12 | 14 | 16 | 18)
+    /// Whether the profile runs the base workload instead of clients of its own.
+    fn has_base_workload(self) -> bool {
+        matches!(
+            self,
+            Self::Calm
+                | Self::Default
+                | Self::Nemesis
+                | Self::Disk
+                | Self::Membership
+                | Self::Swarm
+        )
     }
 }
 
@@ -264,15 +280,23 @@ impl SeedParams {
         node_count: Option<u32>,
         duration_ms: Option<u64>,
     ) -> Self {
+        let params = Self::unmixed(seed, profile, node_count, duration_ms);
+        if profile.is_general() { params.with_drawn_features(duration_ms) } else { params }
+    }
+
+    /// Like [`Self::new`], but every seed runs only the clients of its profile.
+    #[must_use]
+    pub fn unmixed(
+        seed: u64,
+        profile: Profile,
+        node_count: Option<u32>,
+        duration_ms: Option<u64>,
+    ) -> Self {
         let params = Self::of_profile(seed, profile.for_seed(seed), node_count, duration_ms);
         let params = params.with_sizes();
         match profile.only_suite() {
             Some(suite) => Self { clients: suite.clients().to_vec(), ..params },
             None if profile == Profile::Growth => params.with_growth(duration_ms),
-            None if params.profile.adds_suites(seed) => params.with_added_suites(),
-            None if params.profile.adds_restartable_suites(seed) => {
-                params.with_restartable_suites(duration_ms)
-            }
             None => params,
         }
     }
@@ -383,34 +407,12 @@ impl SeedParams {
         }
     }
 
-    fn with_added_suites(mut self) -> Self {
-        self.clients.extend(Suite::ADDED.iter().flat_map(|suite| suite.clients()));
-        self.kinds.retain(|kind| suits_compaction(kind));
-        self
-    }
-
-    fn with_restartable_suites(mut self, duration_ms: Option<u64>) -> Self {
-        self.clients.extend(Suite::RESTARTABLE.iter().flat_map(|suite| suite.clients()));
-        if self.profile == Profile::Restore {
-            self.clients.push(Workload::OutlivingProducer);
-            // The suites need time before the backup, after it, and after the restore.
-            self.work_ms = duration_ms.unwrap_or(20_000);
-        }
-        self
-    }
-
     /// Sets up the `conservation` profile with a random selection of clients that check what
     /// happens to each message they send. One seed in five runs without faults.
     fn with_ledgers(mut self) -> Self {
         let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "conservation"));
-        let all = [
-            Workload::Overfiller,
-            Workload::QueueDeleter,
-            Workload::BindingPublisher,
-            Workload::LeaderOnlyProducer,
-        ];
-        let count = rng.random_range(1..=all.len());
-        self.clients = all.choose_multiple(&mut rng, count).copied().collect();
+        let count = rng.random_range(1..=LEDGER_CLIENTS.len());
+        self.clients = LEDGER_CLIENTS.choose_multiple(&mut rng, count).copied().collect();
         self.keeps_removed_nodes = true;
         if rng.random_bool(0.2) {
             self.kinds.clear();

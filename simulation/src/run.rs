@@ -38,6 +38,8 @@ pub struct Spec {
     pub nodes: Option<u32>,
     /// How long clients run and faults are injected; `None`: the default of the run's profile.
     pub duration_ms: Option<u64>,
+    /// Whether to run only the clients of the profile, even if the seed would mix in others.
+    pub is_unmixed: bool,
     /// Numbers of the planned faults to skip.
     pub drop: Vec<usize>,
     /// The mutant (deliberate bug) to enable.
@@ -75,7 +77,8 @@ pub fn run(spec: &Spec, trace: &Trace, announce: fn(&Plan)) -> (RunResult, Evide
         mutant.arm();
     }
     crate::cluster::capture_logs(trace.clone());
-    let params = SeedParams::new(spec.seed, spec.profile, spec.nodes, spec.duration_ms);
+    let derive = if spec.is_unmixed { SeedParams::unmixed } else { SeedParams::new };
+    let params = derive(spec.seed, spec.profile, spec.nodes, spec.duration_ms);
     let mut run = Run::new(params, trace.clone());
     let violation =
         run.run_phases(spec, announce).and_then(|()| match check::first_violation(&run.evidence) {
@@ -110,7 +113,7 @@ struct Run {
     samples: Vec<Replica>,
     stop: watch::Sender<bool>,
     restore: RestoreState,
-    /// The clients that wait to be killed or restarted for a restore.
+    /// The clients that wait to be killed or started for a restore.
     restartable: Vec<RestartableClient>,
     decisions: Decisions,
     growth_steps: watch::Sender<u32>,
@@ -373,10 +376,14 @@ impl Run {
     }
 
     fn add_workload(&mut self, id: ClientId, kind: Workload) {
+        if self.awaits_restore() && kind.starts_after_restore() {
+            self.start_after_restore(id, kind);
+            return;
+        }
         let name = format!("c{}", id.0);
         let pace = |rng: &mut SmallRng| kind.pace_ms(rng.random_range(100..400));
         let context = self.context(id, &name, pace);
-        if self.will_restart(kind, &context) {
+        if self.awaits_restore() && kind.is_restartable() {
             self.add_restartable(name, kind, context);
         } else {
             self.add(name, workload::run(kind, context));

@@ -5,6 +5,7 @@ mod all_nodes;
 mod amqp;
 mod bindings;
 mod churn;
+mod codecs;
 mod compaction;
 mod delete_records;
 mod direct;
@@ -79,6 +80,8 @@ pub enum Workload {
     Retention,
     /// Deletes records.
     RecordDeleter,
+    /// Changes the `compression` setting of all topics.
+    CodecChanger,
     /// Requests the earliest and latest offsets of partitions.
     OffsetProber,
     /// Sends messages to queues.
@@ -267,10 +270,8 @@ impl Topics {
     /// Returns the topics and queues for a run with these clients.
     #[must_use]
     pub fn of(clients: &[Workload]) -> Self {
-        let suites = Suite::DRAWN
+        let suites = Suite::ALL
             .into_iter()
-            .chain(Suite::ADDED.iter().copied())
-            .chain([Suite::Schemas, Suite::Growth])
             .filter(|suite| clients.iter().any(|kind| suite.clients().contains(kind)));
         let suites: Vec<Suite> = suites.collect();
         let has_groups = suites.contains(&Suite::Groups);
@@ -335,6 +336,7 @@ pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
         Workload::TopicChurn => churn::run(context).await,
         Workload::Retention => retention::run(context).await,
         Workload::RecordDeleter => delete_records::run(context).await,
+        Workload::CodecChanger => Box::pin(codecs::run(context)).await,
         Workload::OffsetProber => probe::run(context).await,
         Workload::QueueSender => {
             let queues = context.topics.queues.clone();

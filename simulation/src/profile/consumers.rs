@@ -15,20 +15,34 @@ pub(super) const KINDS: [&str; 8] = [
     "partial-partition",
 ];
 
+pub(super) const CLIENTS: [Workload; 10] = [
+    Workload::ConsumerFeeder,
+    Workload::ConsumerCounter,
+    Workload::ConnectedConsumer(SINGLE_ACTIVE),
+    Workload::ConnectedConsumer(SINGLE_ACTIVE),
+    Workload::ConnectedConsumer(SINGLE_ACTIVE),
+    Workload::ConnectedConsumer(EXCLUSIVE),
+    Workload::ConnectedConsumer(EXCLUSIVE),
+    Workload::ConnectedConsumer(AUTO_DELETE),
+    Workload::ConnectedConsumer(AUTO_DELETE),
+    Workload::ConnectedConsumer(IF_UNUSED),
+];
+
+/// Returns the lease duration of AMQP deliveries. Short leases would expire about when a detach
+/// must release them, and hide its failure.
+pub(super) fn lease_ms() -> u32 {
+    kontiki_amqp::Options::default().lease_ms
+}
+
 impl SeedParams {
     pub(super) fn with_connected_consumers(mut self) -> Self {
-        self.clients = vec![Workload::ConsumerFeeder, Workload::ConsumerCounter];
-        for (queue, count) in [(SINGLE_ACTIVE, 3), (EXCLUSIVE, 2), (AUTO_DELETE, 2), (IF_UNUSED, 1)]
-        {
-            self.clients.extend(vec![Workload::ConnectedConsumer(queue); count]);
-        }
+        self.clients = CLIENTS.to_vec();
         if self.seed.is_multiple_of(4) {
             self.clients.extend([Suite::Consumers, Suite::Streams].map(Suite::clients).concat());
         }
         // With one shard, every change of a data shard's leader affects every queue.
         self.cluster.shards = 1;
-        // Short leases would expire about when a detach must release them, and hide its failure.
-        self.amqp_lease_ms = kontiki_amqp::Options::default().lease_ms;
+        self.amqp_lease_ms = lease_ms();
         self
     }
 }

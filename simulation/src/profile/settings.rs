@@ -39,9 +39,13 @@ pub(super) fn broker(seed: u64, has_streams: bool, rng: &mut SmallRng) -> kontik
     options.route.timeout_ms = 8_000;
     options.route.open_timeout_ms = 500;
     if has_streams {
-        let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "streams"));
-        let sizes = [4 << 10, 8 << 10, 16 << 10];
-        options.queues.receive_bytes_max = *sizes.choose(&mut rng).expect("the list is not empty");
+        options.queues.receive_bytes_max = receive_bytes_max(seed);
     }
     options
+}
+
+/// Returns a limit on receives that the large messages of the Streams suite exceed.
+pub(super) fn receive_bytes_max(seed: u64) -> usize {
+    let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "streams"));
+    *[4 << 10, 8 << 10, 16 << 10].choose(&mut rng).expect("the list is not empty")
 }

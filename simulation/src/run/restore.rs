@@ -1,6 +1,7 @@
 //! Replaces the cluster for a restore. The clients of restartable suites are killed with the old
 //! cluster, and started again once the restore is complete, as `docs/backup.md` requires of
-//! transactional producers and of readers that track their own offsets.
+//! transactional producers and of readers that track their own offsets. The clients of other
+//! features start only then, on the topics and queues that the backup holds.
 
 use futures_util::future::{AbortHandle, abortable};
 
@@ -14,25 +15,30 @@ use crate::workload::{self, Context, RestorePhase, Workload};
 /// The difference between the IDs of a killed client and its replacement.
 const RESTARTED_ID_OFFSET: u32 = 100;
 
-/// A client that a restore kills and starts again.
+/// A client that starts, or starts again, once a restore is complete.
 pub(super) struct RestartableClient {
     id: ClientId,
     kind: Workload,
-    kill: AbortHandle,
+    /// `None` if the client does not run on the old cluster.
+    kill: Option<AbortHandle>,
 }
 
 impl Run {
-    /// Whether a client must be added with [`Self::add_restartable`].
-    pub(super) fn will_restart(&self, kind: Workload, context: &Context) -> bool {
-        let is_restore = self.cluster.params.profile == Profile::Restore;
-        is_restore && kind.is_restartable() && !context.is_restarted
+    /// Whether the cluster will be replaced by a restored one.
+    pub(super) fn awaits_restore(&self) -> bool {
+        self.cluster.params.profile == Profile::Restore && self.evidence.restore.is_none()
+    }
+
+    /// Adds a client that runs only on the restored cluster.
+    pub(super) fn start_after_restore(&mut self, id: ClientId, kind: Workload) {
+        self.restartable.push(RestartableClient { id, kind, kill: None });
     }
 
     /// Adds a client that can be killed. Its pending operations then have an unknown outcome.
     pub(super) fn add_restartable(&mut self, name: String, kind: Workload, context: Context) {
         let (id, recorder, trace) = (context.id, context.recorder.clone(), context.trace.clone());
         let (work, kill) = abortable(Box::pin(workload::run(kind, context)));
-        self.restartable.push(RestartableClient { id, kind, kill });
+        self.restartable.push(RestartableClient { id, kind, kill: Some(kill) });
         self.add(name, async move {
             if let Ok(result) = work.await {
                 return result;
@@ -66,8 +72,8 @@ impl Run {
         // Forget what was observed so far: the new cluster reuses terms, indexes and replica IDs.
         self.probes().clear();
         self.samples.clear();
-        for client in &self.restartable {
-            client.kill.abort();
+        for kill in self.restartable.iter().filter_map(|client| client.kill.as_ref()) {
+            kill.abort();
         }
         let now = self.cluster.now();
         self.evidence.restore = Some(self.restore.record(|times| times.replaced_at = now));

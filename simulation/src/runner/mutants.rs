@@ -3,6 +3,8 @@
 //!
 //! Each mutant is first run with its known seed from `mutant-seeds.txt`. Code changes can make that
 //! seed miss the bug; other seeds are then tried.
+//!
+//! A mutant's own profile runs unmixed: its clients detect the bug, and others only cost time.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -133,7 +135,8 @@ fn replay<'a>(
     let work = |(name, seed): (&'a str, u64), stop: &CancelFlag| {
         let run = |mutant: Option<&str>| {
             let (profile, mutant) = (names::profile_of(name).to_owned(), mutant.map(str::to_owned));
-            let config = RunTemplate { profile, mutant, ..RunTemplate::default() }.with_seed(seed);
+            let template = RunTemplate { profile, mutant, unmixed: true, ..RunTemplate::default() };
+            let config = template.with_seed(seed);
             spawner.run(&OneArgs { config, ..OneArgs::default() }, stop)
         };
         let control = || controls[&key((name, seed))].get_or_init(|| run(None)).clone();
@@ -197,6 +200,7 @@ fn search(
     let template = RunTemplate {
         profile: args.profile.clone().unwrap_or_else(|| names::profile_of(mutant).to_owned()),
         mutant: Some(mutant.to_owned()),
+        unmixed: args.profile.is_none(),
         ..RunTemplate::default()
     };
     let (mut seeds, mut detected, mut fatal) = (0, None, None);

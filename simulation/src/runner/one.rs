@@ -97,6 +97,7 @@ fn run_from_args(args: &OneArgs) -> anyhow::Result<(RunResult, Details)> {
         profile: profile.with_context(|| format!("unknown profile {}", config.profile))?,
         nodes: config.nodes,
         duration_ms: config.duration_ms,
+        is_unmixed: config.unmixed,
         drop: config.drop.to_vec(),
         mutant: mutant.transpose()?,
     };

@@ -22,6 +22,10 @@ pub struct RunTemplate {
     /// depends on the profile).
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     pub duration_ms: Option<u64>,
+    /// Run only the profile's own clients (default: half of the seeds of a general profile draw
+    /// their clients from all features).
+    #[arg(long)]
+    pub unmixed: bool,
 }
 
 impl RunTemplate {
@@ -35,6 +39,7 @@ impl RunTemplate {
             drop: FaultNumbers::default(),
             mutant: self.mutant.clone(),
             duration_ms: self.duration_ms,
+            unmixed: self.unmixed,
         }
     }
 }
@@ -61,6 +66,10 @@ pub struct RunConfig {
     /// depends on the profile).
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     pub duration_ms: Option<u64>,
+    /// Run only the profile's own clients (default: half of the seeds of a general profile draw
+    /// their clients from all features).
+    #[arg(long)]
+    pub unmixed: bool,
 }
 
 impl RunConfig {
@@ -83,6 +92,9 @@ impl RunConfig {
         }
         if let Some(duration_ms) = self.duration_ms {
             add("--duration-ms", duration_ms.to_string());
+        }
+        if self.unmixed {
+            argv.push("--unmixed".to_owned());
         }
         argv
     }

@@ -41,7 +41,24 @@ pub enum Suite {
 const DEDUPLICATION_WINDOW: (&str, &str) = ("deduplication_window_ms", "86400000");
 
 impl Suite {
-    /// The suites that a general profile adds at random.
+    /// All suites, in the order in which their queues are created and drained.
+    pub const ALL: [Self; 13] = [
+        Self::Exchanges,
+        Self::Redrives,
+        Self::Consumers,
+        Self::Subscription,
+        Self::Streams,
+        Self::Groups,
+        Self::Amqp,
+        Self::Compaction,
+        Self::Units,
+        Self::KafkaTransactions,
+        Self::Events,
+        Self::Schemas,
+        Self::Growth,
+    ];
+
+    /// The suites that the base workload includes at random.
     pub const DRAWN: [Self; 7] = [
         Self::Exchanges,
         Self::Redrives,
@@ -52,12 +69,8 @@ impl Suite {
         Self::Amqp,
     ];
 
-    /// The suites that the fault profiles add to a tenth of their seeds.
-    pub const ADDED: &[Self] =
-        &[Self::Compaction, Self::Units, Self::KafkaTransactions, Self::Events];
-
-    /// The suites that `restore` and `liveness` add to some seeds. A restore kills their clients
-    /// and starts new ones, which must continue with the same topics and queues.
+    /// The suites that run before and after a restore. It kills their clients and starts new ones,
+    /// which must continue with the same topics and queues.
     pub const RESTARTABLE: &[Self] = &[Self::Units, Self::KafkaTransactions, Self::Events];
 
     /// Returns the [name](crate::history::Call::name) of the operation that must keep succeeding
@@ -190,7 +203,15 @@ impl Workload {
     /// Whether a restore kills and restarts the client.
     #[must_use]
     pub fn is_restartable(self) -> bool {
-        Suite::RESTARTABLE.iter().any(|suite| suite.clients().contains(&self))
+        self == Self::CodecChanger
+            || Suite::RESTARTABLE.iter().any(|suite| suite.clients().contains(&self))
+    }
+
+    /// Whether the client starts only once a restore is complete. Its checks cannot tell the writes
+    /// that a restore undoes from lost ones, because it does not continue an earlier history.
+    #[must_use]
+    pub fn starts_after_restore(self) -> bool {
+        !self.is_restartable() && !matches!(self, Self::Restorer | Self::OutlivingProducer)
     }
 
     /// Returns the minimum and maximum pause between two operations of this workload. `base_max_ms`
@@ -227,6 +248,7 @@ impl Workload {
             | Self::TopicChurn
             | Self::Retention
             | Self::RecordDeleter
+            | Self::CodecChanger
             | Self::OffsetProber
             | Self::QueueSender
             | Self::QueueWorker

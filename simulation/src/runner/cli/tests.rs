@@ -16,6 +16,7 @@ fn run_config() -> RunConfig {
         drop: FaultNumbers::from_iter([0, 1, 2, 3, 7]),
         mutant: Some("skip-truncation".to_owned()),
         duration_ms: Some(4_000),
+        unmixed: true,
     }
 }
 
@@ -85,7 +86,7 @@ fn replay_command_round_trips() {
     assert_eq!(
         command,
         "kontiki sim replay --seed 77 --profile swarm --nodes 5 --drop 0-3,7 \
-         --mutant skip-truncation --duration-ms 4000"
+         --mutant skip-truncation --duration-ms 4000 --unmixed"
     );
     let argv: Vec<&str> = command.split(' ').skip(2).collect();
     let Ok(Command::Replay(parsed)) = parse(&argv) else { panic!("{command}") };
