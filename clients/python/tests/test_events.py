@@ -152,6 +152,18 @@ def test_a_subscription_misses_and_repeats_nothing_when_nodes_fail(cluster, stor
     assert positions(events) == list(range(1, 61))
 
 
+def test_a_subscription_gets_the_events_that_a_limit_hides_also_after_it_reconnects(store):
+    store.alter_stream("a", count_max=1)
+    fill(store, "a", 3)
+    with store.subscribe("a") as subscription:
+        assert [event.revision for event in subscription.poll()] == [2]
+        subscription._stream.reopen()
+        fill(store, "a", 5)
+        events = wait_until(subscription.poll)
+        assert [event.revision for event in events] == [3, 4, 5, 6, 7]
+        assert not subscription.missed
+
+
 def test_a_unit_appends_together_with_its_other_writes(client, store, name, lose_response):
     def commit(body, count):
         unit = client.unit().send(name, body)

@@ -133,6 +133,8 @@ impl FeatureLevel {
     pub const LOST_BATCHES: Self = Self(9);
     /// The feature level from which a replica catches up by range copy.
     pub const RANGE_COPY: Self = Self(9);
+    /// The feature level from which an event store records the events that its cleanup removes.
+    pub const REMOVED_EVENTS: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }

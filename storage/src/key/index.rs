@@ -9,6 +9,9 @@
 //!    5 cleanup    [time u64][stream]                           the stream may have hidden events
 //!    6 id expiry  [time u64][digest, 16 bytes]                 the id of a removed event expires
 //!    7 lookup     [key]                                        the offset of the newest record
+//!    8 removed    [offset u64]                                 a removed event's stream and type
+//!    9 merged     [stream length u16][stream][type]            the offset of their merged row 8
+//!   10 removals                                                the number of removals
 //! ```
 
 use bytes::{BufMut as _, Bytes};
@@ -25,6 +28,9 @@ const TAG: u8 = 4;
 const CLEANUP: u8 = 5;
 const ID_EXPIRY: u8 = 6;
 const LOOKUP: u8 = 7;
+const REMOVED: u8 = 8;
+const MERGED: u8 = 9;
+const REMOVALS: u8 = 10;
 
 /// Length of the part of a key that precedes its index's own fields.
 const PREFIX_BYTES: usize = SPACE_BYTES + 1 + 8 + 1;
@@ -81,6 +87,25 @@ impl IndexKeys {
         self.build(ID_EXPIRY, &[&time_ms.to_be_bytes(), digest])
     }
 
+    /// Key of a removed event. [`last_number`] returns the offset.
+    #[must_use]
+    pub fn removed(self, offset: Offset) -> Bytes {
+        self.build(REMOVED, &[&offset.0.to_be_bytes()])
+    }
+
+    /// Key of the offset of the removed event that also stands for the earlier ones with its stream
+    /// and type.
+    #[must_use]
+    pub fn merged(self, stream: &str, event_type: &str) -> Bytes {
+        self.build(MERGED, &[&length(stream), stream.as_bytes(), event_type.as_bytes()])
+    }
+
+    /// Key of the number of commands that have written [`removed`](Self::removed) rows.
+    #[must_use]
+    pub fn removals(self) -> Bytes {
+        self.build(REMOVALS, &[])
+    }
+
     /// Key of the newest record with a record key.
     #[must_use]
     pub fn lookup(self, record_key: &[u8]) -> Bytes {
@@ -120,6 +145,12 @@ pub enum EventRowKind {
     Cleanup,
     /// See [`IndexKeys::id_expiry`].
     IdExpiry,
+    /// See [`IndexKeys::removed`].
+    Removed,
+    /// See [`IndexKeys::merged`].
+    Merged,
+    /// See [`IndexKeys::removals`].
+    Removals,
 }
 
 /// Returns the type of a row; `None` unless it belongs to the index of an event store.
@@ -132,6 +163,9 @@ pub fn event_row_kind(key: &[u8]) -> Option<EventRowKind> {
         (INDEX, TAG) => Some(EventRowKind::Tag),
         (INDEX, CLEANUP) => Some(EventRowKind::Cleanup),
         (INDEX, ID_EXPIRY) => Some(EventRowKind::IdExpiry),
+        (INDEX, REMOVED) => Some(EventRowKind::Removed),
+        (INDEX, MERGED) => Some(EventRowKind::Merged),
+        (INDEX, REMOVALS) => Some(EventRowKind::Removals),
         _ => None,
     }
 }
@@ -156,7 +190,7 @@ pub fn fields(key: &[u8]) -> &[u8] {
     key.get(PREFIX_BYTES..).unwrap_or_default()
 }
 
-/// Returns the number at the end of the key of an event or a tag.
+/// Returns the number at the end of the key of an event, a tag or a removed event.
 #[must_use]
 pub fn last_number(key: &[u8]) -> Option<u64> {
     fields(key).last_chunk().copied().map(u64::from_be_bytes)
@@ -175,7 +209,7 @@ mod tests {
     fn the_layout_is_fixed() {
         let keys = IndexKeys { space: Space::first(ShardId(2)), partition: PartitionId(7) };
         let prefix = b"\0\0\0\x02\0\0\0\x01\x1d\0\0\0\0\0\0\0\x07";
-        let layouts: [(Bytes, &[u8]); 7] = [
+        let layouts: [(Bytes, &[u8]); 10] = [
             (keys.stream("a"), b"\x01a"),
             (keys.event("a", 5), b"\x02\0\x01a\0\0\0\0\0\0\0\x05"),
             (keys.event_id(b"0123456789abcdef"), b"\x030123456789abcdef"),
@@ -183,6 +217,9 @@ mod tests {
             (keys.cleanup(5, "a"), b"\x05\0\0\0\0\0\0\0\x05a"),
             (keys.id_expiry(5, b"0123456789abcdef"), b"\x06\0\0\0\0\0\0\0\x050123456789abcdef"),
             (keys.lookup(b"k"), b"\x07k"),
+            (keys.removed(Offset(5)), b"\x08\0\0\0\0\0\0\0\x05"),
+            (keys.merged("a", "T"), b"\x09\0\x01aT"),
+            (keys.removals(), b"\x0a"),
         ];
         for (key, rest) in layouts {
             assert_eq!(key, [prefix, rest].concat());

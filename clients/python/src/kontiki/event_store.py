@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from kontiki import events as codec
-from kontiki._connection import Connection
+from kontiki._connection import Connection, logger
 from kontiki._process import Owner
 from kontiki._stream import Stream
 from kontiki.conditions import Conflict, Expected, StreamInfo, TagCondition, TagQuery
@@ -27,12 +27,14 @@ class EventPage:
         next: The `start` of the following page, or None if no events remain.
         head: The position of the store's last event when the page was read.
         stream: The state of the stream, if one was read.
+        removals: The number of removals so far, in a `complete` read of the whole store.
     """
 
     events: tuple[Event, ...]
     next: int | None
     head: int
     stream: StreamInfo | None
+    removals: int = 0
 
 
 class EventReader:
@@ -85,6 +87,7 @@ class EventReader:
             page.next if page.HasField("next") else None,
             page.head,
             codec.decode_stream(page.stream) if page.HasField("stream") else None,
+            page.removals,
         )
 
 
@@ -97,6 +100,8 @@ class EventSubscription:
     Attributes:
         next: The `start` for a later subscription: all earlier events were returned or did not
             match.
+        missed: Whether it has fallen so far behind that new events were deleted and removed before
+            it reached them. That is also logged.
     """
 
     def __init__(
@@ -119,6 +124,7 @@ class EventSubscription:
         self._responses = iter(self._stream)
         self._received: deque[Event] = deque()
         self._is_closed = False
+        self.missed = False
         # Without a `start`, the first response determines which events are new.
         self._receive()
         self.next = self._cursor()
@@ -161,6 +167,12 @@ class EventSubscription:
         if response is not None:
             self._received.extend(map(codec.decode_event, response.events))
             self._request.start = response.next
+            if response.HasField("live_from"):
+                self._request.live_from = response.live_from
+            if response.missed:
+                self.missed = True
+                store = self._request.selection.store
+                logger.warning("a subscription to %r has missed events that were deleted", store)
 
     def _cursor(self) -> int:
         if not self._received:
@@ -241,6 +253,7 @@ class EventStore:
         as_of: datetime | None = None,
         limit: int | None = None,
         convert: Conversion | None = None,
+        complete: bool = False,
     ) -> EventReader:
         """Reads a stream, the events with some tags, or else the whole store.
 
@@ -252,12 +265,14 @@ class EventStore:
             since: Omit the events appended before this time.
             as_of: Omit the events appended after this time.
             convert: The version or format in which to return the data.
+            complete: Also return the deleted, truncated and expired events while they are stored,
+                and then placeholders; see `Event.removal`. Not with `backward`, `since` or `as_of`.
         """
         if limit is not None and limit < 1:
             raise InvalidError(f"limit is {limit}, expected 1 or more, or None")
         round_up = timedelta(microseconds=999)
         request = pb.ReadEventsRequest(
-            selection=self._selection(stream, tags, filter),
+            selection=self._selection(stream, tags, filter, complete),
             backward=backward,
             start=start,
             end=end,
@@ -274,9 +289,13 @@ class EventStore:
         filter: EventFilter | None = None,
         start: int | None = 0,
         convert: Conversion | None = None,
+        complete: bool = False,
     ) -> EventSubscription:
-        """Subscribes to the events from the cursor `start` on; with None, only to new ones."""
-        selection = self._selection(stream, tags, filter)
+        """Subscribes to the events from the cursor `start` on; with None, only to new ones.
+
+        It gets each new event, even one that is deleted right away. `complete` is as in `read`.
+        """
+        selection = self._selection(stream, tags, filter, complete)
         return EventSubscription(self._connection, selection, start, convert)
 
     def head(self) -> int:
@@ -333,9 +352,11 @@ class EventStore:
         ).position
 
     def _selection(
-        self, stream: str | None, tags: TagQuery | None, filter: EventFilter | None
+        self, stream: str | None, tags: TagQuery | None, filter: EventFilter | None, complete: bool
     ) -> pb.EventSelection:
-        selection = pb.EventSelection(store=self.name, filter=codec.encode_filter(filter))
+        selection = pb.EventSelection(
+            store=self.name, filter=codec.encode_filter(filter), complete=complete
+        )
         if stream is not None and tags is not None:
             raise InvalidError("both a stream and tags are given: select by one of them")
         if stream is not None:

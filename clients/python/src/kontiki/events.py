@@ -52,6 +52,9 @@ class Event:
         position: Its number in the store, from 1.
         time: The time of the append, in UTC. It never decreases with the position.
         convert_error: The reason why `data` is unchanged, if the reader's `Conversion` failed.
+        removal: 0 for a stored event. Otherwise this is a placeholder from a `complete` read, and
+            the value is the number of the store's removal that included the event. A placeholder
+            has only the stream, type, revision, position and time.
     """
 
     stream: str
@@ -65,6 +68,7 @@ class Event:
     position: int
     time: datetime
     convert_error: str | None = None
+    removal: int = 0
 
 
 @dataclass(frozen=True)
@@ -183,6 +187,7 @@ def decode_event(event: pb.Event) -> Event:
         position=event.position,
         time=from_epoch_ms(event.time_ms),
         convert_error=event.convert_error or None,
+        removal=event.removal,
     )
 
 

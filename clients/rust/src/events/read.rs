@@ -38,6 +38,15 @@ impl Selection {
         self
     }
 
+    /// Accounts for every selected event. The deleted, truncated and expired ones are returned
+    /// while they are stored, and then as placeholders whose [`removal`](v1::Event::removal) is not
+    /// 0. A read must be forward, and not bounded by time.
+    #[must_use]
+    pub fn complete(mut self) -> Self {
+        self.0.complete = true;
+        self
+    }
+
     fn of(source: Source) -> Self {
         let mut selection = Self::default();
         selection.0.source = Some(source);

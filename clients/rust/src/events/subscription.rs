@@ -41,7 +41,8 @@ impl EventSubscription {
 
     /// Returns the next events, and in `next` the cursor that follows them. There may be no events:
     /// the cursor also advances past events that do not match, and an idle subscription returns
-    /// about every 10 seconds. No event is lost if the future is dropped.
+    /// about every 10 seconds. No event is lost if the future is dropped. `missed` is set if new
+    /// events were deleted and removed before the subscription reached them.
     ///
     /// # Errors
     /// Returns the node's error if it refuses the subscription, and UNAVAILABLE or UNKNOWN if no
@@ -53,7 +54,7 @@ impl EventSubscription {
         if let Some(stream) = &mut self.stream {
             let received = timeout(SILENCE_MAX, stream.message()).await;
             if let Ok(Ok(Some(batch))) = received {
-                self.request.start = Some(batch.next);
+                self.advance(&batch);
                 self.backoff.reset();
                 return Ok(batch);
             }
@@ -80,7 +81,18 @@ impl EventSubscription {
             },
         );
         let (stream, first) = Box::pin(call).await?;
-        (self.stream, self.request.start) = (Some(stream), Some(first.next));
+        self.stream = Some(stream);
+        self.advance(&first);
         Ok(first)
+    }
+
+    /// Makes the request resume after `batch`.
+    fn advance(&mut self, batch: &Batch) {
+        self.request.start = Some(batch.next);
+        self.request.live_from = batch.live_from.or(self.request.live_from);
+        if batch.missed {
+            let (store, next) = (&*self.service.store, batch.next);
+            tracing::warn!(store, next, "the subscription has missed events that were deleted");
+        }
     }
 }

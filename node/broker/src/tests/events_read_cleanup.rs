@@ -6,8 +6,8 @@ use kontiki_state::partition::events::CLEANUP_ROWS_MAX;
 
 use super::backups::back_up;
 use super::events_read::{
-    STORE, alter, append, append_all, delete, empty_node, event, events, found, keep, pages,
-    pass_seconds, sized, store_node, stream, tags,
+    STORE, alter, append, append_all, delete, empty_node, event, events, found, keep, of_type,
+    pages, pass_seconds, sized, store_node, stream, tags,
 };
 use super::node::{TestNode, records};
 use crate::events::event::NewEvent;
@@ -25,6 +25,13 @@ async fn clean_up() {
 fn everything() -> Read {
     let filter = EventFilter { include_system: true, ..EventFilter::default() };
     Read { filter, ..Read::default() }
+}
+
+/// Returns the stream and revision of each removed event that a complete read lists.
+async fn removed(node: &TestNode, read: Read) -> Vec<String> {
+    let pages = pages(node, Read { complete_from: Some(0), ..read }).await;
+    let removed = pages.into_iter().flat_map(|page| page.removed);
+    removed.map(|it| format!("{}{}", it.stream, it.revision)).collect()
 }
 
 fn stored_bytes(node: &TestNode) -> u64 {
@@ -63,6 +70,49 @@ async fn hidden_events_leave_the_log_and_consumers_skip_the_gaps() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_raised_limit_shows_the_events_that_are_not_removed_yet() {
+    let node = store_node().await;
+    append(&node, "a a a").await;
+    for (count, expected) in [(1, "a2"), (2, "a1 a2")] {
+        alter(&node, "a", keep(count)).await;
+        assert_eq!(found(&node, stream("a")).await, expected);
+    }
+    clean_up().await;
+    alter(&node, "a", keep(3)).await;
+    assert_eq!(found(&node, stream("a")).await, "a1 a2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_complete_read_lists_exactly_the_removed_events_that_it_selects() {
+    let node = store_node().await;
+    append(&node, "a:Opened:x b:Opened a:Closed:y b:Closed").await;
+    delete(&node, "a", true).await;
+    alter(&node, "b", keep(1)).await;
+    assert!(removed(&node, Read::default()).await.is_empty());
+    clean_up().await;
+    for (read, expected) in [
+        (Read::default(), "a0 b0 a1"),
+        (Read { limit: 1, ..everything() }, "a0 b0 a1"),
+        (Read { start: Some(3), ..Read::default() }, "a1"),
+        (Read { start: Some(4), ..Read::default() }, ""),
+        (Read { end: Some(2), ..Read::default() }, "a0 b0"),
+        (Read { filter: of_type("Opened"), ..Read::default() }, "a0 b0"),
+        (Read { filter: of_type("Other"), ..Read::default() }, ""),
+        (tags(&[("y", "")]), "a1"),
+        (tags(&[("x", "Closed")]), ""),
+        (stream("b"), "b0"),
+        (Read { start: Some(1), ..stream("b") }, ""),
+    ] {
+        assert_eq!(removed(&node, read.clone()).await.join(" "), expected, "{read:?}");
+    }
+    let complete = Read { complete_from: Some(0), ..Read::default() };
+    let page = pages(&node, complete.clone()).await.remove(0);
+    assert!(page.removed.iter().all(|it| (1..=page.removals).contains(&it.removal)));
+    let backward = Read { is_backward: true, ..complete };
+    assert!(node.session.read_events(STORE, backward).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
 async fn many_interleaved_streams_are_cleaned_in_several_commands() {
     let node = store_node().await;
     let names = ["a", "b", "c", "d", "e"];
@@ -75,6 +125,9 @@ async fn many_interleaved_streams_are_cleaned_in_several_commands() {
     clean_up().await;
     assert_eq!(node.metric(REMOVED), 4 * 899);
     assert_eq!(events(&node, Read::default()).await.len(), 904);
+    let complete = Read { complete_from: Some(0), ..Read::default() };
+    assert_eq!(events(&node, complete).await.len(), 904);
+    assert_eq!(removed(&node, Read::default()).await.len(), 4 * 899);
     assert_eq!(events(&node, stream("a")).await.len(), 900);
     alter(&node, "b", keep(0)).await;
     assert_eq!(found(&node, stream("b")).await, "b899");
@@ -87,6 +140,8 @@ async fn a_large_deletion_does_not_delay_a_later_one() {
         append_all(&node, vec![event("a"); 1_500]).await;
     }
     append(&node, "b b").await;
+    // The cleanup spares recent events.
+    pass_seconds(10).await;
     alter(&node, "a", keep(1)).await;
     alter(&node, "b", keep(1)).await;
     // The commands for `a` are full, except the last, so any other count includes the event of `b`.
@@ -158,6 +213,7 @@ async fn a_tombstone_survives_cleanup_and_restore() {
     for node in [&old, &new] {
         assert_eq!(found(node, everything()).await, "b0 c1 a2 b1 $$c0");
         assert_eq!(found(node, tags(&[("x", "")])).await, "b0");
+        assert_eq!(removed(node, Read::default()).await, ["a0", "a1", "c0"]);
         let page = pages(node, stream("a")).await.remove(0);
         assert_eq!((page.events.len(), page.stream.unwrap().status), (0, StreamStatus::Tombstoned));
         let appends = vec![Append { events: vec![event("a")], ..Append::default() }];

@@ -6,18 +6,28 @@ use kontiki_shards::filters::counting_yields;
 use tokio::time::{Instant, sleep};
 
 use super::events_read::{
-    STORE, append, append_all, delete, empty_node, names, of_type, pass_seconds, sized, store_node,
-    stream, tags, with_store,
+    STORE, alter, append, append_all, delete, empty_node, keep, names, of_type, pass_seconds,
+    sized, store_node, stream, tags, with_store,
 };
 use super::node::TestNode;
-use crate::events::request::{Poll, Polled, Read, StreamStatus};
+use crate::events::request::{LimitChanges, Poll, Polled, Read, StreamStatus};
 
 const WAIT: Duration = Duration::from_secs(4);
 
 async fn poll(node: &TestNode, read: Read, start: Option<u64>) -> Polled {
-    let Read { source, filter, limit, .. } = read;
-    let poll = Poll { source, filter, start, limit, wait: WAIT };
+    let Read { source, filter, limit, complete_from, .. } = read;
+    let poll = Poll { source, filter, start, limit, wait: WAIT, complete_from };
     node.session.poll_events(STORE, poll).await.unwrap()
+}
+
+/// Polls as a subscription does after the result `last`.
+async fn poll_after(node: &TestNode, read: &Read, last: &Polled) -> Polled {
+    poll(node, Read { complete_from: last.complete_from, ..read.clone() }, Some(last.next)).await
+}
+
+/// Returns the three sources that select the events `a:T:x`.
+fn sources() -> [Read; 3] {
+    [stream("a"), tags(&[("x", "")]), Read::default()]
 }
 
 fn summary(polled: &Polled) -> (String, u64, bool) {
@@ -109,6 +119,71 @@ async fn checkpoints_advance_across_hidden_and_removed_events() {
     append(&node, "a").await;
     assert_eq!(summary(&poll(&node, stream("a"), Some(1)).await), ("a3".to_owned(), 4, true));
     assert_eq!(summary(&poll(&node, Read::default(), Some(2)).await), ("a3".to_owned(), 6, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_gets_the_events_that_are_hidden_after_their_append() {
+    let age = LimitChanges { age_ms_max: Some(1_000), ..LimitChanges::default() };
+    let truncation = LimitChanges { truncate_before: Some(9), ..LimitChanges::default() };
+    for (limits, is_permanent) in [
+        (Some(keep(1)), false),
+        (Some(age), false),
+        (Some(truncation), false),
+        (None, false),
+        (None, true),
+    ] {
+        let node = store_node().await;
+        append(&node, "a:T:x").await;
+        let mut subscriptions = Vec::new();
+        for read in sources() {
+            subscriptions.push((poll(&node, read.clone(), None).await, read));
+        }
+        append(&node, "a:T:x a:T:x a:T:x").await;
+        match limits {
+            Some(limits) => alter(&node, "a", limits).await,
+            None => delete(&node, "a", is_permanent).await,
+        }
+        pass_seconds(2).await;
+        for (first, read) in &subscriptions {
+            let polled = poll_after(&node, read, first).await;
+            assert_eq!(names(&polled.events), "a1 a2 a3", "{limits:?} {read:?}");
+            assert!(polled.removed.is_empty() && !polled.has_ended());
+        }
+        for read in [stream("a"), tags(&[("x", "")])] {
+            let visible = if limits == Some(keep(1)) { "a3" } else { "" };
+            assert_eq!(names(&poll(&node, read, Some(0)).await.events), visible, "a new one");
+        }
+        let (first, read) = &subscriptions[0];
+        let last = poll_after(&node, read, first).await;
+        assert_eq!(poll_after(&node, read, &last).await.has_ended(), is_permanent);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_cleanup_spares_recent_events_and_a_later_subscriber_is_told_of_the_gap() {
+    let node = store_node().await;
+    alter(&node, "a", keep(1)).await;
+    let mut subscriptions = Vec::new();
+    for read in sources() {
+        let first = poll(&node, read.clone(), None).await;
+        subscriptions.push((first.clone(), first, read));
+    }
+    // Several cleanups run between an append and its poll.
+    for _ in 0..5 {
+        append(&node, "a:T:x a:T:x").await;
+        pass_seconds(8).await;
+        for (_, last, read) in &mut subscriptions {
+            let polled = poll_after(&node, read, last).await;
+            assert_eq!((polled.events.len(), polled.removed.len()), (2, 0), "{read:?}");
+            *last = polled;
+        }
+    }
+    pass_seconds(30).await;
+    for ((first, _, read), count) in subscriptions.iter().zip([1, 9, 9]) {
+        let polled = poll_after(&node, read, first).await;
+        assert_eq!((names(&polled.events), polled.removed.len()), ("a9".to_owned(), count));
+        assert_eq!(polled.removed[count - 1].revision, 8);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,9 @@
 //! * `query`: the request and response between nodes; `serve`: the leader's handler
 //! * `snapshot`: the rows of one read, and its bounds
 //! * `scan`, `tags`: find the events of a source; `page`: collects them
+//! * `complete`: adds the hidden and the removed events to a read
 
+mod complete;
 mod page;
 mod query;
 mod scan;
@@ -46,8 +48,8 @@ impl Events {
     /// # Errors
     /// The request is invalid, or the store does not exist or is unavailable.
     pub async fn poll(&self, store: &str, poll: Poll) -> Result<Polled, Error> {
-        let Poll { source, filter, start, limit, wait } = poll;
-        let read = Read { source, filter, start, limit, ..Read::default() };
+        let Poll { source, filter, start, limit, wait, complete_from } = poll;
+        let read = Read { source, filter, start, limit, complete_from, ..Read::default() };
         let until = Instant::now() + wait.min(WAIT_MAX);
         let polls = Arc::clone(&self.polls);
         let page = loop {
@@ -56,13 +58,14 @@ impl Events {
                 (Err(error), Some(next)) if error.kind == Kind::Throttled => {
                     tokio::time::sleep(error.retry_after().unwrap_or(RETRY_MIN)).await;
                     if Instant::now() >= until {
-                        return Ok(Polled { next, ..Polled::default() });
+                        return Ok(Polled { next, complete_from, ..Polled::default() });
                     }
                 }
                 (result, _) => break result?,
             }
         };
-        let Page { events, next, head, stream } = page;
+        let Page { events, next, head, stream, removed, .. } = page;
+        let complete_from = complete_from.or(Some(end_cursor(head, stream)));
         let is_caught_up = next.is_none();
         if events.is_empty() && is_caught_up && start.is_some() {
             // Every append wakes every tag and filtered subscription. The pause lets many appends
@@ -77,7 +80,7 @@ impl Events {
         let next = next.unwrap_or_else(|| end_cursor(head, stream)).max(start.unwrap_or(0));
         let next =
             next + u64::from(mutant::is(Mutant::EventsSubscriptionSkips) && !events.is_empty());
-        Ok(Polled { events, next, is_caught_up, stream })
+        Ok(Polled { events, next, is_caught_up, stream, removed, complete_from })
     }
 
     /// Returns the state and the limits of a stream, which need not exist.
@@ -112,6 +115,11 @@ impl Events {
     fn check_read(&self, read: &Read) -> Result<(), Error> {
         if read.limit > LIMIT_MAX {
             return Err(Error::invalid("limit", read.limit, &format!("at most {LIMIT_MAX}")));
+        }
+        let has_times = read.since_ms.is_some() || read.as_of_ms.is_some();
+        if read.complete_from.is_some() && (read.is_backward || has_times) {
+            let expected = "false in a read that is backward or bounded by time";
+            return Err(Error::invalid("complete", true, expected));
         }
         match &read.source {
             Source::All => {}

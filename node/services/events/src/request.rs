@@ -8,6 +8,9 @@ use minicbor::{Decode, Encode};
 
 use crate::event::{Event, NewEvent};
 
+/// The number of events in a page whose read sets no limit.
+pub const LIMIT_DEFAULT: usize = 1_000;
+
 /// Events to store atomically, if all conditions hold.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Append {
@@ -187,6 +190,34 @@ pub struct Read {
     /// Maximum number of events; 0 for the default.
     #[n(7)]
     pub limit: u32,
+    /// From this cursor on, the page accounts for every selected event: it has the hidden ones too,
+    /// and lists the removed ones. The read must be forward, and without bounds on the time.
+    #[n(8)]
+    pub complete_from: Option<u64>,
+}
+
+/// A selected event that the cleanup has removed. In the read of a stream, one stands for all
+/// removed revisions up to its own, and has no type, position or time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Removed {
+    /// The event's stream.
+    #[n(0)]
+    pub stream: String,
+    /// The event's type.
+    #[n(1)]
+    pub event_type: String,
+    /// The event's revision.
+    #[n(2)]
+    pub revision: u64,
+    /// The event's position.
+    #[n(3)]
+    pub position: u64,
+    /// Append time, in milliseconds since 1970.
+    #[n(4)]
+    pub time_ms: i64,
+    /// The number of the store's removal that included the event, from 1.
+    #[n(5)]
+    pub removal: u64,
 }
 
 /// The result of a [`Read`].
@@ -201,9 +232,16 @@ pub struct Page {
     /// The position of the store's last event when the page was read.
     #[n(2)]
     pub head: u64,
-    /// The state of the stream, if one was read. A tombstoned stream has no events.
+    /// The state of the stream, if one was read. A tombstoned stream has no visible events.
     #[n(3)]
     pub stream: Option<StreamRow>,
+    /// The removed events before `next`, in order; see [`Read::complete_from`]. They do not count
+    /// toward the read's limit.
+    #[n(4)]
+    pub removed: Vec<Removed>,
+    /// The number of removals so far, if the whole store was read with a `complete_from` of 0.
+    #[n(5)]
+    pub removals: u64,
 }
 
 /// A request for the next events of a subscription.
@@ -219,6 +257,8 @@ pub struct Poll {
     pub limit: u32,
     /// The time to wait while `next` cannot advance.
     pub wait: Duration,
+    /// See [`Read::complete_from`]. A subscription passes that of its last result.
+    pub complete_from: Option<u64>,
 }
 
 /// The result of a [`Poll`].
@@ -233,4 +273,18 @@ pub struct Polled {
     pub is_caught_up: bool,
     /// See [`Page::stream`].
     pub stream: Option<StreamRow>,
+    /// See [`Page::removed`].
+    pub removed: Vec<Removed>,
+    /// That of the poll, or else the cursor of the next new event. A subscription thus gets every
+    /// later append, even one that is hidden at once. `None` only if the store was not read.
+    pub complete_from: Option<u64>,
+}
+
+impl Polled {
+    /// Whether the source is a tombstoned stream, and the subscription has had all its events.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        let is_tombstoned = self.stream.is_some_and(|row| row.status == StreamStatus::Tombstoned);
+        is_tombstoned && self.is_caught_up && self.events.is_empty() && self.removed.is_empty()
+    }
 }

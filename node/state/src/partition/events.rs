@@ -6,7 +6,7 @@
 //!
 //! * `rows`: the index rows, and which events are hidden
 //! * `append`: stores a batch of events and its rows
-//! * `cleanup`: removes hidden events and their rows
+//! * `cleanup`: removes hidden events and their rows, and records which events it has removed
 //! * [`read`]: reads the rows
 
 mod append;
@@ -23,4 +23,4 @@ pub use self::cleanup::{
     CLEANUP_ROWS_MAX, CleanEvents, ExpiredId, ID_RETENTION_MS, RemovedEvent, StreamCleanup,
 };
 pub(crate) use self::rows::check_row;
-pub use self::rows::{EventRow, IdDigest, IdRow, StreamRow, StreamStatus, TagRow};
+pub use self::rows::{EventRow, IdDigest, IdRow, RemovedRow, StreamRow, StreamStatus, TagRow};

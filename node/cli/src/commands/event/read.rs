@@ -179,6 +179,9 @@ pub(super) async fn subscribe(
             Some(next) => CommandError::from(error).with_note(format!("resume with --from {next}")),
             None => CommandError::from(error),
         })?;
+        if batch.missed {
+            output::notice("warning: some events were deleted before they could be received");
+        }
         printer.print(&batch.events)?;
         next = Some(batch.next);
     }

@@ -212,8 +212,8 @@ impl Item for v1::KeyedRecord {
 
 impl Item for v1::Event {
     fn convert(&mut self, converter: &mut ItemConverter) -> Result<(), ReadFailure> {
-        // System events have no application schema.
-        if self.r#type.starts_with('$') {
+        // System events have no application schema, and placeholders no data.
+        if self.r#type.starts_with('$') || self.removal != 0 {
             return Ok(());
         }
         let stored = StoredValue { bytes: &self.data, ..StoredValue::default() };

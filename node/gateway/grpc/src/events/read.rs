@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use kontiki_broker::events::event::Event;
-use kontiki_broker::events::request::{Poll, Polled, Read, Source, StreamRow, StreamStatus};
+use kontiki_broker::events::request::{
+    LIMIT_DEFAULT, Poll, Polled, Read, Source, StreamRow, StreamStatus,
+};
 use kontiki_broker::events::tombstoned_error;
 use kontiki_broker::{Error, Kind};
 use kontiki_proto::latest as v1;
@@ -12,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::wire::{description_to_wire, event_to_wire, selection_from_wire};
+use super::wire::{description_to_wire, events_to_wire, selection_from_wire};
 use crate::call::{Call, Responses};
 use crate::{Service, size};
 
@@ -23,8 +24,8 @@ const RESPONSES_MAX: usize = 1;
 const HEARTBEAT: Duration = Duration::from_secs(8);
 /// Minimum pause of a subscription after the node has refused a read because of its load.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// Bytes reserved in a response for the description of a stream.
-const DESCRIPTION_BYTES: usize = 64;
+/// Bytes reserved in a response for its other fields, such as the description of a stream.
+const DESCRIPTION_BYTES: usize = 96;
 
 type SubscribeResult = Result<v1::SubscribeEventsResponse, Status>;
 
@@ -34,10 +35,12 @@ pub(super) async fn subscribe(
     call: Call,
 ) -> Result<Responses<v1::SubscribeEventsResponse>, Error> {
     let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
+    let is_complete = request.selection.as_ref().is_some_and(|selection| selection.complete);
     let (store, source, filter) = selection_from_wire(request.selection);
     service.session.open_event_subscription(&store)?;
     let conversion = conversion.of_stream(stream_of(&source).is_some());
-    let poll = Poll { source, filter, start: request.start, ..Poll::default() };
+    let complete_from = if is_complete { Some(0) } else { request.live_from };
+    let poll = Poll { source, filter, start: request.start, complete_from, ..Poll::default() };
     let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
     let service = service.clone();
     tokio::spawn(async move {
@@ -45,7 +48,7 @@ pub(super) async fn subscribe(
             biased;
             () = responses.closed() => Ok(()),
             error = service.session.ended() => Err(error),
-            result = service.send_events(&store, poll, &responses) => result,
+            result = service.send_events(&store, poll, is_complete, &responses) => result,
         };
         if let Err(error) = result {
             // The client may have disconnected.
@@ -70,16 +73,29 @@ impl Service {
             limit,
             ..
         } = request;
+        let complete_from = selection.as_ref().is_some_and(|it| it.complete).then_some(0);
         let (store, source, filter) = selection_from_wire(selection);
         let stream = stream_of(&source).map(str::to_owned);
-        let read =
-            Read { source, filter, is_backward: backward, start, end, since_ms, as_of_ms, limit };
+        let read = Read {
+            source,
+            filter,
+            is_backward: backward,
+            start,
+            end,
+            since_ms,
+            as_of_ms,
+            limit,
+            complete_from,
+        };
         let page = self.session.read_events(&store, read).await?;
         check_not_tombstoned(stream.as_deref(), page.stream)?;
-        let (events, rest) = self.fit_events(page.events, stream.is_some());
+        let limit = if limit == 0 { LIMIT_DEFAULT } else { limit as usize };
+        let mut events = events_to_wire(page.events, page.removed);
+        let rest = self.fit_events(&mut events, limit, stream.is_some());
         let mut response = v1::ReadEventsResponse::default();
         (response.events, response.next, response.head) = (events, rest.or(page.next), page.head);
-        response.stream = page.stream.map(description_to_wire);
+        (response.stream, response.removals) =
+            (page.stream.map(description_to_wire), page.removals);
         Ok(response)
     }
 
@@ -88,16 +104,25 @@ impl Service {
         &self,
         store: &str,
         mut poll: Poll,
+        is_complete: bool,
         responses: &mpsc::Sender<SubscribeResult>,
     ) -> Result<(), Error> {
         while let Ok(permit) = responses.reserve().await {
             let polled = self.poll_or_pause(store, &poll).await?;
             let stream = stream_of(&poll.source);
-            check_not_tombstoned(stream, polled.stream)?;
-            let (events, rest) = self.fit_events(polled.events, stream.is_some());
+            if let Some(stream) = stream.filter(|_| polled.has_ended()) {
+                return Err(tombstoned_error(stream));
+            }
+            let mut events = events_to_wire(polled.events, polled.removed);
+            let rest = self.fit_events(&mut events, usize::MAX, stream.is_some());
             let mut response = v1::SubscribeEventsResponse::default();
+            if !is_complete {
+                response.missed = events.iter().any(|event| event.removal != 0);
+                events.retain(|event| event.removal == 0);
+            }
             (response.events, response.next) = (events, rest.unwrap_or(polled.next));
             response.caught_up = polled.is_caught_up && rest.is_none();
+            (response.live_from, poll.complete_from) = (polled.complete_from, polled.complete_from);
             (poll.start, poll.wait) = (Some(response.next), HEARTBEAT);
             permit.send(Ok(response));
         }
@@ -111,20 +136,24 @@ impl Service {
             (Err(error), Some(next)) if error.kind == Kind::Throttled => {
                 let pause = error.retry_after().unwrap_or_default();
                 tokio::time::sleep(pause.clamp(PAUSE_MIN, HEARTBEAT)).await;
-                Ok(Polled { next, ..Polled::default() })
+                Ok(Polled { next, complete_from: poll.complete_from, ..Polled::default() })
             }
             (result, _) => result,
         }
     }
 
-    /// Returns the events that fit into one response, and the cursor of the first other one.
-    fn fit_events(&self, events: Vec<Event>, is_stream: bool) -> (Vec<v1::Event>, Option<u64>) {
-        let mut events: Vec<v1::Event> = events.into_iter().map(event_to_wire).collect();
+    /// Keeps the events that fit into one response, and returns the cursor of the first other one.
+    fn fit_events(
+        &self,
+        events: &mut Vec<v1::Event>,
+        limit: usize,
+        is_stream: bool,
+    ) -> Option<u64> {
         let bytes_max = self.options.answer_bytes_max.saturating_sub(DESCRIPTION_BYTES);
-        let count = size::page_length(&events, bytes_max);
+        let count = size::page_length(events.as_slice(), bytes_max).min(limit);
         let rest = events.get(count).map(|it| if is_stream { it.revision } else { it.position });
         events.truncate(count);
-        (events, rest)
+        rest
     }
 }
 

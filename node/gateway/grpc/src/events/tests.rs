@@ -328,6 +328,35 @@ async fn streams_are_limited_deleted_and_tombstoned() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_resumed_subscription_gets_hidden_events_or_is_told_that_they_are_removed() {
+    let service = start().await;
+    let first = next(&mut subscribe(&service, selection(Some("s")), None).await).await.unwrap();
+    let resume = async || {
+        let mut request = v1::SubscribeEventsRequest::default();
+        request.selection = Some(selection(Some("s")));
+        (request.start, request.live_from) = (Some(first.next), first.live_from);
+        let mut subscription = outcome(service.subscribe(Request::new(request)).await).unwrap();
+        let response = next(&mut subscription).await.unwrap();
+        assert_eq!(end(subscription).await.code, Code::STREAM_TOMBSTONED.0);
+        (response.events.len(), response.missed)
+    };
+    for stream in ["s", "other", "s"] {
+        append(&service, one(stream, "", None)).await.unwrap();
+    }
+    delete(&service, Some(condition("s", None)), true).await.unwrap();
+    assert_eq!(resume().await, (2, false));
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(resume().await, (0, true));
+
+    let mut request = v1::ReadEventsRequest::default();
+    request.selection.insert(selection(None)).complete = true;
+    request.limit = 2;
+    let page = outcome(service.read(Request::new(request)).await).unwrap();
+    let found: Vec<_> = page.events.iter().map(|it| (it.position, it.removal != 0)).collect();
+    assert_eq!((found, page.next), (vec![(1, true), (2, false)], Some(3)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_subscriber_gets_every_event_once_in_bounded_responses() {
     let service = start().await;
     let mut subscription = subscribe(&service, selection(Some("large")), Some(0)).await;

@@ -5,8 +5,8 @@ use kontiki_broker::Error;
 use kontiki_broker::events::conflict_error;
 use kontiki_broker::events::event::{Event, NewEvent};
 use kontiki_broker::events::request::{
-    Append, AppendOutcome, Appended, Conflict, EventFilter, Expected, IdCheck, Source, StreamRow,
-    StreamStatus, TagItem, TagQuery, TextMatch,
+    Append, AppendOutcome, Appended, Conflict, EventFilter, Expected, IdCheck, Removed, Source,
+    StreamRow, StreamStatus, TagItem, TagQuery, TextMatch,
 };
 use kontiki_proto::latest as v1;
 use v1::event_selection::Source as WireSource;
@@ -80,7 +80,25 @@ pub(crate) fn filter_from_wire(wire: v1::EventFilter) -> EventFilter {
     EventFilter { stream: text(stream), event_type: text(r#type), include_system }
 }
 
-pub(super) fn event_to_wire(event: Event) -> v1::Event {
+/// Converts the events of a page, and puts a placeholder in the place of each removed one.
+pub(super) fn events_to_wire(events: Vec<Event>, removed: Vec<Removed>) -> Vec<v1::Event> {
+    let mut wire: Vec<v1::Event> = events.into_iter().map(event_to_wire).collect();
+    if !removed.is_empty() {
+        wire.extend(removed.into_iter().map(removed_to_wire));
+        wire.sort_by_key(|event| event.position);
+    }
+    wire
+}
+
+fn removed_to_wire(removed: Removed) -> v1::Event {
+    let Removed { stream, event_type, revision, position, time_ms, removal } = removed;
+    let mut wire = v1::Event::default();
+    (wire.stream, wire.r#type, wire.removal) = (stream, event_type, removal);
+    (wire.revision, wire.position, wire.time_ms) = (revision, position, time_ms);
+    wire
+}
+
+fn event_to_wire(event: Event) -> v1::Event {
     let Event { content, revision, position, time_ms } = event;
     let NewEvent { stream, id, event_type, data, metadata, content_type, tags } = content;
     let mut wire = v1::Event::default();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_broker::events::request::{Poll, Polled, StreamStatus};
+use kontiki_broker::events::request::{Poll, Polled};
 use tonic::Status;
 use uuid::Uuid;
 
@@ -28,40 +28,49 @@ pub(super) async fn serve(output: &Output, selection: Selection, id: Uuid) -> Re
         Origin::End => None,
     };
     // Find the end before confirming, so that no event appended after the confirmation is missed.
-    let mut polled = poll(output, &selection, start, Duration::ZERO).await?;
+    let mut polled = poll(output, &selection, start, None, Duration::ZERO).await?;
     output.send(Content::Confirmation(Confirmation { subscription_id: id.to_string() })).await?;
     let mut progress = Progress::new(start.unwrap_or(polled.next), selection.checkpoint_interval);
     loop {
+        let (first, complete_from) = (progress.next, polled.complete_from);
         let step = progress.advance(&polled);
-        let last = polled.next.checked_sub(1);
+        if step.has_fallen_behind {
+            output.send(Content::FellBehind(place_before(output, &selection, first))).await?;
+        }
         output.send_events(polled.events).await?;
         let time = Some(timestamp(output.session.wall_ms()));
         if let Some(at) = step.checkpoint {
             output.send(Content::Checkpoint(Checkpoint { commit: at, prepare: at, time })).await?;
         }
         if step.has_caught_up {
-            let is_stream = selection.stream.is_some();
-            let revision = last.filter(|_| is_stream).map(u64::cast_signed);
-            let position = last.filter(|_| !is_stream).map(position);
-            output.send(Content::CaughtUp(CaughtUp { time, revision, position })).await?;
+            output.send(Content::CaughtUp(place_before(output, &selection, progress.next))).await?;
         }
         let wait = if progress.is_live { WAIT } else { Duration::ZERO };
-        polled = poll(output, &selection, Some(progress.next), wait).await?;
+        polled = poll(output, &selection, Some(progress.next), complete_from, wait).await?;
     }
+}
+
+/// Returns the current time and the cursor before `next`.
+fn place_before(output: &Output, selection: &Selection, next: u64) -> CaughtUp {
+    let (last, is_stream) = (next.checked_sub(1), selection.stream.is_some());
+    let revision = last.filter(|_| is_stream).map(u64::cast_signed);
+    let position = last.filter(|_| !is_stream).map(position);
+    CaughtUp { time: Some(timestamp(output.session.wall_ms())), revision, position }
 }
 
 async fn poll(
     output: &Output,
     selection: &Selection,
     start: Option<u64>,
+    complete_from: Option<u64>,
     wait: Duration,
 ) -> Result<Polled, Status> {
     let (source, filter) = (selection.source(), selection.filter.clone());
-    let poll = Poll { source, filter, start, limit: PAGE_EVENTS, wait };
+    let poll = Poll { source, filter, start, limit: PAGE_EVENTS, wait, complete_from };
     let polled = output.session.poll_events(output.store(), poll).await.map_err(status)?;
-    match (&selection.stream, polled.stream.map(|row| row.status)) {
-        (Some(stream), Some(StreamStatus::Tombstoned)) => Err(stream_deleted(stream)),
-        (_, _) => Ok(polled),
+    match &selection.stream {
+        Some(stream) if polled.has_ended() => Err(stream_deleted(stream)),
+        Some(_) | None => Ok(polled),
     }
 }
 
@@ -80,9 +89,11 @@ struct Progress {
     is_live: bool,
 }
 
-/// The responses that follow the events of a poll.
+/// The responses that accompany the events of a poll.
 #[derive(Debug, PartialEq, Eq)]
 struct Step {
+    /// Whether a live subscription has missed events.
+    has_fallen_behind: bool,
     checkpoint: Option<u64>,
     has_caught_up: bool,
 }
@@ -94,6 +105,8 @@ impl Progress {
 
     fn advance(&mut self, polled: &Polled) -> Step {
         let is_idle = polled.next == self.next;
+        let has_fallen_behind = self.is_live && !polled.removed.is_empty();
+        self.is_live &= !has_fallen_behind;
         let has_caught_up = !self.is_live && polled.is_caught_up;
         (self.next, self.is_live) = (polled.next, self.is_live || has_caught_up);
         // A client resumes after its checkpoint, so it must be the position of an examined event.
@@ -105,12 +118,14 @@ impl Progress {
         if is_due {
             self.checkpoint = examined;
         }
-        Step { checkpoint: is_due.then_some(examined), has_caught_up }
+        Step { has_fallen_behind, checkpoint: is_due.then_some(examined), has_caught_up }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use kontiki_broker::events::request::Removed;
+
     use super::*;
 
     fn advance(progress: &mut Progress, next: u64, is_caught_up: bool) -> (Option<u64>, bool) {
@@ -127,6 +142,16 @@ mod tests {
         assert_eq!(advance(&mut progress, 14, true), (None, false));
         assert_eq!(advance(&mut progress, 14, true), (Some(13), false), "the store is idle");
         assert_eq!(advance(&mut progress, 14, true), (None, false));
+    }
+
+    #[test]
+    fn a_live_subscription_that_misses_events_falls_behind_and_catches_up_again() {
+        let mut progress = Progress::new(0, None);
+        assert_eq!(advance(&mut progress, 1, true), (None, true));
+        let missed = Polled { next: 5, removed: vec![Removed::default()], ..Polled::default() };
+        assert!(progress.advance(&missed).has_fallen_behind);
+        assert!(!progress.advance(&Polled { next: 7, ..missed }).has_fallen_behind);
+        assert_eq!(advance(&mut progress, 9, true), (None, true));
     }
 
     #[test]

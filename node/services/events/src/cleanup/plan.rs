@@ -14,6 +14,7 @@ use kontiki_records::{Decompressor, Retained};
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadContext, StorageResult};
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::events::{
     CLEANUP_ROWS_MAX, CleanEvents, RemovedEvent, StreamCleanup, StreamRow,
@@ -24,6 +25,9 @@ use kontiki_storage::key::index::IndexKeys;
 
 use crate::event::Event;
 
+/// An event stays for this long after its append, even if it is hidden at once. Subscribers and
+/// projectors that keep up, or reconnect in this time, therefore get every event.
+const GRACE_MS: u64 = 10_000;
 /// A command ends after batches of this many bytes.
 const COMMAND_BYTES_MAX: usize = 1 << 20;
 /// A stream's turn ends when it has at least one in this many of a command's events.
@@ -134,9 +138,12 @@ impl<'a> Plan<'a> {
     async fn enqueue(&mut self, number: usize) -> Result<(), Error> {
         let DueStream { name, row, next, .. } = &self.streams[number];
         let event = self.rows.read(|index| index.event(name, *next)).await?;
-        // The log's last record stays. Applying the command schedules its stream again.
+        // Recent events and the log's last record stay. Applying the command schedules their stream
+        // again. A time far in the future, from a wrong clock, must not prevent the removal.
         let removable = event.filter(|event| {
-            row.hides(*next, event.time_ms, self.rows.now_ms) && event.offset.0 + 1 < self.log_end.0
+            row.hides(*next, event.time_ms, self.rows.now_ms)
+                && event.time_ms.abs_diff(self.rows.now_ms) >= GRACE_MS
+                && event.offset.0 + 1 < self.log_end.0
         });
         match removable {
             Some(event) => self.hidden.push(Reverse((event.offset, number))),
@@ -194,6 +201,7 @@ impl<'a> Plan<'a> {
         let end = stored.next_offset();
         command.bytes += stored.row.payload.len();
         let batch = self.rows.reading.batch(stored).await?;
+        let has_types = self.rows.reading.node.feature_level() >= FeatureLevel::REMOVED_EVENTS;
         let mut removed = Vec::new();
         for record in batch.records(&STORED_LIMITS)? {
             let Some(&Reverse((offset, number))) = self.hidden.peek() else { break };
@@ -206,7 +214,8 @@ impl<'a> Plan<'a> {
             }
             removed.push(record.offset);
             let event = Event::from_record(record).content;
-            let event = RemovedEvent { id: event.id_digest(), tags: event.tags };
+            let (id, event_type) = (event.id_digest(), has_types.then_some(event.event_type));
+            let event = RemovedEvent { id, tags: event.tags, event_type };
             command.stream(number, &self.streams[number]).events.push(event);
             command.events += 1;
             self.hidden.pop();

@@ -21,10 +21,8 @@ use super::query::Summary;
 use super::snapshot::Snapshot;
 use crate::event::type_of;
 use crate::filter::CompiledFilter;
-use crate::request::Read;
+use crate::request::{LIMIT_DEFAULT, Read};
 
-/// The number of events in a page whose read sets no limit.
-const LIMIT_DEFAULT: usize = 1_000;
 /// Maximum size of a page's records, unless it has only one. An event is about as large in a
 /// client's encoding, so a response stays far below gRPC's default limit of 4 MiB.
 const BYTES_MAX: u32 = 2 << 20;
@@ -322,6 +320,6 @@ impl<'a> PageBuilder<'a> {
         };
         let next = next.map(|number| number + self.snapshot.cursor_shift());
         let (head, stream) = (self.snapshot.head(), self.snapshot.stream);
-        Ok((Summary { positions: self.positions, next, head, stream }, batch))
+        Ok((Summary { positions: self.positions, next, head, stream, ..Summary::default() }, batch))
     }
 }

@@ -10,7 +10,7 @@ use kontiki_shards::{Error, peer_requests};
 use minicbor::{Decode, Encode};
 
 use crate::event::Event;
-use crate::request::{Page, Read, StreamRow};
+use crate::request::{Page, Read, Removed, StreamRow};
 
 /// Maximum number of events in a page.
 pub(super) const LIMIT_MAX: u32 = 10_000;
@@ -45,6 +45,11 @@ pub(super) struct Summary {
     pub(super) head: u64,
     #[n(3)]
     pub(super) stream: Option<StreamRow>,
+    /// Like the next field, set only for a complete read, which an earlier release does not know.
+    #[n(4)]
+    pub(super) removed: Option<Vec<Removed>>,
+    #[n(5)]
+    pub(super) removals: Option<u64>,
 }
 
 impl Summary {
@@ -57,7 +62,7 @@ impl Summary {
 
 /// Decodes the response of [`Summary::with_batch`].
 pub(super) fn decode_page(summary: Summary, mut payloads: Vec<Bytes>) -> Result<Page, Error> {
-    let Summary { positions, next, head, stream } = summary;
+    let Summary { positions, next, head, stream, removed, removals } = summary;
     let mut events = Vec::with_capacity(positions.len());
     if let Some(bytes) = payloads.pop() {
         let records = Batch::from_verified(bytes, &STORED_LIMITS)?.records(&STORED_LIMITS)?;
@@ -68,7 +73,8 @@ pub(super) fn decode_page(summary: Summary, mut payloads: Vec<Bytes>) -> Result<
     if events.len() != positions.len() {
         return Err(Error::internal("a page of events has fewer records than positions"));
     }
-    Ok(Page { events, next, head, stream })
+    let (removed, removals) = (removed.unwrap_or_default(), removals.unwrap_or(0));
+    Ok(Page { events, next, head, stream, removed, removals })
 }
 
 /// Returns the cursor of the next event that is appended to a source. `stream` is the source's
@@ -90,11 +96,11 @@ mod tests {
         assert_eq!(decode::<Query>(&encode(&query)), Ok(query));
 
         let stream = Some(StreamRow { count: 4, ..StreamRow::default() });
-        let mut summary = Summary { positions: Vec::new(), next: Some(2), head: 9, stream };
+        let mut summary = Summary { next: Some(2), head: 9, stream, ..Summary::default() };
         let decode = |summary: &Summary| decode_page(decode(&encode(summary)).unwrap(), Vec::new());
         assert_eq!(
             decode(&summary),
-            Ok(Page { events: Vec::new(), next: Some(2), head: 9, stream })
+            Ok(Page { next: Some(2), head: 9, stream, ..Page::default() })
         );
         summary.positions.push(1);
         assert!(decode(&summary).is_err(), "a missing record is not skipped");

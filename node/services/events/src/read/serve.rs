@@ -10,6 +10,7 @@ use kontiki_state::partition::events::watch_id;
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 
+use super::complete::Completion;
 use super::page::PageBuilder;
 use super::query::{Query, Summary, end_cursor};
 use super::snapshot::Snapshot;
@@ -37,19 +38,21 @@ impl Events {
         }
         let (read, now_ms) = (&query.read, reading.node.time_ms());
         let filter = self.filters.compile(&read.filter)?;
-        let bounds = reading.check_corruption(snapshot.bounds(read, now_ms)).await?;
+        let mut bounds = reading.check_corruption(snapshot.bounds(read, now_ms)).await?;
+        let completion = Completion::find(reading, &snapshot, &filter, read, &mut bounds).await?;
         let mut page = PageBuilder::new(reading, &snapshot, &filter, read, bounds);
         let scanned = match &read.source {
             Source::All => scan::store(&mut page).await,
             Source::Stream(stream) => scan::stream(&mut page, stream).await,
-            Source::Tags(items) => tags::scan(&mut page, items, now_ms).await,
+            Source::Tags(items) => tags::scan(&mut page, items, now_ms, read.complete_from).await,
         };
         match scanned {
             // The events before a damaged batch are returned first.
             Err(error) if error.is_damaged_batch() && page.has_events() => {}
             scanned => scanned?,
         }
-        let (summary, batch) = page.finish()?;
+        let (mut summary, batch) = page.finish()?;
+        completion.add_to(&mut summary);
         self.metrics.read.inc_by(summary.positions.len() as u64);
         Ok(summary.with_batch(batch))
     }

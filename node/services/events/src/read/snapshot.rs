@@ -74,12 +74,17 @@ impl Snapshot {
         u64::from(self.stream.is_none())
     }
 
-    /// Returns the visible revisions that a read of a stream covers, or else the offsets.
-    pub(super) fn bounds(&self, read: &Read, now_ms: i64) -> StorageResult<Range<u64>> {
+    /// Returns the revisions or offsets between a read's cursors.
+    pub(super) fn requested(&self, read: &Read) -> Range<u64> {
         let (low, high) =
             if read.is_backward { (read.end, read.start) } else { (read.start, read.end) };
-        let mut from = low.unwrap_or(0).saturating_sub(self.cursor_shift());
-        let mut to = high.unwrap_or(u64::MAX).saturating_add(1 - self.cursor_shift());
+        let from = low.unwrap_or(0).saturating_sub(self.cursor_shift());
+        from..high.unwrap_or(u64::MAX).saturating_add(1 - self.cursor_shift())
+    }
+
+    /// Returns the visible revisions that a read of a stream covers, or else the offsets.
+    pub(super) fn bounds(&self, read: &Read, now_ms: i64) -> StorageResult<Range<u64>> {
+        let Range { start: mut from, end: mut to } = self.requested(read);
         let before_ms = read.as_of_ms.map(|time_ms| time_ms.saturating_add(1));
         let (Source::Stream(name), Some(stream)) = (&read.source, self.stream) else {
             if let Some(since_ms) = read.since_ms {

@@ -22,6 +22,7 @@ pub(super) async fn scan(
     page: &mut PageBuilder<'_>,
     items: &[TagItem],
     now_ms: i64,
+    complete_from: Option<u64>,
 ) -> Result<(), Error> {
     let (reading, snapshot) = (page.reading, page.snapshot);
     while !page.is_done() {
@@ -31,6 +32,7 @@ pub(super) async fn scan(
             limit: page.scan_rows(),
             offsets: page.remaining(),
             found: BTreeMap::new(),
+            complete_from: complete_from.unwrap_or(u64::MAX),
         };
         for item in items {
             let rows = reading.check_corruption(round.add(item)).await?;
@@ -53,6 +55,8 @@ struct Round<'a> {
     offsets: Range<u64>,
     /// The events that match an item, by offset.
     found: BTreeMap<u64, TagRow>,
+    /// From this position on, hidden events count as visible.
+    complete_from: u64,
 }
 
 impl Round<'_> {
@@ -113,7 +117,8 @@ impl Round<'_> {
                 None => self.index.stream(name)?,
             };
             streams.insert(name, stream);
-            if !stream.hides(row.revision, row.time_ms, now_ms) {
+            if offset + 1 >= self.complete_from || !stream.hides(row.revision, row.time_ms, now_ms)
+            {
                 entries.push(IndexEntry { number: offset, offset });
             }
         }

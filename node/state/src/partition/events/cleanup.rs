@@ -2,7 +2,10 @@
 //! the command, and `clean` verifies that the events are still hidden.
 //!
 //! A stream's events are removed oldest first, so its stored revisions have no gaps. Its row always
-//! stays, and so does a tombstone, which is never hidden.
+//! stays, and so does a tombstone, which is never hidden. Each removed event leaves a
+//! [`RemovedRow`].
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_storage::id::{Offset, PartitionId};
@@ -12,7 +15,7 @@ use minicbor::{Decode, Encode};
 
 use super::append::cleanup_time;
 use super::read::EventIndex;
-use super::rows::{self, EventRow, IdDigest, StreamRow};
+use super::rows::{self, EventRow, IdDigest, RemovedRow, StreamRow};
 use crate::apply::{ApplyError, Context};
 use crate::merged::MergedView;
 use crate::partition::apply::compact;
@@ -72,6 +75,10 @@ pub struct RemovedEvent {
     /// The event's tags.
     #[n(1)]
     pub tags: Vec<String>,
+    /// The event's type. It is `None` below the feature level `REMOVED_EVENTS`, and the event then
+    /// leaves no [`RemovedRow`].
+    #[n(2)]
+    pub event_type: Option<String>,
 }
 
 /// Identifies an id expiry row. Its value is the offset of the removed event.
@@ -103,6 +110,8 @@ pub(crate) fn clean(
         log_end: state.log_end_offset,
         writes: WriteBatch::new(),
         offsets: Vec::new(),
+        removal: 0,
+        merged: BTreeMap::new(),
     };
     let Some(writes) = plan.build(command)? else {
         return Ok(Reply::Compacted { applied: false });
@@ -123,6 +132,10 @@ struct Plan<'a> {
     writes: WriteBatch,
     /// The offsets of the removed events.
     offsets: Vec<Offset>,
+    /// The [`RemovedRow::removal`] of this command.
+    removal: u64,
+    /// The rows of [`IndexKeys::merged`] in `writes`, which `index` does not have yet.
+    merged: BTreeMap<Bytes, u64>,
 }
 
 impl Plan<'_> {
@@ -138,6 +151,10 @@ impl Plan<'_> {
         }
         for expired in expired_ids {
             self.expire_id(expired)?;
+        }
+        if streams.iter().flat_map(|stream| &stream.events).any(|it| it.event_type.is_some()) {
+            self.removal = self.index.removals()? + 1;
+            self.writes.put(Family::State, self.index.keys.removals(), rows::encode(&self.removal));
         }
         for stream in streams {
             if !self.clean_stream(stream)? {
@@ -155,6 +172,28 @@ impl Plan<'_> {
         if self.index.id(id)?.is_some_and(|row| row.offset == offset) {
             self.writes.delete(Family::State, self.index.keys.event_id(id));
         }
+        self.merge(offset)
+    }
+
+    /// Merges the row of a removed event, so that a stream with a limit keeps a bounded number of
+    /// rows. Ids that expire together are not in offset order.
+    fn merge(&mut self, offset: Offset) -> Result<(), Error> {
+        let (index, keys) = (self.index, self.index.keys);
+        let Some(row) = index.get::<RemovedRow>(&keys.removed(offset))? else { return Ok(()) };
+        let merged_key = keys.merged(&row.stream, &row.event_type);
+        let last = match self.merged.get(&merged_key) {
+            Some(last) => Some(*last),
+            None => index.get::<u64>(&merged_key)?,
+        };
+        if let Some(last) = last.filter(|last| *last != offset.0) {
+            self.writes.delete(Family::State, keys.removed(Offset(last.min(offset.0))));
+        }
+        if last.is_none_or(|last| last < offset.0) {
+            let row = RemovedRow { tag_hashes: None, ..row };
+            self.writes.put(Family::State, keys.removed(offset), rows::encode(&row));
+            self.writes.put(Family::State, merged_key.clone(), rows::encode(&offset.0));
+            self.merged.insert(merged_key, offset.0);
+        }
         Ok(())
     }
 
@@ -166,13 +205,24 @@ impl Plan<'_> {
             return Ok(false);
         }
         let id_expiry_ms = cleanup_time(self.now_ms.saturating_add(ID_RETENTION_MS));
-        for RemovedEvent { id, tags } in &cleanup.events {
+        for RemovedEvent { id, tags, event_type } in &cleanup.events {
             let event = index.event(name, revision)?;
             let hidden = event.filter(|event| stream.hides(revision, event.time_ms, self.now_ms));
-            let Some(EventRow { offset, .. }) = hidden else { return Ok(false) };
+            let Some(EventRow { offset, time_ms }) = hidden else { return Ok(false) };
             self.writes.delete(Family::State, index.keys.event(name, revision));
             for tag in tags {
                 self.writes.delete(Family::State, index.keys.tag(tag, offset));
+            }
+            if let Some(event_type) = event_type {
+                let row = RemovedRow {
+                    stream: name.to_owned(),
+                    revision,
+                    event_type: event_type.clone(),
+                    time_ms,
+                    removal: self.removal,
+                    tag_hashes: Some(tags.iter().map(|tag| rows::tag_hash(tag)).collect()),
+                };
+                self.writes.put(Family::State, index.keys.removed(offset), rows::encode(&row));
             }
             let expiry_key = index.keys.id_expiry(id_expiry_ms, id);
             self.writes.put(Family::State, expiry_key, rows::encode(&offset.0));

@@ -10,7 +10,7 @@ use kontiki_storage::key::index::{IndexKeys, cleanup_of, fields, id_expiry_of, l
 use kontiki_storage::{Error, Family, View, key};
 use minicbor::Decode;
 
-use super::rows::{self, EventRow, IdDigest, IdRow, StreamRow, TagRow};
+use super::rows::{self, EventRow, IdDigest, IdRow, RemovedRow, StreamRow, TagRow};
 use crate::partition::read::Batch;
 use crate::partition::retention;
 
@@ -74,6 +74,20 @@ impl EventIndex<'_> {
         limit: usize,
     ) -> Result<Vec<(u64, TagRow)>, Error> {
         self.scan(|offset| self.keys.tag(tag, Offset(offset)), offsets, order, limit)
+    }
+
+    /// Returns the first `limit` rows of removed events in `offsets`, with their offsets.
+    pub fn removed(
+        self,
+        offsets: Range<u64>,
+        limit: usize,
+    ) -> Result<Vec<(u64, RemovedRow)>, Error> {
+        self.scan(|offset| self.keys.removed(Offset(offset)), offsets, Order::Forward, limit)
+    }
+
+    /// Returns the [`RemovedRow::removal`] of the newest removal, or 0.
+    pub fn removals(self) -> Result<u64, Error> {
+        Ok(self.get(&self.keys.removals())?.unwrap_or(0))
     }
 
     /// Returns an event of a stream, even a hidden one, unless it is removed.
@@ -210,7 +224,7 @@ impl EventIndex<'_> {
         found.iter().map(|(key, _)| parse(key).ok_or_else(malformed)).collect()
     }
 
-    fn get<T: for<'b> Decode<'b, ()>>(self, row_key: &[u8]) -> Result<Option<T>, Error> {
+    pub(super) fn get<T: for<'b> Decode<'b, ()>>(self, row_key: &[u8]) -> Result<Option<T>, Error> {
         let row = self.view.get(Family::State, row_key)?;
         row.map(|row| rows::decode(self.keys, &row)).transpose()
     }

@@ -125,6 +125,44 @@ pub struct TagRow {
     pub time_ms: i64,
 }
 
+/// An event that a cleanup has removed. It lets a reader find out what it has missed.
+///
+/// When the event's id expires, the row is *merged* with the earlier ones of its stream and type:
+/// only the last stays. A reader that has missed any of them still passes that one.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct RemovedRow {
+    /// The event's stream.
+    #[n(0)]
+    pub stream: String,
+    /// The event's revision.
+    #[n(1)]
+    pub revision: u64,
+    /// The event's type.
+    #[n(2)]
+    pub event_type: String,
+    /// Append time, in milliseconds since 1970.
+    #[n(3)]
+    pub time_ms: i64,
+    /// The number of the command that removed the event, from 1.
+    #[n(4)]
+    pub removal: u64,
+    /// Hashes, so that a deletion leaves no tag behind. `None` in a merged row.
+    #[n(5)]
+    pub(super) tag_hashes: Option<Vec<u32>>,
+}
+
+impl RemovedRow {
+    /// Whether an event that the row stands for may have had this tag.
+    #[must_use]
+    pub fn may_have_tag(&self, tag: &str) -> bool {
+        self.tag_hashes.as_ref().is_none_or(|hashes| hashes.contains(&tag_hash(tag)))
+    }
+}
+
+pub(super) fn tag_hash(tag: &str) -> u32 {
+    crc32c::crc32c(tag.as_bytes())
+}
+
 /// Checks that a row of an event index can be decoded. Accepts all other rows.
 pub(crate) fn check_row(space: Space, row_key: &[u8], row: &[u8]) -> Result<(), Error> {
     let Some((kind, partition)) = index::event_row_kind(row_key).zip(key::partition_of(row_key))
@@ -133,8 +171,12 @@ pub(crate) fn check_row(space: Space, row_key: &[u8], row: &[u8]) -> Result<(), 
     };
     let keys = IndexKeys { space, partition };
     let is_key_valid = match kind {
-        EventRowKind::Stream | EventRowKind::Id => true,
-        EventRowKind::Event | EventRowKind::Tag => index::last_number(row_key).is_some(),
+        EventRowKind::Stream | EventRowKind::Id | EventRowKind::Merged | EventRowKind::Removals => {
+            true
+        }
+        EventRowKind::Event | EventRowKind::Tag | EventRowKind::Removed => {
+            index::last_number(row_key).is_some()
+        }
         EventRowKind::Cleanup => index::cleanup_of(row_key).is_some(),
         EventRowKind::IdExpiry => index::id_expiry_of(row_key).is_some(),
     };
@@ -147,7 +189,10 @@ pub(crate) fn check_row(space: Space, row_key: &[u8], row: &[u8]) -> Result<(), 
         EventRowKind::Id => decode::<IdRow>(keys, row).map(drop),
         EventRowKind::Tag => decode::<TagRow>(keys, row).map(drop),
         EventRowKind::Cleanup => Ok(()),
-        EventRowKind::IdExpiry => decode::<u64>(keys, row).map(drop),
+        EventRowKind::Removed => decode::<RemovedRow>(keys, row).map(drop),
+        EventRowKind::IdExpiry | EventRowKind::Merged | EventRowKind::Removals => {
+            decode::<u64>(keys, row).map(drop)
+        }
     }
 }
 

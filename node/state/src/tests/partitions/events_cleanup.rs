@@ -26,6 +26,12 @@ impl Store {
         applied
     }
 
+    /// Returns the rows of removed events, as `offset:type:removal`.
+    fn removed(&mut self) -> Vec<String> {
+        let found = self.index().removed(0..u64::MAX, 100).unwrap();
+        found.iter().map(|(at, row)| format!("{at}:{}:{}", row.event_type, row.removal)).collect()
+    }
+
     fn expired_ids(&mut self) -> Vec<ExpiredId> {
         let found = self.index().id_expiries(&(0, [0; 16]), u64::MAX, 100).unwrap();
         found.into_iter().map(|(time_ms, id)| ExpiredId { time_ms, id }).collect()
@@ -34,10 +40,22 @@ impl Store {
 
 /// Returns the removal of the events at `offsets` from the stream `a`, from revision `first` on.
 fn removal(first: u64, offsets: &[u64], changes: &[BatchChange]) -> CleanEvents {
-    let event = |offset: &u64| RemovedEvent { id: id(*offset), tags: vec!["t".to_owned()] };
+    let event = |offset: &u64| RemovedEvent {
+        id: id(*offset),
+        tags: vec!["t".to_owned()],
+        event_type: None,
+    };
     let (name, events) = ("a".to_owned(), offsets.iter().map(event).collect());
     let streams = vec![StreamCleanup { name, first, events, finished_ms: vec![10_000] }];
     CleanEvents { partition: ID, changes: changes.to_vec(), streams, expired_ids: Vec::new() }
+}
+
+/// Gives each event of a removal one letter of `types` as its type.
+fn typed(mut command: CleanEvents, types: &str) -> CleanEvents {
+    for (event, letter) in command.streams[0].events.iter_mut().zip(types.chars()) {
+        event.event_type = Some(letter.to_string());
+    }
+    command
 }
 
 fn remove(base_offset: u64, record_count: u32) -> BatchChange {
@@ -79,6 +97,7 @@ fn a_cleanup_removes_records_and_rows_and_leaves_a_readable_log() {
         assert_eq!((store.events("a"), store.events("b")), (vec![(3, 4)], vec![(0, 2)]));
         assert_eq!(store.tagged(), [2, 4, 5]);
         assert!(store.cleanups().is_empty());
+        assert!(store.removed().is_empty(), "an earlier release's command applies as before");
         assert_eq!(store.index().stream("a").unwrap().count, 4);
         assert_eq!(store.shard.line("fetch 1 0"), "1..=2 4..=4 5..=5");
         assert_eq!(store.shard.line("fetch 1 3"), "4..=4 5..=5");
@@ -205,6 +224,41 @@ fn an_id_outlives_its_event_and_stays_if_a_later_event_has_it() {
     assert!(store.clean(expire));
     assert_eq!(stored(&mut store), [false, true, true, false]);
     assert!(store.expired_ids().is_empty());
+}
+
+#[test]
+fn removed_events_leave_rows_of_which_the_last_of_each_type_outlives_its_id() {
+    for is_reversed in [false, true] {
+        let mut store = truncated();
+        assert!(store.clean(typed(removal(0, &[0], &[remove(0, 1)]), "T")));
+        assert!(store.clean(typed(removal(1, &[1, 3], &[keep_middle(1)]), "UT")));
+        assert_eq!(store.removed(), ["0:T:1", "1:U:2", "3:T:2"]);
+        assert_eq!(store.index().removals().unwrap(), 2);
+        let tags = |store: &mut Store| {
+            let (_, row) = store.index().removed(3..4, 1).unwrap().remove(0);
+            ["t", "other"].map(|tag| row.may_have_tag(tag))
+        };
+        assert_eq!(tags(&mut store), [true, false]);
+
+        let mut expired_ids = store.expired_ids();
+        if is_reversed {
+            expired_ids.reverse();
+        }
+        store.shard.stamp.time_ms += ID_RETENTION_MS + 10_000;
+        assert!(store.clean(CleanEvents { partition: ID, expired_ids, ..CleanEvents::default() }));
+        assert_eq!(store.removed(), ["1:U:2", "3:T:2"]);
+        assert_eq!(tags(&mut store), [true, true], "the row also stands for the event at 0");
+
+        store.append("a");
+        assert!(store.clean(typed(removal(3, &[4], &[remove(4, 1)]), "T")));
+        let expired_ids = store.expired_ids();
+        store.shard.stamp.time_ms += ID_RETENTION_MS + 10_000;
+        assert!(store.clean(CleanEvents { partition: ID, expired_ids, ..CleanEvents::default() }));
+        assert_eq!(store.removed(), ["1:U:2", "4:T:3"]);
+        check_rows(&store.shard);
+        let mut new = Store { shard: store.shard.restored_into(Shard::new(1), false) };
+        assert_eq!(new.index_rows(), store.index_rows());
+    }
 }
 
 #[test]
