@@ -75,6 +75,13 @@ pub enum Error {
     /// A message has a type or version that this program does not know. A newer one may.
     #[error("{0}")]
     UnknownType(String),
+    /// A projection has missed an event, and does not handle that. It is the default result of
+    /// [`Projection::project_removed`](crate::Projection::project_removed).
+    #[error(
+        "the event was deleted before it was projected (implement project_removed, or rebuild the \
+         model under a new name)"
+    )]
+    EventRemoved,
 }
 
 impl Error {

@@ -1,6 +1,6 @@
 //! The projector: commits the changes of many events to a read model in one unit of work, together
 //! with its checkpoint. The checkpoint is a group offset, and equals the position of the last event
-//! that was examined.
+//! that was examined. Its metadata has the number of the store's removals when the model was begun.
 
 mod backlog;
 mod batch;
@@ -25,6 +25,8 @@ use crate::{Error, ReadModel};
 /// Delay before a projector resumes from its stored checkpoint. It lets another instance that has
 /// fenced this one keep its cache.
 const RESUME_DELAY: Duration = Duration::from_millis(500);
+/// Precedes the number in a checkpoint's metadata. The Python package uses the same.
+const REMOVALS_PREFIX: &str = "removals=";
 
 /// Keeps a [`ReadModel`] up to date, applying each event exactly once.
 ///
@@ -105,15 +107,20 @@ impl<P: Projection> Projector<P> {
 
     /// Projects from the stored checkpoint, with a new cache. Returns `Ok` to be called again.
     async fn follow(&self, bisection: &mut Bisection) -> Result<(), Error> {
-        let mut checkpoint = Box::pin(self.open()).await?;
+        let (mut checkpoint, removals) = Box::pin(self.open()).await?;
         let mut cache = Cache::new(self.cache_bytes_max, checkpoint.is_none());
-        let selection = Selection::all().filter(self.projection.filter());
+        let selection = Selection::all().filter(self.projection.filter()).complete();
         let start = checkpoint.unwrap_or(0);
         let subscription = self.model.store.subscribe(selection, Some(start + 1)).await?;
-        let mut backlog = Backlog::new(subscription, start);
+        let (mut backlog, mut has_warned) = (Backlog::new(subscription, start), false);
         loop {
             backlog.wait(checkpoint.unwrap_or(0)).await?;
-            let mut batch = self.project(&backlog.events, &mut cache, bisection).await?;
+            let mut batch = self.project(&backlog.events, &mut cache, bisection, removals).await?;
+            if let Some(position) = batch.first_omitted.filter(|_| !has_warned) {
+                let model = &self.model.name;
+                tracing::warn!(model, position, "the model omits events that were deleted earlier");
+                has_warned = true;
+            }
             let first = backlog.events.first().map(|event| (event.position, event.stream.clone()));
             let position = backlog.consume(batch.count);
             // This commits even if the first event failed. The failure counts only if no other
@@ -132,22 +139,22 @@ impl<P: Projection> Projector<P> {
     }
 
     /// Returns the checkpoint, after checking that the model and the store match it. Without a
-    /// checkpoint, the model is empty.
-    async fn open(&self) -> Result<Option<u64>, Error> {
+    /// checkpoint, the model is empty. Also returns [`Batch::removals`].
+    async fn open(&self) -> Result<(Option<u64>, u64), Error> {
         let model = &self.model;
         let inconsistent = |problem| Error::Inconsistent { name: model.name.clone(), problem };
         // This also creates the default store.
         let head = model.head().await?;
-        let mut checkpoint = model.checkpoint().await?;
-        if checkpoint.is_none() {
+        let mut checkpoint = model.stable_offset().await?;
+        if checkpoint.offset.is_none() {
             model.create().await?;
             if model.is_empty().await? {
-                return Ok(None);
+                return Ok((None, model.removals().await?));
             }
             // Another instance may have made its first commit meanwhile.
-            checkpoint = model.checkpoint().await?;
+            checkpoint = model.stable_offset().await?;
         }
-        let Some(position) = checkpoint else {
+        let Some(position) = checkpoint.offset else {
             return Err(inconsistent("has values but no checkpoint"));
         };
         if !model.exists().await? {
@@ -156,7 +163,8 @@ impl<P: Projection> Projector<P> {
         if position > head && position > model.head().await? {
             return Err(inconsistent("has a checkpoint after the store's last event"));
         }
-        Ok(checkpoint)
+        let removals = checkpoint.metadata.strip_prefix(REMOVALS_PREFIX);
+        Ok((Some(position), removals.and_then(|number| number.parse().ok()).unwrap_or(0)))
     }
 
     /// Projects the first events, fetching the values that they need.
@@ -165,10 +173,11 @@ impl<P: Projection> Projector<P> {
         events: &[v1::Event],
         cache: &mut Cache,
         bisection: &Bisection,
+        removals: u64,
     ) -> Result<Batch, Error> {
         let events = &events[..events.len().min(bisection.events_max)];
         let dead_letters = self.dead_letter_queue.is_some().then(Vec::new);
-        let mut batch = Batch { dead_letters, ..Batch::default() };
+        let mut batch = Batch { dead_letters, removals, ..Batch::default() };
         if let (Some(first), Some((position, reason))) = (events.first(), &bisection.refused)
             && first.position == *position
         {
@@ -205,7 +214,8 @@ impl<P: Projection> Projector<P> {
             }
         }
         let topic = store.name().to_owned();
-        let offset = v1::GroupOffset { topic, offset: position, ..Default::default() };
+        let metadata = format!("{REMOVALS_PREFIX}{}", batch.removals);
+        let offset = v1::GroupOffset { topic, partition: 0, offset: position, metadata };
         unit.commit_offset(name, offset, checkpoint.map_or(Expected::None, Expected::Offset));
         unit
     }

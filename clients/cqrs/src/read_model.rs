@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kontiki_client::events::{EventStore, Read, Selection};
 use kontiki_client::{Lookups, v1};
 use serde::de::DeserializeOwned;
+use v1::fetch_stable_offsets_response::Position;
 
 use crate::{Error, json};
 
@@ -111,10 +112,15 @@ impl ReadModel {
     /// # Errors
     /// Returns the client's error.
     pub async fn checkpoint(&self) -> Result<Option<u64>, Error> {
+        Ok(self.stable_offset().await?.offset)
+    }
+
+    /// Like [`checkpoint`](Self::checkpoint), with the metadata.
+    pub(crate) async fn stable_offset(&self) -> Result<Position, Error> {
         loop {
             let position = self.fetch_offset().await?;
             if !position.pending {
-                return Ok(position.offset);
+                return Ok(position);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -138,6 +144,11 @@ impl ReadModel {
         Ok(self.store.read(Read::new(Selection::all()).backward().limit(1)).await?.head)
     }
 
+    /// Returns the number of the store's removals so far.
+    pub(crate) async fn removals(&self) -> Result<u64, Error> {
+        Ok(self.store.read(Read::new(Selection::all().complete()).start(u64::MAX)).await?.removals)
+    }
+
     pub(crate) async fn exists(&self) -> Result<bool, Error> {
         let request = v1::DescribeTopicRequest { topic: self.name.clone() };
         let described = self.store.client().admin().describe_topic(request).await;
@@ -154,7 +165,7 @@ impl ReadModel {
         Ok(true)
     }
 
-    async fn fetch_offset(&self) -> Result<v1::fetch_stable_offsets_response::Position, Error> {
+    async fn fetch_offset(&self) -> Result<Position, Error> {
         let partition = v1::TopicPartition { topic: self.store.name().to_owned(), partition: 0 };
         let fetched = self.store.client().fetch_stable_offsets(&self.name, vec![partition]).await;
         Ok(fetched?.pop().unwrap_or_default())

@@ -7,6 +7,7 @@ import sys
 import accounts
 import pytest
 from accounts import Balances, deposit
+from cluster import wait_until
 
 import kontiki
 from kontiki import cqrs
@@ -124,6 +125,40 @@ def test_a_failing_event_stops_the_projector_or_is_dead_lettered(client, model, 
     [dead] = client.receive(queue, max_messages=9)
     assert (dead.key, dead.header("position")) == (b"account-a", b"3")
     assert reason in dead.header("error").decode()
+
+
+def test_a_removed_event_is_reported_only_to_a_projector_that_has_missed_it(
+    client, model, store, caplog
+):
+    class Closing(Balances):
+        def project_removed(self, stored, view):
+            view.delete(stored.stream)
+
+    current, new = (cqrs.ReadModel(client, model.name + it, store=store.name) for it in "ab")
+    deposit(store, 1)
+    deposit(store, 13, account="b")
+    Balances(model).catch_up()
+    missed = deposit(store, 2)
+    Balances(current).catch_up()
+    store.append(kontiki.NewEvent(*it) for it in [("account-a", "Other"), ("other", "Deposited")])
+    for stream in ["account-a", "other"]:
+        store.delete_stream(stream)
+    wait_until(lambda: len(list(store.read())) == 1)
+    deposit(store, 5, account="b")
+
+    Balances(current).catch_up()
+    assert current.get("total", int) == 21
+    with pytest.raises(cqrs.EventFailedError, match=f"position {missed}.*account-a.*deleted"):
+        Balances(model).catch_up()
+    Closing(model).catch_up()
+    assert dict(model.list("account-", int)) == {"account-b": 18}
+
+    # A new model passes the earlier removals, also after a restart between them.
+    with pytest.raises(cqrs.EventFailedError, match="unlucky"):
+        Failing(new).catch_up()
+    Balances(new).catch_up()
+    assert new.get("total", int) == 18
+    assert "omits events" in caplog.text
 
 
 def test_a_model_must_match_its_checkpoint_and_can_be_rebuilt(client, model, store):

@@ -35,6 +35,18 @@ pub trait Projection: Send + Sync {
     /// An error or a panic discards the event's writes. It stops the projector, unless that has a
     /// dead-letter queue.
     fn project(&self, event: &v1::Event, view: &mut View<'_>) -> Result<(), Error>;
+
+    /// Like [`project`](Self::project), for a selected event that was deleted and removed before
+    /// the projector reached it. `event` has only its stream, type, revision, position and time.
+    /// After a day, it also stands for the earlier ones of its stream and type.
+    ///
+    /// # Errors
+    /// As for `project`. The default is [`Error::EventRemoved`], which is ignored for replaced
+    /// snapshots, and only logged for events that were removed before the model was begun.
+    fn project_removed(&self, event: &v1::Event, view: &mut View<'_>) -> Result<(), Error> {
+        let _ = (event, view);
+        Err(Error::EventRemoved)
+    }
 }
 
 /// The read model after all earlier events, with the writes of the current one.
@@ -87,6 +99,11 @@ pub(super) struct Batch {
     pub(super) dead_letters: Option<Vec<v1::OutgoingMessage>>,
     /// The error of the event after the batch, which stops the projector.
     pub(super) failure: Option<Error>,
+    /// The number of the store's removals when the model was begun. Their events must not stop the
+    /// projector, or no model could be rebuilt after a deletion.
+    pub(super) removals: u64,
+    /// The position of the first such event that the projection did not handle.
+    pub(super) first_omitted: Option<u64>,
 }
 
 impl Batch {
@@ -106,12 +123,20 @@ impl Batch {
             let earlier = [&provisional, &self.writes];
             let mut view =
                 View { writes: Values::default(), earlier, cache, missing: &mut missing };
-            let result = call(projection, event, &mut view);
+            let mut result = call(projection, event, &mut view);
             let writes = view.writes;
+            if event.removal != 0 && matches!(result, Err(Failure::Unhandled)) {
+                if is_snapshot(event) {
+                    result = Ok(());
+                } else if event.removal <= self.removals {
+                    self.first_omitted.get_or_insert(event.position);
+                    result = Ok(());
+                }
+            }
             if !missing.is_empty() {
                 provisional.extend(writes);
-            } else if let Err(reason) = result {
-                self.fail(event, reason);
+            } else if let Err(failure) = result {
+                self.fail(event, failure.reason());
             } else {
                 self.writes.extend(writes);
                 self.count += 1;
@@ -143,17 +168,44 @@ impl Batch {
     }
 }
 
+/// The reason why a projection did not apply an event.
+enum Failure {
+    /// The event is removed, and the projection does not handle that.
+    Unhandled,
+    Other(String),
+}
+
+impl Failure {
+    fn reason(self) -> String {
+        match self {
+            Self::Unhandled => Error::EventRemoved.to_string(),
+            Self::Other(reason) => reason,
+        }
+    }
+}
+
+/// Whether a repository has written the event. The default filter selects these, and each new
+/// snapshot deletes the one before it.
+fn is_snapshot(event: &v1::Event) -> bool {
+    event.r#type == "Snapshot" && event.stream.starts_with("snapshot-")
+}
+
 fn call(
     projection: &impl Projection,
     event: &v1::Event,
     view: &mut View<'_>,
-) -> Result<(), String> {
-    match catch_unwind(AssertUnwindSafe(|| projection.project(event, view))) {
-        Ok(result) => result.map_err(|error| error.to_string()),
+) -> Result<(), Failure> {
+    let project = AssertUnwindSafe(|| match event.removal {
+        0 => projection.project(event, view),
+        _ => projection.project_removed(event, view),
+    });
+    match catch_unwind(project) {
+        Ok(Err(Error::EventRemoved)) => Err(Failure::Unhandled),
+        Ok(result) => result.map_err(|error| Failure::Other(error.to_string())),
         Err(panic) => {
             let text = panic.downcast_ref::<&str>().copied();
             let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-            Err(format!("panic: {}", text.unwrap_or("no message")))
+            Err(Failure::Other(format!("panic: {}", text.unwrap_or("no message"))))
         }
     }
 }
@@ -194,6 +246,36 @@ mod tests {
         assert!(batch.pass(&Counts, &events, &cache).is_empty());
         let values: Vec<_> = batch.writes.entries.into_values().flatten().collect();
         assert_eq!(values, ["1", "12", "1"]);
+    }
+
+    #[test]
+    fn a_removed_event_fails_unless_it_is_handled_a_snapshot_or_older_than_the_model() {
+        struct Deleting;
+
+        impl Projection for Deleting {
+            fn project(&self, _: &v1::Event, _: &mut View<'_>) -> Result<(), Error> {
+                Ok(())
+            }
+
+            fn project_removed(&self, event: &v1::Event, view: &mut View<'_>) -> Result<(), Error> {
+                view.delete(event.stream.clone());
+                Ok(())
+            }
+        }
+
+        let mut events = events(&[("snapshot-a", "Snapshot"), ("a", "T"), ("b", "T"), ("c", "T")]);
+        (events[0].removal, events[1].removal, events[3].removal) = (3, 2, 3);
+        let (cache, new) =
+            (Cache::new(1 << 20, true), || Batch { removals: 2, ..Batch::default() });
+        let mut stopped = new();
+        stopped.pass(&Counts, &events, &cache);
+        assert!(matches!(stopped.failure, Some(Error::EventFailed { position: 4, .. })));
+        assert_eq!(stopped.first_omitted, Some(2));
+        assert_eq!(Vec::from_iter(stopped.writes.entries.into_keys()), ["b"]);
+
+        let mut handled = new();
+        handled.pass(&Deleting, &events, &cache);
+        assert_eq!((handled.count, handled.writes.entries.len()), (4, 3));
     }
 
     #[test]

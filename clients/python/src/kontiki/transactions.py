@@ -83,6 +83,13 @@ class TransactionCalls:
         self, group: str, topic: str, partitions: Iterable[int] | None = None
     ) -> dict[int, int | None]:
         """Returns a group's offset in each partition, once no unfinished unit can change it."""
+        found = self._stable_offsets(group, topic, partitions)
+        return {number: offset for number, (offset, _) in found.items()}
+
+    def _stable_offsets(
+        self, group: str, topic: str, partitions: Iterable[int] | None
+    ) -> dict[int, tuple[int | None, str]]:
+        """Like `committed_offsets`, with the metadata of each offset."""
         if partitions is None:
             partitions = range(self._connection.partition_count(topic))
         numbers = list(partitions)
@@ -94,7 +101,7 @@ class TransactionCalls:
                     _codes.TRANSACTION_CONTENDED,
                 )
 
-        offsets: dict[int, int | None] = {}
+        offsets: dict[int, tuple[int | None, str]] = {}
         for start in range(0, len(numbers), _PARTITIONS_PER_CALL):
             page = numbers[start : start + _PARTITIONS_PER_CALL]
             wanted = [groups_pb2.TopicPartition(topic=topic, partition=number) for number in page]
@@ -106,5 +113,6 @@ class TransactionCalls:
                 check=check,
             )
             for number, position in zip(page, response.positions, strict=True):
-                offsets[number] = position.offset if position.HasField("offset") else None
+                offset = position.offset if position.HasField("offset") else None
+                offsets[number] = offset, position.metadata
         return offsets

@@ -8,6 +8,7 @@ from kontiki.cqrs.aggregate import Aggregate, Repository
 from kontiki.cqrs.bus import CommandBus, Query, QueryBus, Receipt
 from kontiki.cqrs.errors import (
     EventFailedError,
+    EventRemovedError,
     IncompleteHistoryError,
     InconsistentModelError,
     RejectedError,
@@ -26,6 +27,7 @@ __all__ = [
     "CommandHandlers",
     "CommandReply",
     "EventFailedError",
+    "EventRemovedError",
     "IncompleteHistoryError",
     "InconsistentModelError",
     "Projector",

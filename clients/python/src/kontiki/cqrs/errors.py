@@ -20,6 +20,10 @@ class UndecodableEventError(KontikiError):
     """A stored event of an aggregate cannot be decoded. A newer program may be able to load it."""
 
 
+class EventRemovedError(KontikiError):
+    """A projector has missed an event. The default `Projector.project_removed` raises this."""
+
+
 class EventFailedError(KontikiError):
     """A projector has stopped at the event at `position`. All earlier events are committed."""
 

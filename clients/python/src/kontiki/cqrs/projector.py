@@ -1,8 +1,10 @@
 """The projector: commits the changes of many events, and its checkpoint, in one unit of work.
 
-The checkpoint is a group offset, and equals the position of the last event that was examined.
+The checkpoint is a group offset, and equals the position of the last event that was examined. Its
+metadata has the number of the store's removals when the model was begun.
 """
 
+import re
 import threading
 from abc import abstractmethod
 from collections.abc import Sequence
@@ -14,7 +16,7 @@ from kontiki._connection import logger
 from kontiki.conversion import Conversion
 from kontiki.cqrs import _wire
 from kontiki.cqrs._service import Service
-from kontiki.cqrs.errors import EventFailedError, InconsistentModelError
+from kontiki.cqrs.errors import EventFailedError, EventRemovedError, InconsistentModelError
 from kontiki.cqrs.read_model import ReadModel
 from kontiki.cqrs.view import Cache, View, entry_size
 from kontiki.errors import InternalError, InvalidError, KontikiError
@@ -41,6 +43,7 @@ class _Batch:
     """The effects of consecutive events."""
 
     position: int
+    removals: int
     count: int = 0
     writes: dict[str, bytes | None] = field(default_factory=dict)
     dead_letters: list[OutgoingMessage] = field(default_factory=list)
@@ -79,6 +82,7 @@ class Projector(Service):
         if cache_bytes < 0:
             raise InvalidError(f"cache_bytes is {cache_bytes}, expected 0 or more")
         _callbacks.check(self.project, "project")
+        _callbacks.check(self.project_removed, "project_removed")
         self.model = model
         self._dead_letter_queue = dead_letter_queue
         self._cache_bytes = cache_bytes
@@ -88,6 +92,7 @@ class Projector(Service):
         )
         self._stopped = threading.Event()
         self._subscription: EventSubscription | None = None
+        self._has_reported_omission = False
 
     @abstractmethod
     def project(self, event: Any, stored: Event, view: View) -> None:  # noqa: ANN401
@@ -96,6 +101,18 @@ class Projector(Service):
         It may be called again for the same event, so it must have no other effects. An exception
         discards the event's writes, and stops the projector unless it has a dead-letter queue.
         """
+
+    def project_removed(self, stored: Event, view: View) -> None:
+        """Like `project`, for an event that was deleted and removed before it was projected.
+
+        `stored` has only its stream, type, revision, position and time. After a day, it also stands
+        for the earlier ones of its stream and type. By default the event fails, unless it was
+        removed before the model was begun, which is only logged.
+        """
+        raise EventRemovedError(
+            "the event was deleted before it was projected (implement project_removed, or rebuild "
+            "the model under a new name)"
+        )
 
     def run(self) -> None:
         """Creates the model if needed, and projects events until `stop`. It outlasts any outage.
@@ -129,7 +146,7 @@ class Projector(Service):
 
     def _follow(self, until: int | None) -> None:
         """Projects from the stored checkpoint, with a new cache."""
-        checkpoint = self._open()
+        checkpoint, removals = self._open()
         cache = Cache(self.model.lookups, self._cache_bytes, is_empty=checkpoint is None)
         events_max = _EVENTS_MAX
         refused: dict[int, str] = {}
@@ -137,7 +154,7 @@ class Projector(Service):
             events, position = self._next_events(checkpoint or 0, events_max)
             if position <= (checkpoint or 0):
                 continue
-            batch = self._project(events, position, cache, refused)
+            batch = self._project(events, _Batch(position, removals), cache, refused)
             try:
                 # Also if the first event has failed: the failure counts only if no other instance
                 # has changed the values that the event saw, and the commit verifies that.
@@ -159,31 +176,39 @@ class Projector(Service):
             for key, value in batch.writes.items():
                 cache.put(key, value)
 
-    def _open(self) -> int | None:
-        """Returns the checkpoint, after checking it. Without one, the model is empty."""
+    def _open(self) -> tuple[int | None, int]:
+        """Returns the checked checkpoint, and the store's removals when the model was begun.
+
+        Without a checkpoint, the model is empty.
+        """
         model = self.model
         model.store.head()  # Creates the default store, and fails if another one is missing.
         model.create()
         # In this order, because another instance may make its first commit meanwhile.
         has_values = any(model.lookups.list(limit=1))
-        checkpoint = model.checkpoint()
+        checkpoint, metadata = model.client._stable_offsets(model.name, model.store.name, [0])[0]
         if checkpoint is None and has_values:
             raise InconsistentModelError(model.name, "has values but no checkpoint")
         if checkpoint is not None and checkpoint > model.store.head():
             raise InconsistentModelError(model.name, "has a checkpoint after the last event")
-        return checkpoint
+        if checkpoint is None:
+            return None, model.store.read(start=2**63, complete=True).first.removals
+        stored = re.fullmatch(r"removals=([0-9]+)", metadata)
+        return checkpoint, int(stored[1]) if stored else 0
 
     def _next_events(self, checkpoint: int, limit: int) -> tuple[Sequence[Event], int]:
         """Returns the next events, and the position up to which the store was examined."""
         # A read returns all that was appended during the last commit; a subscription that stayed
         # open would return it in many small responses.
         store, start, convert = self.model.store, checkpoint + 1, self._convert
-        page = store.read(filter=self._filter, start=start, limit=limit, convert=convert).first
+        page = store.read(
+            filter=self._filter, start=start, limit=limit, convert=convert, complete=True
+        ).first
         position = page.head if page.next is None else page.next - 1
         if position > checkpoint:
             return page.events, position
         with store.subscribe(
-            filter=self._filter, start=start, convert=convert
+            filter=self._filter, start=start, convert=convert, complete=True
         ) as self._subscription:
             while self._subscription.next <= start and not self._stopped.is_set():
                 if events := self._subscription.poll(limit):
@@ -191,9 +216,9 @@ class Projector(Service):
             return (), self._subscription.next - 1
 
     def _project(
-        self, events: Sequence[Event], position: int, cache: Cache, refused: dict[int, str]
+        self, events: Sequence[Event], batch: _Batch, cache: Cache, refused: dict[int, str]
     ) -> _Batch:
-        batch, size = _Batch(position), 0
+        size = 0
         for event in events:
             if size >= _UNIT_BYTES_MAX:
                 batch.position = event.position - 1
@@ -201,8 +226,7 @@ class Projector(Service):
             view, cause = View(cache, batch.writes), None
             if (reason := refused.get(event.position)) is None:
                 try:
-                    decoded = _wire.decode_event(event, self.events)
-                    _callbacks.call(self.project, "project", decoded, event, view)
+                    self._apply_event(event, view, batch.removals)
                 except Exception as error:
                     reason, cause = f"{type(error).__name__}: {error}", error
             if view._failed_lookup is not None:
@@ -221,13 +245,31 @@ class Projector(Service):
             batch.count += 1
         return batch
 
+    def _apply_event(self, event: Event, view: View, removals: int) -> None:
+        if not event.removal:
+            decoded = _wire.decode_event(event, self.events)
+            _callbacks.call(self.project, "project", decoded, event, view)
+            return
+        try:
+            _callbacks.call(self.project_removed, "project_removed", event, view)
+        except EventRemovedError:
+            # If earlier removals stopped the projector, no model could be rebuilt after a deletion.
+            if event.removal > removals:
+                raise
+            if not self._has_reported_omission:
+                self._has_reported_omission = True
+                text = "model %r omits events that were deleted earlier, from position %d on"
+                logger.warning(text, self.model.name, event.position)
+
     def _commit(self, batch: _Batch, checkpoint: int | None) -> None:
         name, store, unit = self.model.name, self.model.store.name, self.model.client.unit()
         for key, value in batch.writes.items():
             unit.produce(name, value, key=key)
         for message in batch.dead_letters:
             unit.send(self._dead_letter_queue or "", message)
-        unit.commit_offset(name, store, 0, batch.position, expected=checkpoint).commit()
+        metadata = f"removals={batch.removals}"
+        unit.commit_offset(name, store, 0, batch.position, expected=checkpoint, metadata=metadata)
+        unit.commit()
 
 
 def _dead_letter(event: Event, reason: str) -> OutgoingMessage:

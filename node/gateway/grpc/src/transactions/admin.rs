@@ -75,7 +75,9 @@ pub(super) async fn fetch_offsets(
     let found = service.session.fetch_stable_offsets(&group, wanted, Routing::Forward).await?;
     let position = |(position, is_pending): (Position, bool)| {
         let mut wire = v1::fetch_stable_offsets_response::Position::default();
-        wire.offset = position.committed.map(|committed| committed.offset);
+        if let Some(committed) = position.committed {
+            (wire.offset, wire.metadata) = (Some(committed.offset), committed.metadata);
+        }
         wire.pending = is_pending;
         wire
     };

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use kontiki_client::NewRecord;
-use kontiki_client::events::{Append, Selection, new_event};
+use kontiki_client::events::{Append, Expected, Selection, new_event};
 use kontiki_cqrs::{Aggregate as _, Error, Projector, ReadModel, decode_event};
 use kontiki_it::{Cluster, wait};
 use tokio::sync::watch;
@@ -104,6 +104,34 @@ async fn a_failing_event_stops_the_projector_unless_it_has_a_dead_letter_queue()
         task.await.unwrap().unwrap();
     }
     assert_eq!(describe_queue(store.client(), "failed").await.sent_total, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_event_stops_only_the_projector_that_has_missed_it() {
+    let cluster = Cluster::start_stable("cqrs-removed-event").await;
+    let store = &create_store(&cluster, &[]).await;
+    let [current, behind, new] = ["current", "behind", "new"].map(|it| ReadModel::new(store, it));
+    append(store, changed("account-1", 1)).await;
+    let stopped = spawn(Projector::new(&behind, Balances));
+    values(&behind).await;
+    stopped.abort();
+    assert!(stopped.await.unwrap_err().is_cancelled());
+
+    let _current = spawn(Projector::new(&current, Balances));
+    values(&current).await;
+    let missed = append(store, changed("account-1", 10)).await;
+    store.delete_stream("account-1", Expected::Any, true).await.unwrap();
+    wait::until("the cleanup", || async move {
+        let stored = read_all(store, Selection::all()).await;
+        if stored.is_empty() { Ok(()) } else { Err("events are stored") }
+    })
+    .await;
+    append(store, changed("account-2", 5)).await;
+    let error = failure_of(&behind).await;
+    assert!(matches!(error, Error::EventFailed { position, .. } if position == missed), "{error}");
+    assert_eq!(values(&current).await["account-1"], 11);
+    let _new = spawn(Projector::new(&new, Balances));
+    assert_eq!(Vec::from_iter(values(&new).await.into_keys()), ["account-2", "count"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
