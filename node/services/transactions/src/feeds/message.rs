@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use kontiki_events::event::{Event, is_schema_exempt, type_of};
+use kontiki_events::event::{Event, LINK_TYPE, is_schema_exempt, link_target, type_of};
 use kontiki_queues::{ID_BYTES_MAX, NewMessage, QueueSettings};
 use kontiki_records::{Header, Record};
 use kontiki_shards::validator::EXEMPT_HEADER;
@@ -39,6 +39,8 @@ pub(crate) struct Converter {
     partition: Bytes,
     /// The FIFO group of records without a key, which keeps them in the partition's order.
     keyless_group: String,
+    /// Whether a link is in the group of its target's stream, as KurrentDB's `Pinned` requires.
+    pub(crate) groups_by_target: bool,
 }
 
 impl Converter {
@@ -47,6 +49,7 @@ impl Converter {
             topic: Bytes::copy_from_slice(topic.as_bytes()),
             partition: partition.to_string().into(),
             keyless_group: group(format!("{topic}/{partition}").as_bytes()),
+            groups_by_target: false,
         }
     }
 
@@ -85,12 +88,19 @@ impl Converter {
             headers.push(Header::new(EXEMPT_HEADER, "true"));
         }
         let group = match record.key.as_deref().filter(|key| !key.is_empty()) {
-            Some(key) if to.fifo || to.fair_groups => group(key),
+            Some(key) if to.fifo || to.fair_groups => group(self.target(record).unwrap_or(key)),
             None if to.fifo => self.keyless_group.clone(),
             Some(_) | None => String::new(),
         };
         let (key, body) = (record.key.clone(), record.value.clone().unwrap_or_default());
         NewMessage { key, body, headers, group, ..NewMessage::default() }
+    }
+
+    /// Returns the stream of a link's target, if that decides the record's group.
+    fn target<'a>(&self, record: &'a Record) -> Option<&'a [u8]> {
+        let is_link = || type_of(record.headers.as_refs().iter()) == LINK_TYPE.as_bytes();
+        let data = record.value.as_deref().filter(|_| self.groups_by_target && is_link())?;
+        link_target(data).map(|(_, stream)| stream.as_bytes())
     }
 }
 
