@@ -181,6 +181,12 @@ impl<Q: QueueOperations> Consumer<Q> {
         Ok(())
     }
 
+    /// Whether the consumer may receive another message.
+    #[must_use]
+    pub fn has_credit(&self) -> bool {
+        self.credit > 0
+    }
+
     /// Whether fewer than [`SETTLE_CALLS_MAX`] settle calls are in flight, so that another may
     /// start.
     #[must_use]

@@ -5,6 +5,7 @@
 //! for as long as it runs.
 
 use kontiki_access::{Kind, Right};
+use kontiki_events::visibility::{EventKey, Visibilities};
 use kontiki_log::subscriptions::NewSubscription;
 use kontiki_shards::{Error, validation};
 use kontiki_transactions::feeds::{CreateFeed, FeedInfo, FeedOwner, FeedPartition, NewFeed};
@@ -86,6 +87,20 @@ impl Session {
             }
         }
         Ok((feed, partitions))
+    }
+
+    /// Tells whether events that a feed has copied from a store are still visible there. Not
+    /// counted as a request: a gateway calls it while it delivers them.
+    ///
+    /// # Errors
+    /// The client may not read the store, or the store is unavailable.
+    pub async fn event_visibility(
+        &self,
+        store: &str,
+        keys: &[EventKey],
+    ) -> Result<Visibilities, Error> {
+        self.caller.authorize_verb(Verb::PollEvents, store)?;
+        Box::pin(self.services.events.visibility(store, keys)).await
     }
 
     fn check_feed_queue(&self, name: &str, queue: &str) -> Result<(), Error> {

@@ -5,6 +5,7 @@
 //! * `scheduler`: runs one copier for each feed and partition that this node leads
 //! * `copier`: commits the units of work; `source`: reads a partition; `pacing`: batches and delays
 //! * `message`: converts records to messages; `status`: the reasons why copiers are paused
+//! * `sweep`: removes hidden events from the queues of persistent subscriptions
 
 mod admin;
 mod copier;
@@ -14,12 +15,14 @@ mod request;
 mod scheduler;
 mod source;
 mod status;
+mod sweep;
 
 use std::sync::Arc;
 
 use kontiki_log::Log;
 use kontiki_queues::Queues;
 use kontiki_shards::{Node, Tasks};
+use kontiki_state::catalog::Subscription;
 pub use kontiki_state::catalog::{FEED_LABEL_BYTES_MAX, FeedOwner};
 pub use kontiki_state::event_filter::{EventFilter, TextMatch};
 use prometheus_client::metrics::counter::Counter;
@@ -33,6 +36,17 @@ use crate::Transactions;
 
 /// Maximum number of copiers on a node that hold records in memory at the same time.
 const ACTIVE_MAX: usize = 64;
+/// The prefix of the names of all feeds and queues that implement persistent subscriptions.
+pub const PERSISTENT_PREFIX: &str = "kurrent.";
+/// The time after its append in which a hidden event can still reach a persistent subscription's
+/// consumer that is keeping up, in milliseconds.
+pub const LIVE_MS: i64 = 10_000;
+
+/// Whether a feed implements a persistent subscription of the KurrentDB gateway. The native API
+/// creates only feeds with patterns, whose queues belong to their users.
+fn is_persistent(row: &Subscription) -> bool {
+    row.name.starts_with(PERSISTENT_PREFIX) && row.feed.as_ref().is_some_and(|feed| feed.is_exact)
+}
 
 /// The feeds of a cluster, as seen from one node.
 pub struct Feeds {
@@ -67,9 +81,10 @@ impl Feeds {
         })
     }
 
-    /// Starts the task that copies the records of the partitions that this node leads.
+    /// Starts the tasks that copy from the partitions, and sweep the queues, that this node leads.
     pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
         tasks.spawn_with("feeds", self, |it| Box::pin(scheduler::run(it)));
+        tasks.spawn_with("feed sweep", self, |it| Box::pin(sweep::run(it)));
     }
 
     /// Registers the feed metrics.

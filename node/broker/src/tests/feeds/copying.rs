@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::events::event::NewEvent;
-use crate::events::request::{Append, LimitChanges};
+use crate::events::request::{Append, Expected, LimitChanges};
 use crate::exchanges::{BindingSpec, BindingTarget, ExchangeKind};
 use crate::feeds::{TextMatch, event_of};
 use crate::produce::Record;
@@ -110,6 +110,28 @@ async fn a_store_is_filtered_and_its_events_can_be_decoded() {
     let stored = node.session.read_events("s", Default::default()).await.unwrap().events.pop();
     assert_eq!(Some(event_of(message.key.as_deref(), message.body, &message.headers)), stored);
     assert_nothing_follows(&node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_omits_the_hidden_events_before_it_and_its_queue_keeps_later_ones() {
+    let node = node_with_queue(&[]).await;
+    node.session.create_event_store("s").await.unwrap();
+    let append = async |stream: &'static str| {
+        let (data, event_type) = (stream.into(), "Created".to_owned());
+        let event = NewEvent { stream: stream.to_owned(), event_type, data, ..NewEvent::default() };
+        let append = Append { events: vec![event], ..Append::default() };
+        node.session.append_events("s", vec![append]).await.unwrap().remove(0).unwrap();
+    };
+    append("before").await;
+    append("kept").await;
+    node.session.delete_stream("s", "before", Expected::Any, false).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    let feed = NewFeed { topic: "s".to_owned(), ..topic_feed() };
+    node.session.create_topic_feed(feed).await.unwrap();
+    append("after").await;
+    node.session.delete_stream("s", "after", Expected::Any, false).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert_eq!(take_bodies(&node, 2).await, ["kept", "after"]);
 }
 
 #[tokio::test(start_paused = true)]

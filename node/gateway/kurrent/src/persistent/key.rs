@@ -1,5 +1,6 @@
 //! The identity of a persistent subscription, the native names derived from it, and its errors.
 
+use kontiki_broker::feeds::PERSISTENT_PREFIX;
 use md5::{Digest as _, Md5};
 use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
@@ -8,8 +9,6 @@ use crate::error::{exception, missing};
 use crate::event::stream_name;
 use crate::wire;
 
-/// The prefix of the names of all feeds and queues that implement persistent subscriptions.
-pub(super) const NAME_PREFIX: &str = "kurrent.";
 /// The name of the whole store.
 const ALL: &str = "$all";
 const GROUP_BYTES_MAX: usize = 255;
@@ -63,7 +62,7 @@ impl Key {
         let (group, source) = (self.group.as_str(), self.source_name());
         let digest = Md5::digest([store, group, source].join("\0"));
         let hash = u64::from_be_bytes(std::array::from_fn(|index| digest[index]));
-        format!("{NAME_PREFIX}{}.{}.{hash:016x}.", name_part(group), name_part(source))
+        format!("{PERSISTENT_PREFIX}{}.{}.{hash:016x}.", name_part(group), name_part(source))
     }
 
     pub(super) fn not_found(&self) -> Status {

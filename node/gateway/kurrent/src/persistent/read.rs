@@ -9,17 +9,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future;
+use futures_util::stream::{BoxStream, StreamExt as _};
 use kontiki_broker::Session;
 use kontiki_broker::events::event::Event;
 use kontiki_broker::queues::{Action, Attachment, FailureReason, Message, Settle};
 use kontiki_gateway::consumer::{CREDIT_MAX, Consumer, ConsumerEvent};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
-use tonic::{Status, Streaming};
+use tonic::Status;
 use uuid::Uuid;
 
 use super::deliveries::Deliveries;
 use super::dispatch::{Dispatch, Turns};
+use super::freshness::Freshness;
 use super::key::Key;
 use super::membership::Member;
 use super::{offsets, subscription};
@@ -39,6 +41,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 const REASON_BYTES_MAX: usize = 1_024;
 const RETRY: Action = Action::Release { delay_ms: None, failed: true };
 
+type Requests = BoxStream<'static, Result<ReadRequest, Status>>;
 type ResponseSender = mpsc::Sender<Result<ReadResponse, Status>>;
 
 /// Serves one call until the client leaves, the subscription changes or the session ends.
@@ -46,7 +49,7 @@ pub(super) async fn serve(
     session: Session,
     store: String,
     turns: Arc<Turns>,
-    mut requests: Streaming<ReadRequest>,
+    mut requests: Requests,
     responses: ResponseSender,
 ) {
     // The guard delays a shutdown until the unsettled events are released.
@@ -87,9 +90,9 @@ async fn report(responses: &ResponseSender, result: Result<(), Status>) {
 async fn join(
     session: &Session,
     store: &str,
-    requests: &mut Streaming<ReadRequest>,
+    requests: &mut Requests,
 ) -> Result<(Member, i32, ReadOptions), Status> {
-    let first = requests.message().await?.and_then(|request| request.content);
+    let first = requests.next().await.transpose()?.and_then(|request| request.content);
     let Some(read_request::Content::Options(options)) = first else {
         return Err(missing("options"));
     };
@@ -120,6 +123,7 @@ struct Reader<'a> {
     form: UuidForm,
     consumer: Consumer<Dispatch>,
     deliveries: Deliveries,
+    freshness: Freshness,
     /// The events of the last receive that are not sent yet, with their ids and retry counts.
     unsent: VecDeque<(Uuid, Event, u32)>,
 }
@@ -134,6 +138,7 @@ impl<'a> Reader<'a> {
     ) -> Self {
         let queue = &member.subscription.queue;
         let strategy = member.subscription.definition.settings.strategy;
+        let resolves_links = member.subscription.definition.settings.resolve_links;
         let dispatch = Dispatch::new(member.session.clone(), strategy, rank, turns, queue);
         Self {
             member,
@@ -141,6 +146,7 @@ impl<'a> Reader<'a> {
             form: UuidForm::requested(options.uuid_option),
             consumer: Consumer::new(dispatch, Arc::clone(&member.attachment), None),
             deliveries: Deliveries::default(),
+            freshness: Freshness { resolves_links, ..Freshness::default() },
             unsent: VecDeque::new(),
         }
     }
@@ -148,12 +154,14 @@ impl<'a> Reader<'a> {
     async fn run(
         &mut self,
         buffer_size: i32,
-        requests: &mut Streaming<ReadRequest>,
+        requests: &mut Requests,
         responses: &ResponseSender,
     ) -> Result<(), Status> {
         let credit = u32::try_from(buffer_size).unwrap_or(0).clamp(1, CREDIT_MAX);
         self.consumer.add_credit(credit).map_err(status)?;
         let member = self.member;
+        let store = member.session.event_visibility(self.store, &[]).await.map_err(status)?;
+        self.freshness.head = store.head;
         let key = member.subscription.key();
         let subscription = format!("{}::{}", key.source_name(), key.group);
         let content = Some(read_response::Content::Confirmation(Confirmation { subscription }));
@@ -171,7 +179,7 @@ impl<'a> Reader<'a> {
             // Requests come first, so that the last acknowledgements of a closed call take effect.
             tokio::select! {
                 biased;
-                request = requests.message(), if may_settle => match request? {
+                request = requests.next(), if may_settle => match request.transpose()? {
                     Some(request) => self.on_request(request)?,
                     None => return Ok(()),
                 },
@@ -181,7 +189,8 @@ impl<'a> Reader<'a> {
                     self.settle(expired, RETRY, None);
                 }
                 event = self.consumer.next(is_drained) => {
-                    self.on_event(event.map_err(|error| member.status(error))?)?;
+                    let event = event.map_err(|error| member.status(error))?;
+                    self.on_event(event).await?;
                 }
                 permit = backpressure.reserve(responses), if next.is_some() => {
                     if let Some(permit) = permit
@@ -199,30 +208,37 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn on_event(&mut self, event: ConsumerEvent) -> Result<(), Status> {
+    async fn on_event(&mut self, event: ConsumerEvent) -> Result<(), Status> {
         match event {
-            ConsumerEvent::Received(messages) => {
-                self.on_received(messages);
-                Ok(())
-            }
+            ConsumerEvent::Received(messages) => self.on_received(messages).await,
             // If a settlement has failed, its event returns when the lease expires.
             ConsumerEvent::Settled(outcomes) => {
+                if !self.consumer.has_credit() {
+                    self.freshness.full_ms = self.member.session.time_ms();
+                }
                 let count = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);
                 self.consumer.add_credit(count).map_err(status)
             }
         }
     }
 
-    fn on_received(&mut self, messages: Vec<Message>) {
-        let revision_min = self.member.subscription.definition.revision_min;
-        let (mut discarded, mut replaced) = (Vec::new(), Vec::new());
+    async fn on_received(&mut self, messages: Vec<Message>) -> Result<(), Status> {
+        let (member, store) = (self.member, self.store);
+        let revision_min = member.subscription.definition.revision_min;
+        let (mut received, mut discarded, mut replaced) = (Vec::new(), Vec::new(), Vec::new());
         for message in messages {
-            let event = offsets::event(self.store, &message);
+            match offsets::event(store, &message).filter(|event| event.revision >= revision_min) {
+                Some(event) => received.push((event, message)),
+                None => discarded.push(message.receipt),
+            }
+        }
+        let delivers = self.freshness.check(&member.session, store, &received).await;
+        for ((event, message), delivers) in received.into_iter().zip(delivers.map_err(status)?) {
             let Message { receipt, lease_until_ms, failed, .. } = message;
-            let Some(event) = event.filter(|event| event.revision >= revision_min) else {
+            if !delivers {
                 discarded.push(receipt);
                 continue;
-            };
+            }
             let id = id::of_event(&event.content.stream, &event.content.id);
             replaced.extend(self.deliveries.insert(id, event.position, receipt, lease_until_ms));
             self.unsent.push_back((id, event, failed));
@@ -230,6 +246,7 @@ impl<'a> Reader<'a> {
         self.settle(discarded, Action::Acknowledge, None);
         // These leases have ended, so the settlement only returns their credit.
         self.settle(replaced, RETRY, None);
+        Ok(())
     }
 
     fn on_request(&mut self, request: ReadRequest) -> Result<(), Status> {

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use kontiki_broker::events::request::EventFilter;
-use kontiki_broker::feeds::{FeedInfo, NewFeed};
+use kontiki_broker::feeds::{FeedInfo, NewFeed, PERSISTENT_PREFIX};
 use kontiki_broker::{Error, Session};
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
-use super::key::{Key, NAME_PREFIX};
+use super::key::Key;
 use super::settings::Settings;
 use crate::error::status;
 
@@ -100,7 +100,7 @@ pub(super) async fn find(
 
 /// Returns the current generation of each subscription, sorted by stream and group.
 pub(super) async fn list(session: &Session, store: &str) -> Result<Vec<Subscription>, Error> {
-    Ok(newest(decode(store, session.list_feeds(NAME_PREFIX).await?)))
+    Ok(newest(decode(store, session.list_feeds(PERSISTENT_PREFIX).await?)))
 }
 
 fn decode(store: &str, feeds: Vec<FeedInfo>) -> Vec<Subscription> {

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_events::event::type_of;
+use kontiki_events::event::{Event, type_of};
 use kontiki_events::filter::CompiledFilter;
+use kontiki_events::visibility::{EventKey, Visibility};
 use kontiki_raft::Shard;
 use kontiki_records::{Batch, Record};
 use kontiki_shards::batch::STORED_LIMITS;
@@ -20,8 +21,8 @@ use kontiki_state::{Rejection, shard};
 use kontiki_storage::id::Offset;
 use tokio::time::Instant;
 
-use crate::feeds::Feeds;
 use crate::feeds::message::Converter;
+use crate::feeds::{Feeds, is_persistent};
 
 /// Maximum number of matching records of one read. A stored batch can have far more.
 const RECORDS_MAX: usize = 4_000;
@@ -63,7 +64,8 @@ impl Source {
         location: PartitionLocation,
         is_store: bool,
     ) -> Self {
-        let (converter, topic) = (Converter::new(topic, number), topic.to_owned());
+        let (mut converter, topic) = (Converter::new(topic, number), topic.to_owned());
+        converter.groups_by_target = is_persistent(&row);
         Self { row, topic, number, location, converter, is_store, events: None, permitted: None }
     }
 
@@ -161,7 +163,7 @@ impl Source {
         let partitions = vec![SelectPart { partition: self.location.partition.0, offset }];
         let select = Select { partitions, filter: self.row.filter.clone(), max_bytes, wait_ms: 0 };
         let ReadOutput { response, payloads } = service.log.serve_select(reading, &select).await?;
-        match call::Select::parse(response)?.pop() {
+        let mut selection = match call::Select::parse(response)?.pop() {
             Some(SelectedPart::Done(selected)) if selected.next_offset > offset => {
                 self.decode(selected, payloads)
             }
@@ -170,7 +172,35 @@ impl Source {
                 let detail = format!("no record at offset {offset} could be read: retrying");
                 Err(Error::new(Kind::Unavailable, Code::NOT_READY, detail))
             }
+        }?;
+        if self.is_store {
+            self.omit_hidden(service, &mut selection.records).await?;
         }
+        Ok(selection)
+    }
+
+    /// Omits the hidden events that are older than the feed, and that the cleanup has not removed
+    /// yet. A newer one is copied even if it is hidden at once, as a live subscriber would see it.
+    async fn omit_hidden(
+        &self,
+        service: &Feeds,
+        records: &mut Vec<(u64, Record)>,
+    ) -> Result<(), Error> {
+        let mut keys = Vec::new();
+        for (offset, record) in records.iter() {
+            if record.timestamp >= self.row.created_ms {
+                break;
+            }
+            let event = Event { position: offset + 1, ..Event::from_record(record.clone()) };
+            keys.push(EventKey::of(&event));
+        }
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let found = Box::pin(service.transactions.events.visibility(&self.topic, &keys)).await?;
+        let mut states = found.events.into_iter();
+        records.retain(|_| states.next().is_none_or(|it| matches!(it, Visibility::Visible(_))));
+        Ok(())
     }
 
     fn decode(&self, selected: SelectedRecords, payloads: Vec<Bytes>) -> Result<Selection, Error> {
