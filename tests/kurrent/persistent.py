@@ -136,6 +136,36 @@ def check_parking_and_replay(stream: str) -> None:
         wait_for(stream, lambda info: info.last_checkpointed_event_position == "2")
 
 
+def check_the_parked_stream(stream: str) -> None:
+    client.create_subscription_to_stream(GROUP, stream, message_timeout=LONG_S)
+    events, parked = (
+        append(stream, 3),
+        f"$persistentsubscription-{stream}::{GROUP}-parked",
+    )
+    with consume(stream, 1) as consumer:
+        for _ in events:
+            consumer.nack(next(consumer), "park")
+        wait_for(stream, lambda info: info.parked_message_count == 3)
+    assert ids(other.get_stream(parked, resolve_links=True)) == events
+    client.set_stream_metadata(parked, metadata={"$tb": 1})
+    links = client.get_stream(parked, backwards=True)
+    assert [link.data.decode() for link in links] == [f"2@{stream}", f"1@{stream}"]
+    client.delete_stream(parked, current_version=StreamState.ANY)
+    assert client.get_subscription_info(GROUP, stream).parked_message_count == 0
+    with raises(exceptions.NotFoundError):
+        client.get_stream(parked)
+
+
+def check_deleted_events_are_skipped(stream: str) -> None:
+    client.create_subscription_to_stream(GROUP, stream)
+    append(stream, 3)
+    client.delete_stream(stream, current_version=StreamState.ANY)
+    events = append(stream, 1)
+    for on in (client, other):
+        with consume(stream, on=on) as consumer:
+            assert ids(take(consumer, 1)) == events
+
+
 def check_redelivery_after_a_disconnect(stream: str) -> None:
     client.create_subscription_to_stream(
         GROUP, stream, max_retry_count=0, message_timeout=LONG_S

@@ -13,6 +13,7 @@ use serde_json::Value;
 use tonic::Status;
 
 use crate::error::{status, unsupported};
+use crate::persistent::parked;
 
 /// The most events that a store accepts in one append.
 const EVENTS_MAX: usize = 10_000;
@@ -173,8 +174,17 @@ pub(crate) async fn one(
     store: &str,
     append: Append,
 ) -> Result<Appended, Failure> {
+    let mut truncations = Vec::new();
+    if parked::is_written_by(&append) {
+        truncations = Box::pin(parked::truncations(session, store, &append)).await?;
+    }
     let first = attempt(session, store, append.clone()).await;
-    complete(session, store, append, first).await
+    let appended = complete(session, store, append, first).await?;
+    // After the append, whose conditions and permissions decide. A retry repeats this step.
+    for (stream, before) in truncations {
+        Box::pin(stream.truncate(before)).await?;
+    }
+    Ok(appended)
 }
 
 /// Performs independent appends in order, and returns a result for each.
@@ -186,9 +196,15 @@ pub(crate) async fn all(
     if appends.is_empty() {
         return Vec::new();
     }
+    let mut results = Vec::with_capacity(appends.len());
+    if appends.iter().any(parked::is_written_by) {
+        for append in appends {
+            results.push(Box::pin(one(session, store, append)).await);
+        }
+        return results;
+    }
     let attempts = session.append_events(store, appends.clone()).await;
     let attempts = attempts.unwrap_or_else(|error| vec![Err(error); appends.len()]);
-    let mut results = Vec::with_capacity(appends.len());
     for (append, first) in appends.into_iter().zip(attempts) {
         results.push(complete(session, store, append, first).await);
     }

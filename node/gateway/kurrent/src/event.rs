@@ -62,6 +62,11 @@ pub(crate) fn position(position: u64) -> wire::Position {
     wire::Position { commit: position, prepare: position }
 }
 
+pub(crate) fn timestamp(time_ms: i64) -> prost_types::Timestamp {
+    let nanos = i32::try_from(time_ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0);
+    prost_types::Timestamp { seconds: time_ms.div_euclid(1_000), nanos }
+}
+
 /// Converts milliseconds to the API's unit of 100 ns.
 pub(crate) fn ticks(time_ms: i64) -> i64 {
     time_ms.saturating_mul(10_000)

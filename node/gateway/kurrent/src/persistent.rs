@@ -7,14 +7,18 @@
 //! | `subscription`, `offsets` | the stored definition, and the place where its feed starts |
 //! | `admin`, `info` | create, update, delete and replay; describe |
 //! | `read` | one consumer, with its `membership`, `deliveries` and `dispatch` strategy |
+//! | `freshness` | skips the events that were deleted after the feed copied them |
+//! | `parked` | the dead-letter queue as a stream |
 
 mod admin;
 mod deliveries;
 mod dispatch;
+mod freshness;
 mod info;
 mod key;
 mod membership;
 mod offsets;
+pub(crate) mod parked;
 mod read;
 mod settings;
 mod subscription;
@@ -96,7 +100,7 @@ impl PersistentSubscriptions for Service {
         let (session, store) = (session(&request)?, self.gateway.store.clone());
         let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
         let turns = Arc::clone(&self.turns);
-        tokio::spawn(read::serve(session, store, turns, request.into_inner(), responses));
+        tokio::spawn(read::serve(session, store, turns, request.into_inner().boxed(), responses));
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
@@ -140,3 +144,6 @@ impl PersistentSubscriptions for Service {
         Ok(Response::new(Empty {}))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,11 +1,13 @@
 //! The `Streams` service.
 //!
 //! * `read`, `subscribe`: the two modes of `Read`, which send through an `output`
+//! * `parked`: both modes for the parked stream of a persistent subscription
 //! * `single`, `batch`, `delete`: the writes, whose shared messages are in `target`
 
 mod batch;
 mod delete;
 mod output;
+mod parked;
 mod read;
 mod single;
 mod subscribe;
@@ -27,6 +29,7 @@ use crate::authentication::session;
 use crate::error::{missing, status};
 use crate::gateway::Gateway;
 use crate::id::UuidForm;
+use crate::persistent::parked::is_parked;
 use crate::responses::Backpressure;
 use crate::wire::streams::read_options::Mode;
 use crate::wire::streams::streams_server::Streams;
@@ -70,9 +73,16 @@ impl Streams for Service {
         let output = Output { session, gateway, form, resolves_links, responses, backpressure };
         tokio::spawn(async move {
             let serving = Box::pin(async {
-                match mode {
-                    Mode::Count(count) => read::serve(&output, selection, count).await,
-                    Mode::Subscription(_) => subscribe::serve(&output, selection, id).await,
+                let parked = selection.stream.as_deref().filter(|it| is_parked(it));
+                match (mode, parked.map(str::to_owned)) {
+                    (Mode::Count(count), Some(stream)) => {
+                        Box::pin(parked::read(&output, &stream, selection, count)).await
+                    }
+                    (Mode::Count(count), None) => read::serve(&output, selection, count).await,
+                    (Mode::Subscription(_), Some(stream)) if !selection.is_backward => {
+                        Box::pin(parked::subscribe(&output, &stream, selection.origin, id)).await
+                    }
+                    (Mode::Subscription(_), _) => subscribe::serve(&output, selection, id).await,
                 }
             });
             let result = tokio::select! {

@@ -13,10 +13,10 @@ use kontiki_broker::{Code, Error, Kind, Session};
 use tonic::Status;
 
 use super::key::Key;
-use super::offsets;
 use super::settings::{Settings, Start};
 use super::subscription::{self, Definition, Subscription, VERSION_LABEL};
-use crate::error::status;
+use super::{offsets, parked};
+use crate::error::{status, unsupported};
 
 /// The settings of every subscription's queue.
 const QUEUE_SETTINGS: [(&str, &str); 6] = [
@@ -50,6 +50,10 @@ impl Admin {
         settings: Settings,
         events: EventFilter,
     ) -> Result<(), Status> {
+        if parked::is_parked(key.source_name()) {
+            let feature = "persistent subscriptions to a parked stream";
+            return Err(unsupported(feature, "use a catch-up subscription"));
+        }
         if !self.generations(&key).await.map_err(status)?.is_empty() {
             return Err(key.exists());
         }

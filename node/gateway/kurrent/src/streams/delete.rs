@@ -1,13 +1,14 @@
 //! The `Delete` and `Tombstone` calls.
 
 use kontiki_broker::Session;
-use kontiki_broker::events::request::{Append, AppendOutcome, Expected, StreamRow};
+use kontiki_broker::events::request::{Append, AppendOutcome, Expected, StreamRow, StreamStatus};
 use tonic::{Code, Status};
 
 use super::target;
 use crate::append::Mismatch;
-use crate::error::{exception, status, stream_deleted};
+use crate::error::{exception, status, stream_deleted, unsupported};
 use crate::event::position;
+use crate::persistent::parked::Parked;
 use crate::wire::streams::{DeleteRequest, DeleteResponse};
 
 pub(super) async fn serve(
@@ -17,6 +18,12 @@ pub(super) async fn serve(
     is_permanent: bool,
 ) -> Result<DeleteResponse, Status> {
     let (stream, expected) = target::decode(request.target.as_ref())?;
+    if let Some(parked) = Box::pin(Parked::find(session, store, &stream)).await.map_err(status)? {
+        if is_permanent {
+            return Err(unsupported("a tombstone on a parked stream", "soft-delete it"));
+        }
+        return Box::pin(delete_parked(&parked, stream, expected)).await;
+    }
     // KurrentDB refuses to soft-delete a stream that never existed, whatever is expected.
     let accepts_missing = matches!(expected, Expected::Any | Expected::NoStream);
     if !is_permanent && accepts_missing && never_existed(session, store, &stream).await? {
@@ -30,6 +37,28 @@ pub(super) async fn serve(
             Err(Mismatch::all(failed).first().map_or_else(|| stream_deleted(&stream), refusal))
         }
     }
+}
+
+async fn delete_parked(
+    parked: &Parked<'_>,
+    stream: String,
+    expected: Expected,
+) -> Result<DeleteResponse, Status> {
+    parked.authorize_removal().map_err(status)?;
+    let actual = parked.row().await.map_err(status)?;
+    let holds = match expected {
+        Expected::Any => actual.status != StreamStatus::NotFound,
+        Expected::NoStream => actual.status == StreamStatus::Deleted,
+        Expected::Exists => actual.status == StreamStatus::Exists,
+        Expected::Revision(revision) => actual.count.checked_sub(1) == Some(revision),
+        Expected::Count(count) => actual.count == count,
+    };
+    if !holds {
+        return Err(refusal(&Mismatch { stream, expected, actual }));
+    }
+    parked.delete(actual.count).await.map_err(status)?;
+    // The deletion is not an event of the store.
+    Ok(DeleteResponse { position: Some(position(0)) })
 }
 
 /// Asks with an append without events, so that a deletion does not need the right to read.
