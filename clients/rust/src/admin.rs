@@ -4,6 +4,7 @@ use kontiki_proto::{latest, v1};
 use latest::access_client::AccessClient as LatestAccessClient;
 use latest::cluster_client::ClusterClient as LatestClusterClient;
 use latest::log_client::LogClient as LatestLogClient;
+use latest::topics_client::TopicsClient as LatestTopicsClient;
 use v1::access_client::AccessClient;
 use v1::backup_client::BackupClient;
 use v1::cluster_client::ClusterClient;
@@ -87,7 +88,7 @@ macro_rules! calls {
 
 use v1::log_client::LogClient;
 
-/// The calls of [`Admin`] whose responses have more fields in [`latest`]. Created by
+/// The calls of [`Admin`] whose messages have more fields in [`latest`]. Created by
 /// [`Admin::latest`].
 #[derive(Debug, Clone)]
 pub struct LatestAdmin {
@@ -108,6 +109,10 @@ calls! {
     LatestClusterClient Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     /// Like [`Admin::list_rules`], and reports each rule's resource type as a `ResourceKind`.
     LatestAccessClient Always list_rules(ListRulesRequest) -> ListRulesResponse;
+    /// Like [`Admin::describe_topic`], and reports each partition's last stable offset.
+    LatestTopicsClient Always describe_topic(DescribeTopicRequest) -> DescribeTopicResponse;
+    /// Like [`Admin::list_offsets`], with an isolation level and queries for the last records.
+    LatestLogClient Always list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
     /// Gives up a record batch of which no replica has an intact copy.
     LatestLogClient IfNoEffect skip_damaged(SkipDamagedRequest) -> SkipDamagedResponse;
 }

@@ -55,7 +55,7 @@ impl ReadHandler for Services {
             let reading = ReadContext { node, replica, deadline, started };
             let queue_request = match request {
                 Request::Fetch(fetch) => return Log::serve_fetch(&reading, &fetch).await,
-                Request::Offsets(queries) => return Log::serve_offsets(&reading, &queries).await,
+                Request::Offsets(all) => return self.log.serve_offsets(&reading, &all).await,
                 Request::Select(select) => return self.log.serve_select(&reading, &select).await,
                 Request::Positions(query) => return Log::serve_positions(&reading, &query).await,
                 Request::Attach(attach) => return self.log.serve_attach(&reading, attach).await,

@@ -274,9 +274,9 @@ pub enum OffsetSpec {
     #[n(2)]
     Timestamp(#[n(0)] i64),
     /// Looks up this offset, or the next one that exists, and also returns when it was appended.
-    /// Earlier releases reject this query.
+    /// Earlier releases reject this query, or ignore its second field.
     #[n(3)]
-    Offset(#[n(0)] u64),
+    Offset(#[n(0)] u64, #[n(1)] Option<Counting>),
     /// The offset of the record with the highest timestamp. Earlier releases reject this query, and
     /// also `EpochEnd`.
     #[n(4)]
@@ -284,6 +284,17 @@ pub enum OffsetSpec {
     /// The end offset of a leader epoch.
     #[n(5)]
     EpochEnd(#[n(0)] u64),
+}
+
+/// Counts records from the offset of an [`OffsetSpec::Offset`], instead of looking it up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub enum Counting {
+    /// Counts the records below this offset, and returns when the first one was appended.
+    #[n(0)]
+    UpTo(#[n(0)] u64),
+    /// Returns the offset that is this many records earlier for a reader with this isolation.
+    #[n(1)]
+    Back(#[n(0)] u64, #[n(1)] Isolation),
 }
 
 /// The response to the corresponding [`Request`], with one part for each partition, in request
@@ -413,6 +424,19 @@ pub struct Found {
     /// The last stable offset, if it is below the high watermark.
     #[n(3)]
     pub last_stable_offset: Option<u64>,
+    /// Set if the leader has followed the query's [`Counting`].
+    #[n(4)]
+    pub counted: Option<Counted>,
+}
+
+/// The result of [`Counting::UpTo`]; zero for [`Counting::Back`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Counted {
+    #[n(0)]
+    pub records: u64,
+    /// The time spent counting, in microseconds.
+    #[n(1)]
+    pub busy_us: u32,
 }
 
 /// One part of [`Response::Sizes`].

@@ -1,14 +1,23 @@
 //! The lag of consumer groups, computed from the committed offsets and the high watermarks in a
-//! sample. Unlike the lag metrics, it covers every group and needs no request per partition.
+//! sample. Unlike the lag metrics, it covers every group, and needs requests only for partitions
+//! with transactions or compaction.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+use std::time::Duration;
 
+use kontiki_log::offsets::Unread;
 use kontiki_proto::node::activity_part::{Group, GroupTopic};
 use kontiki_shards::{NameFilter, Node};
-use kontiki_state::catalog::Catalog;
+use kontiki_state::catalog::{Catalog, Topic};
+use tokio::time::Instant;
 
 use super::Throughput;
 use super::sample::Sample;
+use crate::services::Services;
+
+/// Timeout for counting the records of all groups. After it, each unread offset counts.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Statistics of a consumer group.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -66,6 +75,54 @@ fn total(topics: &[TopicLag]) -> Option<u64> {
     if topics.is_empty() { None } else { topics.iter().map(|one| one.lag).sum() }
 }
 
+/// Returns a partition's id, and its offsets from the position `next` on.
+fn unread_offsets(
+    sample: &Sample,
+    topic: &Topic,
+    partition: u32,
+    next: u64,
+) -> Option<(u64, Range<u64>)> {
+    let id = topic.partitions.get(partition as usize)?.partition.0;
+    let (start, end) = sample.range(id)?;
+    Some((id, start.max(next).min(end)..end))
+}
+
+/// Asks the leaders of sparse partitions how many records the groups have not read.
+pub(super) async fn count_backlogs(services: &Services, sample: &mut Sample) {
+    let (keys, ranges): (Vec<(u64, u64)>, Vec<Unread>) =
+        sparse_ranges(&services.node, sample).into_iter().unzip();
+    let backlogs = services.log.backlogs(ranges, Instant::now() + COUNT_TIMEOUT).await;
+    for (key, backlog) in keys.into_iter().zip(backlogs) {
+        if let Ok(backlog) = backlog {
+            sample.backlogs.insert(key, backlog.records);
+            sample.busy += backlog.busy;
+        }
+    }
+}
+
+/// Returns the groups' unread offsets in sparse partitions, by partition id and position.
+fn sparse_ranges(node: &Node, sample: &Sample) -> BTreeMap<(u64, u64), Unread> {
+    let (sparse, mut ranges) = (sample.sparse_partitions(), BTreeMap::new());
+    if sparse.is_empty() {
+        return ranges;
+    }
+    for report in sample.groups().flat_map(|group| &group.topics) {
+        node.catalog.read(|catalog| {
+            let Some(topic) = catalog.topic_named(&report.topic) else { return };
+            for (&partition, &next) in report.partitions.iter().zip(&report.offsets) {
+                if let Some((id, offsets)) = unread_offsets(sample, topic, partition, next)
+                    && sparse.contains(&id)
+                    && !offsets.is_empty()
+                {
+                    let key = (id, offsets.start);
+                    ranges.insert(key, Unread { topic: report.topic.clone(), partition, offsets });
+                }
+            }
+        });
+    }
+    ranges
+}
+
 /// Returns the groups in a sample, sorted by name. `flows` is the throughput by topic id.
 pub(super) fn from_sample(
     node: &Node,
@@ -97,8 +154,8 @@ fn topic_lag(
 ) -> Option<TopicLag> {
     let topic = catalog.topic_named(&report.topic)?;
     let unread = |(number, offset): (&u32, &u64)| {
-        let (start, end) = sample.range(topic.partitions.get(*number as usize)?.partition.0)?;
-        Some(end.saturating_sub(start.max(*offset)))
+        let (id, Range { start, end }) = unread_offsets(sample, topic, *number, *offset)?;
+        Some(sample.backlogs.get(&(id, start)).copied().unwrap_or(end - start))
     };
     Some(TopicLag {
         topic: report.topic.clone(),

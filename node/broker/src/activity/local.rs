@@ -162,7 +162,16 @@ fn read_page(
         }
         let end_offset = Some(state.log_end_offset.0);
         let (topic, records, bytes) = (state.topic.0, state.records(), state.bytes);
-        partitions.push(Partition { topic, records, bytes, queue, id: id.0, end_offset });
+        let is_sparse = rows::dense_from(state) > state.log_start_offset;
+        partitions.push(Partition {
+            topic,
+            records,
+            bytes,
+            queue,
+            id: id.0,
+            end_offset,
+            is_sparse,
+        });
     }
     Ok((partitions, last))
 }

@@ -15,7 +15,7 @@ use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 
 pub(super) use self::change::Change;
-use super::{QueueStats, Throughput, stream_report};
+use super::{QueueStats, Throughput, groups, stream_report};
 use crate::services::Services;
 
 /// Timeout for a peer's whole report. With many queues, a report takes a few hundred ms.
@@ -37,6 +37,8 @@ struct NodeReport {
     attached: HashSet<String>,
     /// Log start offset and high watermark, by partition id.
     ranges: HashMap<u64, (u64, u64)>,
+    /// Ids of the partitions in which not every offset has a record.
+    sparse: HashSet<u64>,
     groups: Vec<Group>,
     /// Shards whose groups are all in `groups`.
     group_shards: Vec<u32>,
@@ -50,7 +52,9 @@ pub(super) struct Sample {
     reports: BTreeMap<u32, NodeReport>,
     /// Nodes that did not respond.
     pub(super) unresponsive: Vec<u32>,
-    /// The longest time that any node spent building its report.
+    /// The unread records of groups in sparse partitions, by partition id and position.
+    pub(super) backlogs: HashMap<(u64, u64), u64>,
+    /// The longest time that any node spent building its report, plus the time for `backlogs`.
     pub(super) busy: Duration,
 }
 
@@ -60,7 +64,9 @@ impl NodeReport {
             let counts = [one.records_in, one.bytes_in, one.records_out, one.bytes_out];
             self.traffic.insert(one.topic, counts);
         }
-        for Partition { topic, records, bytes, queue, id, end_offset } in part.partitions {
+        for Partition { topic, records, bytes, queue, id, end_offset, is_sparse } in part.partitions
+        {
+            self.sparse.extend(is_sparse.then_some(id));
             if let Some(end) = end_offset {
                 self.ranges.insert(id, (end.saturating_sub(records), end));
             }
@@ -83,8 +89,7 @@ impl NodeReport {
 impl Sample {
     /// Returns a sample without reports.
     pub(super) fn empty() -> Self {
-        let (reports, unresponsive) = (BTreeMap::new(), Vec::new());
-        Self { at: Instant::now(), reports, unresponsive, busy: Duration::ZERO }
+        Self::from_reports(Instant::now(), Vec::new())
     }
 
     /// Collects the reports of all nodes.
@@ -104,7 +109,9 @@ impl Sample {
             let is_complete = fetched.await.is_ok_and(|done| done.is_some());
             (node.0, report, is_complete)
         });
-        Self::from_reports(at, join_all(pending).await)
+        let mut sample = Self::from_reports(at, join_all(pending).await);
+        Box::pin(groups::count_backlogs(services, &mut sample)).await;
+        sample
     }
 
     /// Builds a sample from each node's id, its report, and whether that is complete.
@@ -119,7 +126,7 @@ impl Sample {
                 unresponsive.push(node);
             }
         }
-        Self { at, reports, unresponsive, busy }
+        Self { at, reports, unresponsive, backlogs: HashMap::new(), busy }
     }
 
     /// Returns the throughput since the sample `before`, by topic.
@@ -208,6 +215,11 @@ impl Sample {
     /// may report on it.
     pub(super) fn range(&self, partition: u64) -> Option<(u64, u64)> {
         self.reports.values().filter_map(|report| report.ranges.get(&partition)).max().copied()
+    }
+
+    /// Returns the ids of the partitions in which not every offset has a record.
+    pub(super) fn sparse_partitions(&self) -> HashSet<u64> {
+        self.reports.values().flat_map(|report| &report.sparse).copied().collect()
     }
 
     /// Returns the reported consumer groups, sorted by name and without duplicates.

@@ -1,5 +1,6 @@
 //! Isolation: how fetches, offset lookups and subscriptions read Kafka transactions.
 
+pub(super) mod lag;
 pub(super) mod writer;
 
 use std::time::Duration;
@@ -218,9 +219,11 @@ async fn a_subscription_gets_committed_records_and_its_lag_reaches_zero() {
         sleep(Duration::from_secs(1)).await;
         let page = node.session.list_subscriptions("", "", 0, true).await.expect("listed");
         let exported = node.metric("broker_subscription_behind_records{subscription=\"s\"}");
-        (page.durable[0].lag[0].outcome.clone().expect("the lag is known"), exported)
+        let listed = &page.durable[0].lag[0];
+        assert_eq!(listed.records, exported);
+        (listed.outcome.clone().expect("the lag is known"), exported)
     };
-    assert_eq!(lag().await, ((0, 8), 8));
+    assert_eq!(lag().await, ((0, 8), 2));
     let durable = SubscribeParams { name: "s".to_owned(), ..SubscribeParams::default() };
     let mut stream = subscribe(&node, durable).await;
     assert_eq!(drain(&mut stream).await, [2, 4]);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kontiki_client::{
-    Client, Consumer, ConsumerOptions, Fetched, Isolation, OutOfRange, Position, v1,
+    Client, Consumer, ConsumerOptions, Fetched, Isolation, OutOfRange, Position, latest, v1,
 };
 
 use super::conversion::ConversionArgs;
@@ -50,9 +50,9 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "NUMBER,...", value_delimiter = ',')]
     partition: Vec<u32>,
     /// Start position: earliest, latest, an offset, last:5 or -5 (the last 5 records of each
-    /// partition; fewer after compaction or transactions), a date or time (2026-01-31,
-    /// 2026-01-31T12:00:00+01:00; UTC by default), a duration ago (15m, 2h, 7d), or @MILLISECONDS
-    /// since 1970 [default: latest; earliest with --until-end]
+    /// partition), a date or time (2026-01-31, 2026-01-31T12:00:00+01:00; UTC by default), a
+    /// duration ago (15m, 2h, 7d), or @MILLISECONDS since 1970 [default: latest; earliest with
+    /// --until-end]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Start>,
     /// Exit after this many records
@@ -217,20 +217,61 @@ async fn start_offsets(
     }
     found.extend(offsets(client, &args.topic, partitions, at).await?);
     if let Start::Last(count) = args.from() {
-        // For `last:N`, subtract N from the end offsets. With --until-end, reuse the end offsets at
-        // which reading will stop.
+        // With --until-end, count back from the offsets at which reading will stop.
         let ends = match args.until_end {
             true => until.clone(),
             false => offsets(client, &args.topic, partitions, At::Latest(true)).await?,
         };
-        for (partition, start) in &mut found {
-            let end = ends.get(partition).copied().unwrap_or(0);
-            *start = end.saturating_sub(count).max(*start);
+        let end = |partition: &u32| {
+            (args.topic.clone(), *partition, ends.get(partition).copied().unwrap_or(0))
+        };
+        let ends: Vec<(String, u32, u64)> = partitions.iter().map(end).collect();
+        let rewound = rewind(client, &ends, count, args.read_uncommitted).await?;
+        for (partition, offset) in partitions.iter().zip(rewound) {
+            found.entry(*partition).and_modify(|start| *start = offset.max(*start));
         }
     }
     let mut start_offsets: Vec<(u32, u64)> = found.into_iter().collect();
     start_offsets.sort_unstable();
     Ok(start_offsets)
+}
+
+/// For each topic, partition and end offset, returns the offset of the `count`th record before that
+/// end. With older nodes, it can be below the log start.
+pub(super) async fn rewind(
+    client: &Client,
+    ends: &[(String, u32, u64)],
+    count: u64,
+    is_uncommitted: bool,
+) -> Result<Vec<u64>, CommandError> {
+    use latest::list_offsets_request::{Query, query::At};
+
+    let isolation = match is_uncommitted {
+        true => v1::IsolationLevel::ReadUncommitted,
+        false => v1::IsolationLevel::ReadCommitted,
+    };
+    let (admin, mut offsets) = (client.admin().latest(), Vec::with_capacity(ends.len()));
+    for chunk in ends.chunks(QUERIES_MAX) {
+        let queries = chunk.iter().map(|(topic, partition, end)| Query {
+            topic: topic.clone(),
+            partition: *partition,
+            at: Some(At::Latest(true)),
+            last_records: count,
+            before_offset: *end,
+        });
+        let (queries, isolation) = (queries.collect(), isolation.into());
+        let request = latest::ListOffsetsRequest { queries, routing: 0, isolation };
+        let results = admin.list_offsets(request).await?.results;
+        for ((topic, partition, end), result) in chunk.iter().zip(results) {
+            if let Some(error) = result.error {
+                let error = CommandError::from(kontiki_client::Error::from(error));
+                return Err(error.context(format!("{topic}/{partition}")));
+            }
+            // An older node returns the latest offset.
+            offsets.push(result.offset.min(end.saturating_sub(count)));
+        }
+    }
+    Ok(offsets)
 }
 
 /// Looks up the offset at `at` in each partition, omitting partitions that have no such offset.

@@ -111,7 +111,9 @@ async fn describe(admin: &Admin, subscription: String, json: bool) -> Result<(),
     let mut request = v1::DescribeFeedRequest::default();
     request.subscription.clone_from(&subscription);
     let feed = admin.describe_feed(request).await?;
-    let lag = |one: &v1::FeedPartition| one.end_offset.saturating_sub(one.offset);
+    let lag = |one: &v1::FeedPartition| {
+        one.lag.unwrap_or_else(|| one.end_offset.saturating_sub(one.offset))
+    };
     if json {
         let partitions = feed.partitions.iter().map(|one| {
             json!({

@@ -10,10 +10,9 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use kontiki_log::offsets::{OffsetSpec, Query};
 use kontiki_raft::Shard;
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, Routing, is_ready_leader};
+use kontiki_shards::{Error, is_ready_leader};
 use kontiki_state::group::read;
 use kontiki_storage::id::ShardId;
 use prometheus_client::collector::Collector;
@@ -171,30 +170,13 @@ async fn add_partition_lags(
     found: &mut LagsByGroup,
 ) -> Result<(), Error> {
     let started = Instant::now();
-    let list_offsets = |at: fn(&Position) -> OffsetSpec| {
-        let query = |(_, one): &(String, Position)| Query {
-            topic: one.topic.clone(),
-            partition: one.partition,
-            at: at(one),
-        };
-        groups.log.list_offsets(positions.iter().map(query).collect(), Routing::Forward)
-    };
-    let next =
-        |one: &Position| OffsetSpec::Offset(one.committed.as_ref().map_or(0, |its| its.offset));
-    let (ends, unread) =
-        tokio::try_join!(list_offsets(|_| OffsetSpec::Latest), list_offsets(next))?;
-    for (((group, _), end), unread) in positions.into_iter().zip(ends).zip(unread) {
+    let (names, positions): (Vec<String>, Vec<Position>) = positions.into_iter().unzip();
+    let lags = groups.lags(positions).await?;
+    for (group, partition) in names.into_iter().zip(lags) {
         let lag = found.entry((shard, group)).or_default();
-        let (Ok(end), Ok(unread)) = (end, unread) else {
-            lag.unknown = true;
-            continue;
-        };
-        if let (Some((end, _)), Some((first, stored_ms))) = (end.offset, unread.offset)
-            && end > first
-        {
-            lag.records += end - first;
-            lag.oldest_ms = lag.oldest_ms.into_iter().chain(stored_ms).min();
-        }
+        lag.unknown |= partition.records().is_none();
+        lag.records += partition.records().unwrap_or(0);
+        lag.oldest_ms = lag.oldest_ms.into_iter().chain(partition.oldest_ms).min();
     }
     tokio::time::sleep(started.elapsed() * PAUSE_FACTOR).await;
     Ok(())

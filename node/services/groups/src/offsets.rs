@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_log::offsets::{OffsetSpec, Query};
+use kontiki_log::offsets::{Backlog, FoundOffset, OffsetSpec, Query, Unread};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind, NameFilter, Routing};
 use kontiki_state::catalog::FeatureLevel;
@@ -66,15 +66,28 @@ pub struct Lag {
     pub range: Result<(u64, u64), Error>,
     /// Append time of the oldest unread record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,
+    records: Option<u64>,
 }
 
 impl Lag {
-    /// Returns the number of unread records, or `None` if it is unknown.
+    /// Returns the lag in a partition whose leader did not respond.
+    #[must_use]
+    pub fn unknown(position: Position, error: Error) -> Self {
+        Self { position, range: Err(error), oldest_ms: None, records: None }
+    }
+
+    /// Returns the number of unread records, without markers, aborted records and gaps; `None` if
+    /// it is unknown.
     #[must_use]
     pub fn records(&self) -> Option<u64> {
-        let (start, end) = *self.range.as_ref().ok()?;
-        let from = self.position.committed.as_ref().map_or(start, |one| one.offset);
-        Some(end.saturating_sub(from.max(start)))
+        self.records
+    }
+
+    fn unread(&self) -> Unread {
+        let Position { topic, partition, committed } = &self.position;
+        let next = committed.as_ref().map_or(0, |committed| committed.offset);
+        let offsets = self.range.as_ref().map_or(0..0, |(start, end)| next.max(*start)..*end);
+        Unread { topic: topic.clone(), partition: *partition, offsets }
     }
 }
 
@@ -275,32 +288,38 @@ impl Groups {
         Ok((self.lags(positions).await?, more))
     }
 
-    async fn lags(&self, positions: Vec<Position>) -> Result<Vec<Lag>, Error> {
+    /// Returns the lag at each position, in the same order.
+    pub(crate) async fn lags(&self, positions: Vec<Position>) -> Result<Vec<Lag>, Error> {
         let mut lags = Vec::with_capacity(positions.len());
         for chunk in positions.chunks(bounds::PARTITIONS_MAX) {
-            let list_offsets = |at: fn(&Position) -> OffsetSpec| {
+            let list_offsets = |at: OffsetSpec| {
                 let query = |one: &Position| Query {
                     topic: one.topic.clone(),
                     partition: one.partition,
-                    at: at(one),
+                    at,
                 };
                 self.log.list_offsets(chunk.iter().map(query).collect(), Routing::Forward)
             };
-            let next = |one: &Position| {
-                OffsetSpec::Offset(one.committed.as_ref().map_or(0, |committed| committed.offset))
-            };
-            let (starts, ends, unread) = tokio::try_join!(
-                list_offsets(|_| OffsetSpec::Earliest),
-                list_offsets(|_| OffsetSpec::Latest),
-                list_offsets(next)
+            let (starts, ends) = tokio::try_join!(
+                list_offsets(OffsetSpec::Earliest),
+                list_offsets(OffsetSpec::Latest)
             )?;
-            for (((position, start), end), unread) in chunk.iter().zip(starts).zip(ends).zip(unread)
-            {
-                let offset =
-                    |found: kontiki_log::offsets::FoundOffset| found.offset.map_or(0, |it| it.0);
+            for ((position, start), end) in chunk.iter().zip(starts).zip(ends) {
+                let offset = |found: FoundOffset| found.offset.map_or(0, |it| it.0);
                 let range = start.and_then(|start| Ok((offset(start), offset(end?))));
-                let oldest_ms = unread.ok().and_then(|found| found.offset).and_then(|it| it.1);
-                lags.push(Lag { position: position.clone(), range, oldest_ms });
+                lags.push(Lag {
+                    position: position.clone(),
+                    range,
+                    oldest_ms: None,
+                    records: None,
+                });
+            }
+        }
+        let ranges: Vec<Unread> = lags.iter().map(Lag::unread).collect();
+        let backlogs = self.log.backlogs(ranges, self.node.default_deadline()).await;
+        for (lag, backlog) in lags.iter_mut().zip(backlogs) {
+            if let (Ok(_), Ok(Backlog { records, oldest_ms, .. })) = (&lag.range, backlog) {
+                (lag.records, lag.oldest_ms) = (Some(records), oldest_ms);
             }
         }
         Ok(lags)

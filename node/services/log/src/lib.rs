@@ -5,6 +5,7 @@
 //! * [`browse`]: bounded scans of a topic, for operators
 //! * `producers`: ids for idempotent producers; `producer_state`: their state in a partition
 //! * `isolation`: hides open and aborted transactions from readers
+//! * `backlog`: counts the records in a range of offsets, for lag
 //! * `compaction`: removes overwritten records from compacted topics
 //! * `traffic`: record and byte counters per topic
 //! * `serve`: handles these requests on the shard leader
@@ -12,6 +13,7 @@
 // The compiler needs a higher limit for the deeply nested futures of this crate.
 #![recursion_limit = "256"]
 
+mod backlog;
 pub mod browse;
 mod compaction;
 pub mod fetch;
@@ -38,6 +40,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;
 use tokio::sync::Semaphore;
 
+use self::backlog::PageCache;
 use self::metrics::Metrics;
 use self::produce::Batcher;
 pub use self::producer_state::ProducerInfo;
@@ -60,6 +63,7 @@ pub struct Log {
     metrics: Metrics,
     traffic: Arc<Traffic>,
     lags: LagCache,
+    counted_pages: PageCache,
     /// Limits the scans that read at once.
     browsing: Semaphore,
 }
@@ -78,6 +82,7 @@ impl Log {
             metrics,
             traffic: Arc::default(),
             lags: LagCache::default(),
+            counted_pages: PageCache::default(),
             browsing: Semaphore::new(browse::CONCURRENT_MAX),
             node: Arc::clone(node),
             topics: Arc::clone(topics),

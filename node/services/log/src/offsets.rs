@@ -1,15 +1,20 @@
-//! Looks up offsets: earliest, latest, by timestamp or by leader epoch.
+//! Looks up offsets: earliest, latest, by timestamp or by leader epoch. Counts the records between
+//! two offsets.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
+use kontiki_shards::wire::{Counting, Isolation};
 use kontiki_shards::{Error, Routing, wire};
 use kontiki_state::partition::read;
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use tokio::time::Instant;
 
 use crate::Log;
+pub use crate::backlog::Backlog;
 
 /// The offset to look up in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +35,34 @@ pub enum OffsetSpec {
     /// The first offset at or after this one that is within a retained batch, with the batch's
     /// append time. Compaction may have removed the record at that offset.
     Offset(u64),
+    /// The offset from which a reader gets `records` records below `offset`, or the log start if
+    /// there are fewer. A leader of an earlier release only subtracts, even below the log start.
+    Before {
+        /// The offset to count back from.
+        offset: u64,
+        /// The number of records.
+        records: u64,
+        /// The reader's isolation level.
+        isolation: Isolation,
+    },
+    /// No offset, but the [backlog](FoundOffset::backlog) at the offsets `from..to`.
+    Count {
+        /// The first offset.
+        from: u64,
+        /// The offset after the last.
+        to: u64,
+    },
+}
+
+/// The offsets of a partition that a consumer has yet to read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Unread {
+    /// Topic name.
+    pub topic: String,
+    /// Partition number.
+    pub partition: u32,
+    /// From the consumer's position to the end of the partition.
+    pub offsets: Range<u64>,
 }
 
 /// An offset lookup in one partition.
@@ -54,13 +87,26 @@ pub struct FoundOffset {
     pub leader_epoch: u64,
     /// The last stable offset, if an open transaction keeps it below the high watermark.
     pub last_stable_offset: Option<u64>,
+    /// The result of [`OffsetSpec::Count`]; empty for other lookups.
+    pub backlog: Backlog,
 }
 
 impl FoundOffset {
     fn new(at: OffsetSpec, found: wire::Found) -> Self {
-        let wire::Found { offset, timestamp_ms, leader_epoch, last_stable_offset } = found;
+        let wire::Found { mut offset, timestamp_ms, leader_epoch, last_stable_offset, counted } =
+            found;
+        let mut backlog = Backlog::default();
+        // A leader of an earlier release does not count, so each offset stands for a record.
+        if let OffsetSpec::Count { to, .. } = at {
+            let offsets = offset.take().map_or(0, |first| to.saturating_sub(first));
+            let (records, busy_us) = counted.map_or((offsets, 0), |it| (it.records, it.busy_us));
+            let busy = Duration::from_micros(busy_us.into());
+            backlog = Backlog { records, oldest_ms: timestamp_ms, busy };
+        } else if let (OffsetSpec::Before { offset: end, records, .. }, None) = (at, counted) {
+            offset = Some(end.saturating_sub(records));
+        }
         let offset = offset.map(|offset| (offset, timestamp_ms));
-        let found = Self { offset, leader_epoch, last_stable_offset };
+        let found = Self { offset, leader_epoch, last_stable_offset, backlog };
         if at == OffsetSpec::LastStable { found.read_committed(at) } else { found }
     }
 
@@ -74,7 +120,11 @@ impl FoundOffset {
             OffsetSpec::Timestamp(_) | OffsetSpec::Newest => {
                 self.offset.filter(|(offset, _)| *offset < stable)
             }
-            OffsetSpec::Earliest | OffsetSpec::EpochEnd(_) | OffsetSpec::Offset(_) => self.offset,
+            OffsetSpec::Earliest
+            | OffsetSpec::EpochEnd(_)
+            | OffsetSpec::Offset(_)
+            | OffsetSpec::Before { .. }
+            | OffsetSpec::Count { .. } => self.offset,
         };
         Self { offset, ..self }
     }
@@ -91,6 +141,32 @@ impl Log {
         routing: Routing,
     ) -> Result<Vec<Result<FoundOffset, Error>>, Error> {
         self.list_offsets_until(queries, routing, self.node.default_deadline()).await
+    }
+
+    /// Counts the records in any number of ranges, and returns the results in the same order. An
+    /// empty range needs no request.
+    pub async fn backlogs(
+        &self,
+        ranges: Vec<Unread>,
+        deadline: Instant,
+    ) -> Vec<Result<Backlog, Error>> {
+        let mut backlogs = vec![Ok(Backlog::default()); ranges.len()];
+        let mut pending: Vec<(usize, Query)> = Vec::new();
+        for (index, Unread { topic, partition, offsets }) in ranges.into_iter().enumerate() {
+            if !offsets.is_empty() {
+                let at = OffsetSpec::Count { from: offsets.start, to: offsets.end };
+                pending.push((index, Query { topic, partition, at }));
+            }
+        }
+        for chunk in pending.chunks(bounds::PARTITIONS_MAX) {
+            let (indexes, queries): (Vec<usize>, Vec<Query>) = chunk.iter().cloned().unzip();
+            let found = Box::pin(self.list_offsets_until(queries, Routing::Forward, deadline));
+            let found = found.await.expect("the number of queries is within the limits");
+            for (index, found) in indexes.into_iter().zip(found) {
+                backlogs[index] = found.map(|found| found.backlog);
+            }
+        }
+        backlogs
     }
 
     /// Whether this node's replica confirms that a position has this leader epoch. The leader is
@@ -165,7 +241,37 @@ impl From<OffsetSpec> for wire::OffsetSpec {
             OffsetSpec::Timestamp(time) => Self::Timestamp(time),
             OffsetSpec::Newest => Self::Newest,
             OffsetSpec::EpochEnd(epoch) => Self::EpochEnd(epoch),
-            OffsetSpec::Offset(offset) => Self::Offset(offset),
+            OffsetSpec::Offset(offset) => Self::Offset(offset, None),
+            OffsetSpec::Before { offset, records, isolation } => {
+                Self::Offset(offset, Some(Counting::Back(records, isolation)))
+            }
+            OffsetSpec::Count { from, to } => Self::Offset(from, Some(Counting::UpTo(to))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_stand_for_records_if_the_leader_does_not_count() {
+        let found = |at, offset: Option<u64>| {
+            let (timestamp_ms, last_stable_offset) = (offset.map(|_| 77), None);
+            let released = wire::Found {
+                offset,
+                timestamp_ms,
+                leader_epoch: 1,
+                last_stable_offset,
+                counted: None,
+            };
+            FoundOffset::new(at, released)
+        };
+        let count = OffsetSpec::Count { from: 2, to: 9 };
+        let Backlog { records, oldest_ms, .. } = found(count, Some(4)).backlog;
+        assert_eq!((records, oldest_ms), (5, Some(77)));
+        assert_eq!(found(count, None).backlog, Backlog::default());
+        let before = OffsetSpec::Before { offset: 9, records: 2, isolation: Isolation::Filtered };
+        assert_eq!(found(before, None).offset, Some((7, None)));
     }
 }

@@ -38,10 +38,11 @@ impl Log {
     /// # Errors
     /// This node does not lead the shard.
     pub async fn serve_offsets(
+        &self,
         reading: &ReadContext<'_>,
         queries: &[OffsetQuery],
     ) -> Result<ReadOutput, Error> {
-        offsets::find(reading, queries).await
+        offsets::find(&self.counted_pages, reading, queries).await
     }
 
     /// Handles a subscription's request for records that match a filter.

@@ -22,6 +22,19 @@ fn requests() -> [(Request, &'static str); 3] {
     ]
 }
 
+#[test]
+fn an_earlier_release_reads_a_count_as_a_lookup_of_its_offset() {
+    #[derive(Debug, PartialEq, Decode)]
+    enum Released {
+        #[n(3)]
+        Offset(#[n(0)] u64),
+    }
+    for counting in [Counting::UpTo(9), Counting::Back(2, Isolation::Filtered)] {
+        let bytes = encode(&OffsetSpec::Offset(5, Some(counting)));
+        assert_eq!(decode::<Released>(&bytes), Ok(Released::Offset(5)));
+    }
+}
+
 fn responses() -> [(Response, &'static str); 3] {
     // The expected bytes contain this exact text, so it is spelled out in case the wording changes.
     let detail = "this node doesn't lead it: ask node 3".to_owned();
@@ -34,8 +47,13 @@ fn responses() -> [(Response, &'static str); 3] {
         batches: 5,
         ..Fetched::default()
     };
-    let found =
-        Found { offset: Some(1), timestamp_ms: None, leader_epoch: 2, last_stable_offset: None };
+    let found = Found {
+        offset: Some(1),
+        timestamp_ms: None,
+        leader_epoch: 2,
+        last_stable_offset: None,
+        counted: None,
+    };
     let size = Size { log_start_offset: 1, high_watermark: 2, bytes: 3, last_stable_offset: None };
     [
         (

@@ -14,7 +14,7 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 
 pub(crate) use self::aborted::AbortedRow;
 pub use self::aborted::{AbortedRange, aborted};
-pub use self::batches::{BatchReadPlan, FetchLimit, batches_from};
+pub use self::batches::{BatchReadPlan, FetchLimit, batches_before, batches_from, dense_from};
 pub use self::timestamp::{TimestampSearch, batch_at_timestamp, batch_of_max_timestamp};
 use super::command::{OriginRow, PositionKey};
 use super::position::Position;
@@ -46,6 +46,13 @@ impl Batch {
     /// The offset after the batch's last record.
     pub fn next_offset(&self) -> Offset {
         retention::next_offset(self.base_offset, self.row.last_offset_delta)
+    }
+
+    /// Returns the number of the batch's records at the offsets `from..to`. It can be too high if
+    /// the range covers only a part of a compacted batch.
+    pub fn records_between(&self, from: Offset, to: Offset) -> u64 {
+        let offsets = self.next_offset().min(to).0.saturating_sub(self.base_offset.max(from).0);
+        offsets.min(self.row.record_count.into())
     }
 
     /// Whether the batch is the commit or abort marker of a transaction.

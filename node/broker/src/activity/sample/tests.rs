@@ -6,7 +6,7 @@ const TOPIC: u64 = 7;
 
 fn sample(at: Instant, reports: Vec<(u32, NodeReport)>) -> Sample {
     let reports = reports.into_iter().collect();
-    Sample { at, reports, unresponsive: Vec::new(), busy: Duration::ZERO }
+    Sample { at, reports, ..Sample::empty() }
 }
 
 fn with_traffic(counts: [u64; 4]) -> NodeReport {

@@ -6,6 +6,7 @@ use kontiki_storage::id::Offset;
 
 use super::{EAGER, node, parse, pass_seconds, wait_clean, write};
 use crate::fetch::Isolation;
+use crate::tests::isolation::lag::{count, last};
 use crate::tests::isolation::writer::Writer;
 use crate::tests::isolation::{fetch, offsets};
 use crate::tests::node::TestNode;
@@ -31,6 +32,18 @@ async fn assert_no_further_sweep(node: &TestNode) {
     pass_seconds(100).await;
     assert_eq!(node.metric("broker_compaction_sweeps_total"), sweeps);
     assert_eq!(node.metric("broker_compaction_failures_total"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn gaps_count_neither_as_lag_nor_among_the_last_records() {
+    let node = node(&[EAGER]).await;
+    write(&node, &["a=1 b=1 c=1 b=2 d=1", "e=1", "e=2"]).await;
+    wait_clean(&node).await;
+    assert_eq!(stored(&node).await, [0, 2, 3, 4, 6]);
+    assert_eq!((count(&node, 0).await, count(&node, 5).await), (5, 1));
+    for (records, expected) in [(1, 6), (2, 4), (4, 2), (5, 0), (6, 0)] {
+        assert_eq!(last(&node, records, Isolation::Filtered).await, expected, "{records}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use kontiki_client::{Admin, Client, Error, Isolation, Position, v1};
 use serde_json::{Value, json};
 
 use super::{committed, describe};
-use crate::commands::consume::QUERIES_MAX;
+use crate::commands::consume::{QUERIES_MAX, rewind};
 use crate::commands::position::Start;
 use crate::commands::{CommandError, output};
 
@@ -151,7 +151,15 @@ async fn target_offsets(
         Some(Start::At(Position::Timestamp(ms))) => {
             Some(list_offsets(client, &keys, At::TimestampMs(ms)).await?)
         }
-        Some(Start::At(Position::Latest | Position::Offset(_)) | Start::Last(_)) | None => None,
+        Some(Start::Last(count)) => {
+            let mut ends = Vec::with_capacity(stable_ends.len());
+            for ((topic, partition), end) in &stable_ends {
+                ends.push((topic.clone(), *partition, *end));
+            }
+            let rewound = rewind(client, &ends, count, false).await?;
+            Some(stable_ends.keys().cloned().zip(rewound).collect())
+        }
+        Some(Start::At(Position::Latest | Position::Offset(_))) | None => None,
     };
     let offset = |(key, from_file): (PartitionKey, Option<u64>)| {
         let start = starts.get(&key).copied().unwrap_or(0);
@@ -160,7 +168,6 @@ async fn target_offsets(
         let stable = stable_ends.get(&key).copied().unwrap_or(end);
         let offset = match (&args.from, args.by) {
             (Some(Start::At(Position::Offset(offset))), _) => *offset,
-            (Some(Start::Last(count)), _) => stable.saturating_sub(*count),
             (Some(_), _) => {
                 found.as_ref().and_then(|found| found.get(&key)).map_or(stable, |at| *at)
             }

@@ -123,7 +123,7 @@ fn state_to_wire(state: GroupState) -> v1::GroupState {
 
 fn lag_to_wire(lag: Lag) -> v1::GroupLag {
     let records = lag.records();
-    let Lag { position, range, oldest_ms } = lag;
+    let Lag { position, range, oldest_ms, .. } = lag;
     // If the group has not committed an offset, measure its lag from the log start offset.
     let start = range.as_ref().map_or(0, |(start, _)| *start);
     let offset = position.committed.as_ref().map_or(start, |committed| committed.offset);

@@ -1,4 +1,5 @@
-//! `ListOffsets`: looks up the earliest offset, the latest offset, or an offset by timestamp.
+//! `ListOffsets`: looks up the earliest offset, the latest offset, or an offset by timestamp or by
+//! a number of records.
 
 use kontiki_broker::Error;
 use kontiki_broker::fetch::Isolation;
@@ -17,7 +18,7 @@ pub(super) async fn list_offsets(
 ) -> Result<v1::ListOffsetsResponse, Error> {
     let isolation = super::isolation::parse(request.isolation, &call.metadata)?;
     let routing = fields::routing(request.routing)?;
-    let queries = parse_queries(request.queries)?;
+    let queries = parse_queries(request.queries, isolation)?;
     let names: Vec<_> = queries.iter().map(|q| (q.topic.clone(), q.partition, q.at)).collect();
     let found = service.session.list_offsets(queries, routing);
     let found = call.deadline.within("ListOffsets", found).await?;
@@ -30,12 +31,19 @@ pub(super) async fn list_offsets(
     Ok(v1::ListOffsetsResponse { results: results.collect() })
 }
 
-fn parse_queries(queries: Vec<list_offsets_request::Query>) -> Result<Vec<Query>, Error> {
+fn parse_queries(
+    queries: Vec<list_offsets_request::Query>,
+    isolation: Isolation,
+) -> Result<Vec<Query>, Error> {
     fields::check_count("queries", queries.len())?;
     let query = |(index, query): (usize, list_offsets_request::Query)| {
-        let list_offsets_request::Query { topic, partition, at } = query;
+        let list_offsets_request::Query { topic, partition, at, last_records, before_offset } =
+            query;
         fields::non_empty(format_args!("queries[{index}].topic"), &topic)?;
         let at = match at {
+            _ if last_records > 0 => {
+                OffsetSpec::Before { offset: before_offset, records: last_records, isolation }
+            }
             Some(query::At::Earliest(_)) => OffsetSpec::Earliest,
             Some(query::At::Latest(_)) => OffsetSpec::Latest,
             Some(query::At::TimestampMs(time)) => OffsetSpec::Timestamp(time),
@@ -69,15 +77,24 @@ fn result_to_wire(
 
 #[cfg(test)]
 mod tests {
+    use kontiki_broker::offsets::Backlog;
+
     use super::*;
 
     fn query(topic: &str, at: Option<query::At>) -> list_offsets_request::Query {
-        list_offsets_request::Query { topic: topic.to_owned(), partition: 1, at }
+        list_offsets_request::Query {
+            topic: topic.to_owned(),
+            partition: 1,
+            at,
+            ..Default::default()
+        }
     }
 
     #[test]
     fn errors_name_the_invalid_field() {
-        let error_detail = |wrong| parse_queries(wrong).expect_err("invalid request").detail;
+        let error_detail = |wrong| {
+            parse_queries(wrong, Isolation::Uncommitted).expect_err("invalid request").detail
+        };
         assert!(error_detail(vec![]).starts_with("the number of queries is 0"));
         let valid = query("t", Some(query::At::Latest(true)));
         let no_topic = query("", Some(query::At::Latest(true)));
@@ -93,7 +110,7 @@ mod tests {
         let requested =
             [query::At::Earliest(true), query::At::Latest(true), query::At::TimestampMs(-1)]
                 .map(|at| query("t", Some(at)));
-        let got: Vec<OffsetSpec> = parse_queries(requested.to_vec())
+        let got: Vec<OffsetSpec> = parse_queries(requested.to_vec(), Isolation::Uncommitted)
             .expect("valid")
             .into_iter()
             .map(|query| query.at)
@@ -102,12 +119,26 @@ mod tests {
     }
 
     #[test]
+    fn a_number_of_records_replaces_the_query_kind() {
+        let latest = query("t", Some(query::At::Latest(true)));
+        let last = list_offsets_request::Query { last_records: 2, before_offset: 9, ..latest };
+        let isolation = Isolation::Filtered;
+        let parsed = parse_queries(vec![last], isolation).expect("valid");
+        assert_eq!(parsed[0].at, OffsetSpec::Before { offset: 9, records: 2, isolation });
+    }
+
+    #[test]
     fn not_found_differs_from_offset_0() {
         let found = |offset| {
             result_to_wire(
                 "t".to_owned(),
                 1,
-                Ok(FoundOffset { offset, leader_epoch: 3, last_stable_offset: None }),
+                Ok(FoundOffset {
+                    offset,
+                    leader_epoch: 3,
+                    last_stable_offset: None,
+                    backlog: Backlog::default(),
+                }),
             )
         };
         let first = found(Some((0, Some(77))));

@@ -58,11 +58,10 @@ impl Service {
         }
     }
 
-    fn lag_to_wire(&self, Lag { topic, partition, outcome }: Lag) -> wire::Lag {
+    fn lag_to_wire(&self, Lag { topic, partition, outcome, records: lag }: Lag) -> wire::Lag {
         let topic = topic.to_string();
         match outcome {
             Ok((position, high_watermark)) => {
-                let lag = high_watermark.saturating_sub(position);
                 wire::Lag { topic, partition, position, high_watermark, lag, error: None }
             }
             Err(error) => {

@@ -54,6 +54,6 @@ fn partition_to_wire(progress: FeedPartition) -> v1::FeedPartition {
     let mut wire = v1::FeedPartition::default();
     (wire.topic, wire.partition) = (progress.topic, progress.partition);
     (wire.offset, wire.end_offset) = (progress.offset, progress.end_offset);
-    wire.error = progress.error;
+    (wire.lag, wire.error) = (Some(progress.lag), progress.error);
     wire
 }

@@ -22,6 +22,7 @@ use super::commit::{self, ByShard};
 use super::cursors::Cursors;
 use super::{OpenSubscription, compile_new_pattern, compile_pattern, feeds, filters, start};
 use crate::Log;
+use crate::offsets::Unread;
 
 /// Timeout for asking another node which subscriptions it is serving.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -74,6 +75,8 @@ pub struct Lag {
     /// The next offset that the subscription will read and the partition's last stable offset, or
     /// the error from querying them.
     pub outcome: Result<(u64, u64), Error>,
+    /// The number of records between these offsets; 0 after an error.
+    pub records: u64,
 }
 
 /// One page of a list of subscriptions.
@@ -335,11 +338,30 @@ impl Log {
                     Ok((position.clamp(first, end), end))
                 }
             };
-            Lag { topic: Arc::clone(&part.topic), partition: part.number, outcome }
+            let records = outcome.as_ref().map_or(0, |(position, end)| end - position);
+            Lag { topic: Arc::clone(&part.topic), partition: part.number, outcome, records }
         };
         let mut lag: Vec<Lag> = parts.all.iter().map(one).collect();
         lag.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        // Below this level each offset has a record, and a leader may reject the query.
+        if self.node.supports(FeatureLevel::TRANSACTIONS) {
+            self.count_records(&mut lag, deadline).await;
+        }
         lag
+    }
+
+    /// Replaces the numbers of offsets by the numbers of records, where the leaders respond.
+    async fn count_records(&self, lags: &mut [Lag], deadline: Instant) {
+        let unread = |lag: &Lag| Unread {
+            topic: lag.topic.to_string(),
+            partition: lag.partition,
+            offsets: lag.outcome.as_ref().map_or(0..0, |(position, end)| *position..*end),
+        };
+        let ranges: Vec<Unread> = lags.iter().map(unread).collect();
+        let backlogs = self.backlogs(ranges, deadline).await;
+        for (lag, backlog) in lags.iter_mut().zip(backlogs) {
+            lag.records = backlog.map_or(lag.records, |backlog| backlog.records);
+        }
     }
 
     async fn sizes(

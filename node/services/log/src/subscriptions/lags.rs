@@ -12,10 +12,9 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::is_ready_leader;
-use kontiki_state::partition::read::{self, BatchReadPlan, FetchLimit};
-use kontiki_state::partition::{PartitionState, Position, PositionKey};
+use kontiki_state::partition::{PartitionState, PositionKey, read};
+use kontiki_storage::Error;
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
-use kontiki_storage::{Error, View};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
@@ -23,6 +22,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::time::Instant;
 
 use crate::Log;
+use crate::backlog::{Backlog, Counter};
 
 /// Minimum interval between two scans.
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
@@ -35,8 +35,7 @@ const PAGE: usize = 500;
 /// A subscription's lag over a set of partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SubscriptionLag {
-    /// Number of unacknowledged offsets below the last stable offset, including those of markers
-    /// and of aborted or compacted records.
+    /// Number of unacknowledged records below the last stable offset.
     pub records: u64,
     /// Append time of the oldest unacknowledged record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,
@@ -76,7 +75,7 @@ pub(crate) async fn run(log: &Arc<Log>) {
         let started = Instant::now();
         let mut found = ByShard::new();
         if log.node.catalog.read(|catalog| catalog.subscriptions_after("").next().is_some()) {
-            found = log.node.for_each_led_shard(scan_shard).await;
+            found = log.node.for_each_led_shard(|shard| scan_shard(log, shard)).await;
         }
         *log.lags.lock() = found;
         let pause = interval.max(started.elapsed() * PAUSE_FACTOR);
@@ -90,11 +89,12 @@ pub(crate) async fn run(log: &Arc<Log>) {
     }
 }
 
-async fn scan_shard(shard: Shard) -> BTreeMap<SubscriptionId, SubscriptionLag> {
+async fn scan_shard(log: &Log, shard: Shard) -> BTreeMap<SubscriptionId, SubscriptionLag> {
+    let mut counter = Counter::new(&log.counted_pages, &shard);
     let mut all: BTreeMap<SubscriptionId, SubscriptionLag> = BTreeMap::new();
     let mut after = None;
     loop {
-        let (found, last) = match scan_page(&shard, after) {
+        let (found, last) = match scan_page(&shard, &mut counter, after).await {
             Ok(found) => found,
             Err(error) => {
                 tracing::debug!(shard = %shard.id(), %error, "failed to read subscription \
@@ -117,7 +117,11 @@ type Page = (Vec<(SubscriptionId, SubscriptionLag)>, Option<PositionKey>);
 
 /// Computes the lag for one page of a shard's committed subscription offsets. Also returns the key
 /// to continue after, if more may follow.
-fn scan_page(shard: &Shard, after: Option<PositionKey>) -> Result<Page, Error> {
+async fn scan_page(
+    shard: &Shard,
+    counter: &mut Counter<'_>,
+    after: Option<PositionKey>,
+) -> Result<Page, Error> {
     let (view, space) = shard.view();
     let view = view.as_ref();
     let rows = read::committed_positions(view, space, after, PAGE)?;
@@ -130,33 +134,14 @@ fn scan_page(shard: &Shard, after: Option<PositionKey>) -> Result<Page, Error> {
         }
         let state = known.as_ref().and_then(|(_, state)| state.as_ref());
         if let Some(state) = state.filter(|state| state.is_live()) {
-            let lag = partition_lag(view, shard, of.partition, state, position)?;
-            found.push((of.subscription, lag));
+            let unread = position.offset.0..state.last_stable_offset().0;
+            let Backlog { records, oldest_ms, .. } =
+                counter.count(of.partition, state, unread).await?;
+            let committed_ms = position.committed_ms;
+            found.push((of.subscription, SubscriptionLag { records, oldest_ms, committed_ms }));
         }
     }
     Ok((found, last))
-}
-
-fn partition_lag(
-    view: &dyn View,
-    shard: &Shard,
-    partition: PartitionId,
-    state: &PartitionState,
-    position: Position,
-) -> Result<SubscriptionLag, Error> {
-    let from = position.offset.max(state.log_start_offset);
-    let records = state.last_stable_offset().0.saturating_sub(from.0);
-    let committed_ms = position.committed_ms;
-    if records == 0 {
-        return Ok(SubscriptionLag { committed_ms, ..SubscriptionLag::default() });
-    }
-    let one = FetchLimit { bytes_max: 1, rows_max: 1 };
-    let (_, space) = shard.view();
-    let oldest_ms = match read::batches_from(view, space, partition, state, from, one)? {
-        BatchReadPlan::Batches(batches) => batches.first().map(|batch| batch.row.append_time),
-        BatchReadPlan::BelowStart | BatchReadPlan::AboveEnd => None,
-    };
-    Ok(SubscriptionLag { records, oldest_ms, committed_ms })
 }
 
 /// Returns each subscription's last computed lag, summed over the shards that this node still

@@ -170,8 +170,13 @@ mod tests {
         let read = |at: OffsetSpec| {
             let offset = (at == OffsetSpec::Latest).then(|| end.get());
             end.set(end.get() + u64::from(at != OffsetSpec::Latest));
-            let found =
-                Found { offset, timestamp_ms: None, leader_epoch: 1, last_stable_offset: None };
+            let found = Found {
+                offset,
+                timestamp_ms: None,
+                leader_epoch: 1,
+                last_stable_offset: None,
+                counted: None,
+            };
             std::future::ready(Ok(vec![Ok(found)]))
         };
         assert_eq!(offsets_at(OffsetSpec::Timestamp(1), read).await, Ok(vec![Some(5)]));

@@ -207,10 +207,10 @@ impl Feeds {
     }
 }
 
-fn progress(Lag { topic, partition, outcome }: Lag) -> FeedPartition {
+fn progress(Lag { topic, partition, outcome, records: lag }: Lag) -> FeedPartition {
     let ((offset, end_offset), error) = match outcome {
         Ok(offsets) => (offsets, String::new()),
         Err(error) => ((0, 0), error.detail),
     };
-    FeedPartition { topic: topic.to_string(), partition, offset, end_offset, error }
+    FeedPartition { topic: topic.to_string(), partition, offset, end_offset, lag, error }
 }

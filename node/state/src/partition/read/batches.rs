@@ -99,6 +99,36 @@ pub fn batches_from(
     Ok(BatchReadPlan::Batches(selection.batches))
 }
 
+/// Returns at most `rows` batches that begin below the offset `to`, newest first. The last of them
+/// can be below the log start.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn batches_before(
+    view: &dyn View,
+    space: Space,
+    id: PartitionId,
+    state: &PartitionState,
+    to: Offset,
+    rows: usize,
+) -> Result<Vec<Batch>, Error> {
+    if to <= state.first_base_offset {
+        return Ok(Vec::new());
+    }
+    let range = key::batches(space, id, state.first_base_offset, to);
+    let limit = ScanLimit { rows, bytes: SCAN_BYTES_MAX };
+    let found = view.scan(Family::State, range, Order::Reverse, limit)?;
+    found.iter().map(|row| retention::decode(space.shard, row)).collect()
+}
+
+/// Returns an offset from which the log has no marker, aborted record or gap.
+pub fn dense_from(state: &PartitionState) -> Offset {
+    if state.has_transactions() {
+        return state.log_end_offset;
+    }
+    state.compaction.as_ref().map_or(Offset(0), |compaction| compaction.compacted_to)
+}
+
 struct Selection {
     batches: Vec<Batch>,
     bytes: u64,

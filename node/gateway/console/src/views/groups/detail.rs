@@ -96,7 +96,7 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
         // A partition has no leader. The committed offsets are still known.
         Err(_) => {
             let visible = committed.into_iter().filter(|one| one.committed.is_some());
-            let unknown = |position| Lag { position, range: Err(late()), oldest_ms: None };
+            let unknown = |position| Lag::unknown(position, late());
             (visible.map(unknown).collect(), false)
         }
     };

@@ -90,15 +90,17 @@ async fn plan(session: &Session, input: &Preview) -> Result<Vec<Change>, Error> 
         let expected = format!("1 to {PARTITIONS_MAX}: choose a topic");
         return Err(Error::invalid("the number of partitions", selected.len(), &expected));
     }
-    let starts = look_up(session, &selected, OffsetSpec::Earliest).await?;
-    let ends = look_up(session, &selected, OffsetSpec::Latest).await?;
+    let everywhere = |at: OffsetSpec| vec![at; selected.len()];
+    let starts = look_up(session, &selected, everywhere(OffsetSpec::Earliest)).await?;
+    let ends = look_up(session, &selected, everywhere(OffsetSpec::Latest)).await?;
     let times = if let Target::TimeMs(ms) = input.to {
-        look_up(session, &selected, OffsetSpec::Timestamp(ms)).await?
+        look_up(session, &selected, everywhere(OffsetSpec::Timestamp(ms))).await?
     } else {
         Vec::new()
     };
     let mut changes = Vec::with_capacity(selected.len());
-    for (at, (topic, partition, before)) in selected.into_iter().enumerate() {
+    let (mut unread_before, mut unread) = (Vec::new(), Vec::new());
+    for (at, (topic, partition, before)) in selected.iter().cloned().enumerate() {
         let start = starts[at].offset.map_or(0, |found| found.0);
         let end = ends[at].offset.map_or(0, |found| found.0).max(start);
         // Only an explicit offset or shift may move the group into an open transaction.
@@ -111,15 +113,22 @@ async fn plan(session: &Session, input: &Preview) -> Result<Vec<Change>, Error> 
             Target::Shift(by) => before.unwrap_or(start).saturating_add_signed(*by),
         };
         let offset = wanted.clamp(start, end);
+        unread_before.push(OffsetSpec::Count { from: before.unwrap_or(start), to: end });
+        unread.push(OffsetSpec::Count { from: offset, to: end });
         changes.push(Change {
             topic,
             partition,
             before: before.map(|before| before.to_string()),
             offset: offset.to_string(),
-            lag_before: end - before.unwrap_or(start).clamp(start, end),
-            lag: end - offset,
+            lag_before: 0,
+            lag: 0,
             is_clamped: offset != wanted,
         });
+    }
+    let lags_before = look_up(session, &selected, unread_before).await?;
+    let lags = look_up(session, &selected, unread).await?;
+    for ((change, before), after) in changes.iter_mut().zip(lags_before).zip(lags) {
+        (change.lag_before, change.lag) = (before.backlog.records, after.backlog.records);
     }
     Ok(changes)
 }
@@ -147,16 +156,19 @@ async fn select(session: &Session, input: &Preview) -> Result<Vec<Selected>, Err
     Ok(numbers.into_iter().map(|number| (topic.clone(), number, offset(number))).collect())
 }
 
-/// Looks up one offset in each partition. Fails if any lookup fails.
+/// Runs one lookup in each partition, in the same order. Fails if any lookup fails.
 async fn look_up(
     session: &Session,
     selected: &[Selected],
-    at: OffsetSpec,
+    lookups: Vec<OffsetSpec>,
 ) -> Result<Vec<FoundOffset>, Error> {
     let mut all = Vec::with_capacity(selected.len());
+    let mut lookups = lookups.into_iter();
     for chunk in selected.chunks(bounds::PARTITIONS_MAX) {
-        let queries: Vec<Query> =
-            chunk.iter().map(|one| Query { topic: one.0.clone(), partition: one.1, at }).collect();
+        let mut queries = Vec::with_capacity(chunk.len());
+        for ((topic, partition, _), at) in chunk.iter().zip(lookups.by_ref()) {
+            queries.push(Query { topic: topic.clone(), partition: *partition, at });
+        }
         for found in session.list_offsets(queries, Routing::Forward).await? {
             all.push(found?);
         }
