@@ -237,7 +237,7 @@ async fn list(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandEr
 }
 
 async fn describe(admin: &Admin, topic: String, json: bool) -> Result<(), CommandError> {
-    let response = admin.describe_topic(v1::DescribeTopicRequest { topic }).await?;
+    let response = admin.latest().describe_topic(v1::DescribeTopicRequest { topic }).await?;
     if json {
         return output::json(&describe_json(&response));
     }
@@ -263,13 +263,15 @@ async fn describe(admin: &Admin, topic: String, json: bool) -> Result<(), Comman
                 if_known(partition.log_start_offset),
                 if_known(partition.high_watermark),
                 if_known(partition.bytes),
+                partition.last_stable_offset.map_or_else(|| "?".to_owned(), |it| it.to_string()),
             ]
         })
         .collect();
-    output::table(&["PARTITION", "SHARD", "LEADER", "REPLICAS", "START", "END", "BYTES"], &rows)
+    let head = ["PARTITION", "SHARD", "LEADER", "REPLICAS", "START", "END", "BYTES", "STABLE"];
+    output::table(&head, &rows)
 }
 
-fn describe_json(response: &v1::DescribeTopicResponse) -> Value {
+fn describe_json(response: &latest::DescribeTopicResponse) -> Value {
     let partitions = response.partitions.iter().map(|partition| {
         let info = partition.info.clone().unwrap_or_default();
         json!({
@@ -281,6 +283,7 @@ fn describe_json(response: &v1::DescribeTopicResponse) -> Value {
             "known": partition.known,
             "log_start_offset": partition.log_start_offset,
             "high_watermark": partition.high_watermark,
+            "last_stable_offset": partition.last_stable_offset,
             "bytes": partition.bytes,
         })
     });

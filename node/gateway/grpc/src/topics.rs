@@ -129,6 +129,7 @@ fn description_to_wire(topic: String, description: TopicDescription) -> v1::Desc
             high_watermark: size.high_watermark,
             bytes: size.bytes,
             known,
+            last_stable_offset: known.then_some(size.last_stable_offset),
         }
     };
     v1::DescribeTopicResponse {
@@ -182,7 +183,12 @@ mod tests {
             leader_epoch: 3,
             replicas: vec![1, 2],
         };
-        let size = PartitionSize { log_start_offset: 4, high_watermark: 9, bytes: 100 };
+        let size = PartitionSize {
+            log_start_offset: 4,
+            high_watermark: 9,
+            last_stable_offset: 6,
+            bytes: 100,
+        };
         let partitions = vec![
             PartitionDescription { info: info.clone(), size: Some(size) },
             PartitionDescription { info, size: None },
@@ -198,6 +204,7 @@ mod tests {
         );
         let [known, unknown] = &response.partitions[..] else { panic!("two") };
         assert!(known.known && !unknown.known);
+        assert_eq!((known.last_stable_offset, unknown.last_stable_offset), (Some(6), None));
         assert_eq!((known.log_start_offset, known.high_watermark, known.bytes), (4, 9, 100));
         assert_eq!((unknown.log_start_offset, unknown.high_watermark, unknown.bytes), (0, 0, 0));
         assert_eq!(unknown.info.as_ref().expect("info is set").leader, 0);

@@ -96,6 +96,8 @@ pub struct PartitionSize {
     pub log_start_offset: u64,
     /// The offset after the newest record.
     pub high_watermark: u64,
+    /// The first offset of the oldest open transaction, or else the high watermark.
+    pub last_stable_offset: u64,
     /// Bytes of the stored batches.
     pub bytes: u64,
 }

@@ -43,6 +43,7 @@ impl Topics {
         let size = |size: Size| PartitionSize {
             log_start_offset: size.log_start_offset,
             high_watermark: size.high_watermark,
+            last_stable_offset: size.last_stable_offset.unwrap_or(size.high_watermark),
             bytes: size.bytes,
         };
         Ok(sizes.into_iter().map(|part| part.ok().map(size)).collect())
