@@ -145,6 +145,25 @@ def test_without_auto_commit_only_explicit_commits_count(client, name):
     assert client.committed_offsets(name, name) == {0: 1}
 
 
+def test_a_commit_includes_the_markers_after_the_last_record(client, name, monkeypatch):
+    client.create_topic(name)
+    fill(client, name, range(3))
+    with client.consumer(name, name, auto_commit=False) as consumer:
+        accept = consumer._accept
+
+        def hide_offset_2(part):
+            # The node omits a marker in the same way.
+            if part.records and part.records[-1].offset == 2:
+                del part.records[-1]
+            accept(part)
+
+        monkeypatch.setattr(consumer, "_accept", hide_offset_2)
+        for expected in (1, 3):
+            wait_until(lambda: consumer.poll(0.2, max_records=1))
+            consumer.commit()
+            assert client.committed_offsets(name, name) == {0: expected}
+
+
 def test_start_applies_without_an_offset_and_to_a_deleted_one(client, name):
     client.create_topic(name)
     fill(client, name, range(3))

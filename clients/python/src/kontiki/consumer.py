@@ -66,7 +66,8 @@ class Consumer:
         self._version = self._incarnation = 0
         # The next offset to fetch in each partition; None until it is looked up.
         self._positions: dict[Partition, int | None] = {}
-        self._buffer: deque[Record] = deque()
+        # Each record has the offset to commit after it.
+        self._buffer: deque[tuple[Record, int]] = deque()
         # The offsets to commit, before and after the application has processed their records.
         self._returned: dict[Partition, int] = {}
         self._processed: dict[Partition, int] = {}
@@ -119,10 +120,10 @@ class Consumer:
                 self._maintain()
                 if time.monotonic() >= deadline:
                     break
-            records = [self._buffer.popleft() for _ in range(min(max_records, len(self._buffer)))]
-            for record in records:
-                self._returned[record.topic, record.partition] = record.offset + 1
-            return records
+            taken = [self._buffer.popleft() for _ in range(min(max_records, len(self._buffer)))]
+            for record, next_offset in taken:
+                self._returned[record.topic, record.partition] = next_offset
+            return [record for record, _ in taken]
 
     def commit(self) -> None:
         """Commits all records returned so far. Raises `ConflictError` if a partition was lost."""
@@ -182,7 +183,7 @@ class Consumer:
         self._version, self._incarnation = version, incarnation
         self._positions = {k: self._positions[k] if k in kept else assigned[k] for k in assigned}
         self._processed = {k: offset for k, offset in self._processed.items() if k in kept}
-        self._buffer = deque(r for r in self._buffer if (r.topic, r.partition) in kept)
+        self._buffer = deque(it for it in self._buffer if (it[0].topic, it[0].partition) in kept)
         self._membership.release(self._positions)
 
     def _fetch(self, wait: float) -> None:
@@ -222,8 +223,11 @@ class Consumer:
     def _accept(self, part: pb.FetchedPartition) -> None:
         key = (part.topic, part.partition)
         if not part.HasField("error"):
-            self._buffer.extend(decode_record(*key, record) for record in part.records)
-            if not part.records and part.next_offset != self._positions[key]:
+            if records := [decode_record(*key, record) for record in part.records]:
+                self._buffer.extend((record, record.offset + 1) for record in records[:-1])
+                # Markers and aborted records can follow the last record.
+                self._buffer.append((records[-1], part.next_offset))
+            elif part.next_offset != self._positions[key]:
                 self._processed[key] = part.next_offset  # Only markers or aborted records.
             self._positions[key] = part.next_offset
         elif isinstance(error := from_proto(part.error), OffsetOutOfRangeError):
