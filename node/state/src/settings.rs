@@ -106,6 +106,10 @@ pub struct Settings {
     /// receives a write. A queue has it in its queue settings instead.
     #[n(17)]
     pub schema_subject: Option<String>,
+    /// Whether compaction spares the newest records, like Kafka's active segment. The leader takes
+    /// their limits from the [`KafkaConfigs`] `segment.ms` and `segment.bytes`.
+    #[cbor(n(18), with = "crate::codec::unset", has_nil)]
+    pub compaction_spares_recent: bool,
 }
 
 impl Default for Settings {
@@ -129,6 +133,7 @@ impl Default for Settings {
             event_store: false,
             lookups: false,
             schema_subject: None,
+            compaction_spares_recent: false,
         }
     }
 }
@@ -201,9 +206,12 @@ pub struct Overrides {
     /// See [`Settings::schema_subject`]. An empty name means no subject.
     #[n(17)]
     pub schema_subject: Option<String>,
+    /// See [`Settings::compaction_spares_recent`].
+    #[n(18)]
+    pub compaction_spares_recent: Option<bool>,
     /// The configs that the settings above cannot reproduce: those without an equivalent, and those
-    /// in another spelling. They are shown to Kafka clients, and the size limits among them apply
-    /// to Kafka producers.
+    /// in another spelling. They are shown to Kafka clients. The size limits among them apply to
+    /// Kafka producers, and the segment limits to compaction.
     #[cbor(n(22), with = "crate::codec::unset", has_nil)]
     pub kafka_configs: KafkaConfigs,
 }
@@ -229,7 +237,8 @@ macro_rules! each_setting {
             (compaction_lag_ms_max, CompactionLagMsMax),
             (dirty_ratio_min, DirtyRatioMin),
             (event_store, EventStore),
-            (lookups, Lookups)
+            (lookups, Lookups),
+            (compaction_spares_recent, CompactionSparesRecent)
         )
     };
 }

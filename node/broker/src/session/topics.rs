@@ -24,10 +24,11 @@ impl Session {
     /// # Errors
     /// An invalid name, partition count or setting, an existing topic, or an unavailable catalog.
     pub async fn create_topic(&self, create: NewTopic) -> Result<(u64, u32), Error> {
-        self.create_topic_with_configs(create, KafkaConfigs::new()).await
+        self.create_any_topic(create, None).await
     }
 
-    /// Like [`create_topic`](Self::create_topic), and stores the configs of a Kafka client.
+    /// Like [`create_topic`](Self::create_topic), for a Kafka client. Stores its configs, and makes
+    /// compaction spare the topic's recent records.
     ///
     /// # Errors
     /// As [`create_topic`](Self::create_topic).
@@ -36,7 +37,18 @@ impl Session {
         create: NewTopic,
         configs: KafkaConfigs,
     ) -> Result<(u64, u32), Error> {
-        let detail = || audit_detail(&create.settings, &[], &configs, create.validate_only);
+        self.create_any_topic(create, Some(configs)).await
+    }
+
+    async fn create_any_topic(
+        &self,
+        create: NewTopic,
+        configs: Option<KafkaConfigs>,
+    ) -> Result<(u64, u32), Error> {
+        let detail = || {
+            let configs = configs.clone().unwrap_or_default();
+            audit_detail(&create.settings, &[], &configs, create.validate_only)
+        };
         let call = self.caller.start_with(Verb::CreateTopic, &create.topic, detail)?;
         let call = call.ensure(refuse_placeholders(&create.settings))?;
         let call = call.ensure(self.check_schema_subject(Verb::CreateTopic, &create.settings))?;
@@ -45,7 +57,7 @@ impl Session {
         call.finish(result)
     }
 
-    /// Creates a missing topic that a client has only tried to use.
+    /// Creates a missing topic that a Kafka client has only tried to use.
     ///
     /// # Errors
     /// As [`create_topic`](Self::create_topic), or the topic's creation was refused recently.
@@ -54,7 +66,7 @@ impl Session {
         if self.client().allowed(Right::Create, Kind::Topic, &create.topic) {
             Box::pin(self.services.topics.check_auto_creation(&create.topic)).await?;
         }
-        self.create_topic(create).await
+        self.create_topic_with_configs(create, KafkaConfigs::new()).await
     }
 
     /// Delays the automatic creation of a topic whose settings a gateway has refused.

@@ -17,6 +17,7 @@ use crate::subscriptions::{PartitionPosition, SubscribeParams, SubscriptionOutpu
 use crate::topics::NewTopic;
 use crate::{Kind, Routing, testing};
 
+mod recent;
 mod transactions;
 
 /// The setting with which any dirty batch starts a sweep.

@@ -4,12 +4,13 @@
 //! proposes Raft commands that remove the older records. It stores no progress before it finishes,
 //! so after a failure or a leader change it starts again.
 //!
-//! * `due`: decides whether a partition needs a sweep
+//! * `due`: decides whether a partition needs a sweep; `recent`: the records that it spares
 //! * `sweep`: runs one sweep; `key_map`: its map; `rewrite`: its commands
 //! * `replica`: reads and proposals; `throttle`: the limit on processing time
 
 mod due;
 mod key_map;
+mod recent;
 mod replica;
 mod rewrite;
 mod sweep;

@@ -56,19 +56,21 @@ impl Topics {
     /// The topic exists, the name or a setting is invalid, a limit is reached, or the catalog is
     /// unavailable.
     pub async fn create_topic(&self, create: NewTopic) -> Result<(u64, u32), Error> {
-        Box::pin(self.create_topic_with_configs(create, KafkaConfigs::new())).await
+        Box::pin(self.create_topic_with_configs(create, None)).await
     }
 
-    /// Like [`create_topic`](Self::create_topic), and stores the configs of a Kafka client.
+    /// Like [`create_topic`](Self::create_topic). `kafka_configs` is present if a Kafka client
+    /// creates the topic, whose compaction then spares recent records.
     ///
     /// # Errors
     /// As [`create_topic`](Self::create_topic).
     pub async fn create_topic_with_configs(
         &self,
         create: NewTopic,
-        kafka_configs: KafkaConfigs,
+        kafka_configs: Option<KafkaConfigs>,
     ) -> Result<(u64, u32), Error> {
-        let has_settings = !create.settings.is_empty() || !kafka_configs.is_empty();
+        let has_configs = kafka_configs.as_ref().is_some_and(|configs| !configs.is_empty());
+        let has_settings = !create.settings.is_empty() || has_configs;
         let may_delay = has_settings && create.queue.is_none() && !create.validate_only;
         let topic = create.topic.clone();
         let created = self.create(create, kafka_configs, Locator::Balanced).await;
@@ -87,7 +89,7 @@ impl Topics {
         create: NewTopic,
         locator: Locator,
     ) -> Result<(u64, u32), Error> {
-        Box::pin(self.create(create, KafkaConfigs::new(), locator)).await
+        Box::pin(self.create(create, None, locator)).await
     }
 
     /// Returns the command that creates a topic on the shards that `locator` prefers.
@@ -100,6 +102,22 @@ impl Topics {
             node.catalog.read(|catalog| catalog.placements().map(|it| it.shard).collect());
         preferred.retain(|shard| node.router.leader(*shard) == Some(node.id));
         Command::CreateTopicOn { create, preferred }
+    }
+
+    fn initial_overrides(
+        &self,
+        create: &NewTopic,
+        kafka_configs: Option<KafkaConfigs>,
+    ) -> Result<Overrides, Error> {
+        let mut overrides = settings::parse(&create.settings)?;
+        if let Some(kafka_configs) = kafka_configs {
+            // Set whatever the cleanup policy is, because the policy can change later.
+            let has_level = self.node.feature_level() >= FeatureLevel::KAFKA_TOPIC_SETTINGS;
+            let compaction_spares_recent = has_level.then_some(true);
+            let kafka = Overrides { kafka_configs, compaction_spares_recent, ..Default::default() };
+            overrides.set(&kafka);
+        }
+        Ok(overrides)
     }
 
     /// Checks that the cluster's feature level supports these settings.
@@ -120,7 +138,7 @@ impl Topics {
     async fn create(
         &self,
         create: NewTopic,
-        kafka_configs: KafkaConfigs,
+        kafka_configs: Option<KafkaConfigs>,
         locator: Locator,
     ) -> Result<(u64, u32), Error> {
         let node = &self.node;
@@ -132,8 +150,7 @@ impl Topics {
         let partitions = create.partitions.max(1);
         let deadline = node.default_deadline();
         let request = RequestId(node.random());
-        let mut overrides = settings::parse(&create.settings)?;
-        overrides.set(&Overrides { kafka_configs, ..Overrides::default() });
+        let overrides = self.initial_overrides(&create, kafka_configs)?;
         self.require_level(&overrides, deadline).await?;
         let command = CreateTopic {
             name: create.topic.clone(),

@@ -193,6 +193,9 @@ fn set(overrides: &mut Overrides, name: SettingName, text: &str) -> Result<(), E
         }
         SettingName::Lookups => overrides.lookups = Some(parse_keyword(name, text, &BOOLEAN)?),
         SettingName::SchemaSubject => overrides.schema_subject = Some(text.to_owned()),
+        SettingName::CompactionSparesRecent => {
+            overrides.compaction_spares_recent = Some(parse_keyword(name, text, &BOOLEAN)?);
+        }
     }
     Ok(())
 }
@@ -217,6 +220,7 @@ fn show_one(settings: &Settings, name: SettingName) -> String {
         SettingName::EventStore => settings.event_store.to_string(),
         SettingName::Lookups => settings.lookups.to_string(),
         SettingName::SchemaSubject => settings.schema_subject.clone().unwrap_or_default(),
+        SettingName::CompactionSparesRecent => settings.compaction_spares_recent.to_string(),
     }
 }
 

@@ -164,11 +164,14 @@ pub enum SettingName {
     /// `schema_subject`
     #[n(17)]
     SchemaSubject,
+    /// `compaction_spares_recent`
+    #[n(18)]
+    CompactionSparesRecent,
 }
 
 impl SettingName {
     /// All setting names, in numeric order.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::RetentionMs,
         Self::RetentionBytes,
         Self::MessageBytesMax,
@@ -187,6 +190,7 @@ impl SettingName {
         Self::EventStore,
         Self::Lookups,
         Self::SchemaSubject,
+        Self::CompactionSparesRecent,
     ];
 
     /// Returns the feature level that introduces the setting. Releases that do not support that
@@ -198,8 +202,10 @@ impl SettingName {
             FeatureLevel::COMPACTION
         } else if self < Self::SchemaSubject {
             FeatureLevel::EVENTS
-        } else {
+        } else if self < Self::CompactionSparesRecent {
             FeatureLevel::SCHEMAS
+        } else {
+            FeatureLevel::KAFKA_TOPIC_SETTINGS
         }
     }
 
@@ -224,6 +230,7 @@ impl SettingName {
             Self::EventStore => "event_store",
             Self::Lookups => "lookups",
             Self::SchemaSubject => "schema_subject",
+            Self::CompactionSparesRecent => "compaction_spares_recent",
         }
     }
 }

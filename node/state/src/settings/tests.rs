@@ -95,6 +95,7 @@ fn compaction_settings_are_stored_only_if_they_differ_from_the_defaults() {
         (11, Overrides { event_store: Some(false), lookups: Some(false), ..defaults() }),
         (18, Overrides { schema_subject: Some("orders".to_owned()), ..defaults() }),
         (11, Overrides { schema_subject: Some(String::new()), ..defaults() }),
+        (19, Overrides { compaction_spares_recent: Some(true), ..defaults() }),
         (11, defaults()),
     ] {
         let settings = overrides.effective();
@@ -142,6 +143,13 @@ fn kafka_configs_are_merged_bounded_and_need_their_feature_level() {
     assert!(
         with("flush.ms", Some(&"0".repeat(128))).check_kafka_configs(FeatureLevel::NEWEST).is_err()
     );
+}
+
+#[test]
+fn sparing_recent_records_needs_feature_level_9() {
+    let overrides = Overrides { compaction_spares_recent: Some(true), ..Overrides::default() };
+    assert!(overrides.check_level(FeatureLevel(8)).is_err());
+    assert_eq!(overrides.check_level(FeatureLevel(9)), Ok(()));
 }
 
 #[test]

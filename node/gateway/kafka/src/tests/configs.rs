@@ -213,6 +213,26 @@ async fn accepted_configs_are_described_as_they_were_given() {
 }
 
 #[tokio::test]
+async fn topics_of_kafka_clients_spare_recent_records_also_after_a_reset() {
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    create(&mut client, 7, vec![new_topic("orders")]).await;
+    assert_eq!(client.call(12, &metadata_request("automatic")).await.topics[0].error_code, 0);
+    let resource = alter_configs_request::AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text("orders"));
+    let reset_all = AlterConfigsRequest::default().with_resources(vec![resource]);
+    assert_eq!(client.call(2, &reset_all).await.responses[0].error_code, 0);
+    for topic in ["orders", "automatic"] {
+        let (settings, _) = node.session().topic_settings(topic).await.unwrap();
+        let setting = settings.iter().find(|it| it.name == "compaction_spares_recent").unwrap();
+        assert_eq!(setting.value, "true", "{topic}");
+        let configs = describe(&mut client, 4, TOPIC, topic).await;
+        assert!(configs.iter().all(|one| one.config_source == 5), "{configs:?}");
+    }
+}
+
+#[tokio::test]
 async fn broker_configs_are_read_only() {
     let node = TestNode::start(Options { partitions: 6, ..Options::default() }).await;
     let mut client = node.connect().await;

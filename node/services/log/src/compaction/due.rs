@@ -5,6 +5,7 @@ use kontiki_state::partition::{PartitionState, read};
 use kontiki_state::settings::{Ratio, UNLIMITED};
 use kontiki_storage::id::Offset;
 
+use super::recent::Recent;
 use super::replica::Replica;
 
 /// Returns the partition's state if a sweep is due.
@@ -36,7 +37,7 @@ pub(super) fn is_sweepable(batch: &read::Batch, state: &PartitionState, now_ms: 
         && (lag_ms_min <= 0 || age_ms(batch, now_ms) >= lag_ms_min)
 }
 
-fn age_ms(batch: &read::Batch, now_ms: i64) -> i64 {
+pub(super) fn age_ms(batch: &read::Batch, now_ms: i64) -> i64 {
     now_ms.saturating_sub(batch.row.append_time)
 }
 
@@ -50,13 +51,16 @@ async fn is_dirty(replica: &Replica, state: &PartitionState, now_ms: i64) -> Res
         return Ok(false);
     }
     let Some(oldest) = replica.batch_from(from).await? else { return Ok(false) };
-    if !is_sweepable(&oldest, state, now_ms) {
+    let recent = Recent::of(&replica.node, state);
+    let is_recent = recent.delays(age_ms(&oldest, now_ms), oldest.row.payload.len() as u64);
+    if is_recent || !is_sweepable(&oldest, state, now_ms) {
         return Ok(false);
     }
     if has_lag_max && age_ms(&oldest, now_ms) >= settings.compaction_lag_ms_max {
         return Ok(true);
     }
-    if !has_ratio || (settings.compaction_lag_ms_min <= 0 && stable == end) {
+    let has_delay = settings.compaction_lag_ms_min > 0 || settings.compaction_spares_recent;
+    if !has_ratio || (!has_delay && stable == end) {
         return Ok(has_ratio);
     }
     // Batches that cannot be swept yet do not count toward the ratio. Otherwise they could keep it
@@ -69,7 +73,10 @@ async fn is_dirty(replica: &Replica, state: &PartitionState, now_ms: i64) -> Res
         end.0 - from.0,
     );
     let needed = replica.batch_from(Offset(from.0 + records - 1)).await?;
-    Ok(needed.is_some_and(|batch| is_sweepable(&batch, state, now_ms)))
+    let needed_bytes = state.dirty_bytes() / (end.0 - from.0) * records;
+    Ok(needed.is_some_and(|batch| {
+        is_sweepable(&batch, state, now_ms) && !recent.spares(age_ms(&batch, now_ms), needed_bytes)
+    }))
 }
 
 /// Estimates how many of the `records` dirty records reach `ratio`, assuming equal sizes. Returns 1

@@ -13,6 +13,7 @@ use kontiki_storage::id::{Offset, ProducerId};
 
 use super::due;
 use super::key_map::KeyMap;
+use super::recent::Recent;
 use super::replica::{PageBatch, Replica};
 use super::rewrite::{Change, PendingChanges};
 use super::throttle::Throttle;
@@ -29,8 +30,15 @@ pub(super) async fn run(
     let now_ms = replica.now_ms();
     let Some(state) = due::due_state(replica, now_ms).await? else { return Ok(()) };
     throttle.restart();
-    let decompressor = Decompressor::default();
-    let mut sweep = Sweep { replica, metrics, throttle, decompressor, refusal: None };
+    let mut sweep = Sweep {
+        replica,
+        metrics,
+        throttle,
+        decompressor: Decompressor::default(),
+        recent: Recent::of(&replica.node, &state),
+        mapped_bytes: 0,
+        refusal: None,
+    };
     let mut from = state.dirty_from();
     let (end, kept) = loop {
         let plan = sweep.map(&state, from, now_ms).await?;
@@ -119,6 +127,9 @@ struct Sweep<'a> {
     metrics: &'a CompactionMetrics,
     throttle: Throttle,
     decompressor: Decompressor,
+    recent: Recent,
+    /// The total size of the dirty batches that have been mapped.
+    mapped_bytes: u64,
     /// The error with which a full disk has refused to replace batches.
     refusal: Option<Error>,
 }
@@ -149,15 +160,19 @@ impl Sweep<'_> {
         };
         'pages: while let Some(page) = replica.page(plan.end, plan.stable_end, |_| true).await? {
             for PageBatch { stored, records, .. } in &page.batches {
-                plan.is_full =
-                    records.is_some() && !plan.keys.has_capacity(stored.row.record_count);
-                if plan.is_full || !due::is_sweepable(stored, state, now_ms) {
+                let bytes = self.mapped_bytes + stored.row.payload.len() as u64;
+                let is_recent = self.recent.spares(due::age_ms(stored, now_ms), bytes);
+                if is_recent || !due::is_sweepable(stored, state, now_ms) {
+                    break 'pages;
+                }
+                if records.is_some() && !plan.keys.has_capacity(stored.row.record_count) {
+                    plan.is_full = true;
                     break 'pages;
                 }
                 if let Some(batch) = records {
                     self.map_batch(&mut plan, stored, batch)?;
                 }
-                plan.end = stored.next_offset();
+                (plan.end, self.mapped_bytes) = (stored.next_offset(), bytes);
                 self.throttle.pause_if_due().await;
             }
             self.throttle.pause().await;

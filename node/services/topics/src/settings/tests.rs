@@ -9,7 +9,7 @@ fn one(name: &str, value: &str) -> Result<Settings, Error> {
 }
 
 /// For each setting: name, valid values, invalid values, and the expectation in the error message.
-const TABLE: [(&str, &[&str], &[&str], &str); 18] = [
+const TABLE: [(&str, &[&str], &[&str], &str); 19] = [
     (
         "retention_ms",
         &["-1", "0", "9223372036854775807"],
@@ -64,6 +64,7 @@ const TABLE: [(&str, &[&str], &[&str], &str); 18] = [
     ("event_store", &["true", "false"], &["1", "True", ""], "true or false"),
     ("lookups", &["false"], &["yes"], "true or false"),
     ("schema_subject", &["", "orders-value"], &[], ""),
+    ("compaction_spares_recent", &["true", "false"], &["yes"], "true or false"),
     (
         "producer_expiry_ms",
         &["60000", "9223372036854775807"],
@@ -181,6 +182,7 @@ fn all_settings_round_trip_through_text() {
         dirty_ratio_min: Some(Ratio(13)),
         event_store: Some(false),
         lookups: Some(true),
+        compaction_spares_recent: Some(true),
         schema_subject: Some("orders-value".to_owned()),
         ..Overrides::default()
     };

@@ -123,6 +123,7 @@ impl SettingChanges {
             }
             ConfigMapping::Fixed(..)
             | ConfigMapping::Ignored(_)
+            | ConfigMapping::Segment(_)
             | ConfigMapping::Limit(_)
             | ConfigMapping::Quorum => None,
         });
@@ -172,7 +173,7 @@ impl SettingChanges {
                 row.name
             ))),
             ConfigMapping::Ignored(_) if row.kind == ConfigType::List => check_replicas(row, value),
-            ConfigMapping::Ignored(_) => Ok(()),
+            ConfigMapping::Ignored(_) | ConfigMapping::Segment(_) => Ok(()),
             ConfigMapping::Quorum if (1..=quorum).contains(&value.parse().unwrap_or(0)) => Ok(()),
             ConfigMapping::Quorum => Err(invalid_config(format!(
                 "{}={value} is not supported: writes are acknowledged once stored on {quorum} \

@@ -52,6 +52,7 @@ pub(in crate::admin) fn of_topic(
         let (value, default, source) = match row.mapping {
             ConfigMapping::Fixed(value, _)
             | ConfigMapping::Ignored(value)
+            | ConfigMapping::Segment(value)
             | ConfigMapping::Limit(value) => stored(value),
             ConfigMapping::Quorum => stored(&quorum.to_string()),
             ConfigMapping::Native(name, value_map) => {

@@ -40,6 +40,9 @@ pub(super) enum ConfigMapping {
     /// A config that tunes a Kafka mechanism that Kontiki lacks. Any value is stored, and has no
     /// effect. Holds Kafka's default.
     Ignored(&'static str),
+    /// A limit of Kafka's active segment. Any value is stored, and bounds the recent records that
+    /// compaction spares. Holds Kafka's default.
+    Segment(&'static str),
     /// A limit without a setting. The produce path reads its stored value. Holds the default.
     Limit(&'static str),
     /// The number of replicas that must store a write before it is acknowledged.
@@ -95,12 +98,16 @@ const TIMESTAMP_TYPES: &[ValueMapping] =
 
 const NO_SEGMENT_FILES: &str =
     "No effect: record batches are deleted individually, not by segment file.";
+const RECENT_BYTES: &str =
+    "The maximum size in bytes of the recent records that are not compacted.";
+const RECENT_MS: &str =
+    "The maximum age in milliseconds of the recent records that are not compacted.";
 const NO_FLUSH: &str = "No effect: kontiki.durability determines when a write is acknowledged.";
 const NO_COMPRESSION_LEVEL: &str = "No effect: nodes compress at a fixed level.";
 const NO_TIERED_STORAGE: &str = "No effect: tiered storage is not supported.";
 const UNTHROTTLED: &str = "No effect: replication is not throttled per topic.";
 
-use ConfigMapping::{Fixed, Ignored, Limit, Native, Quorum};
+use ConfigMapping::{Fixed, Ignored, Limit, Native, Quorum, Segment};
 use ConfigType::{Boolean, Double, Int, List, Long, String};
 
 /// All topic configs.
@@ -159,7 +166,7 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
     row("flush.ms", "log.flush.interval.ms", Long, Ignored(NO_LIMIT), NO_FLUSH),
     row("follower.replication.throttled.replicas", "", List, Ignored(""), UNTHROTTLED),
     row("index.interval.bytes", "log.index.interval.bytes", Int, Ignored("4096"), NO_SEGMENT_FILES),
-    row("internal.segment.bytes", "", Int, Ignored("1073741824"), NO_SEGMENT_FILES),
+    row("internal.segment.bytes", "", Int, Segment("1073741824"), RECENT_BYTES),
     row("leader.replication.throttled.replicas", "", List, Ignored(""), UNTHROTTLED),
     row(
         "local.retention.bytes",
@@ -267,7 +274,7 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         Native("retention_ms", &[]),
         "The maximum age of a record in milliseconds before it is deleted; -1: unlimited.",
     ),
-    row("segment.bytes", "log.segment.bytes", Int, Ignored("1073741824"), NO_SEGMENT_FILES),
+    row("segment.bytes", "log.segment.bytes", Int, Segment("1073741824"), RECENT_BYTES),
     row(
         "segment.index.bytes",
         "log.index.size.max.bytes",
@@ -276,7 +283,7 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         NO_SEGMENT_FILES,
     ),
     row("segment.jitter.ms", "log.roll.jitter.ms", Long, Ignored("0"), NO_SEGMENT_FILES),
-    row("segment.ms", "log.roll.ms", Long, Ignored("604800000"), NO_SEGMENT_FILES),
+    row("segment.ms", "log.roll.ms", Long, Segment("604800000"), RECENT_MS),
     row(
         "unclean.leader.election.enable",
         "unclean.leader.election.enable",
@@ -350,10 +357,12 @@ mod tests {
     #[test]
     fn every_topic_setting_maps_to_exactly_one_config() {
         let known = settings::resolve(&BTreeMap::new()).expect("the defaults are valid");
-        let known: BTreeSet<&str> = known.iter().map(|one| one.name).collect();
+        let mut known: BTreeSet<&str> = known.iter().map(|one| one.name).collect();
+        // Every topic of a Kafka client has it, so tools would report a config that nobody set.
+        assert!(known.remove("compaction_spares_recent"));
         let own = TOPIC.iter().filter_map(|row| match row.mapping {
             Native(name, _) => Some(name),
-            Fixed(..) | Ignored(_) | Limit(_) | Quorum => None,
+            Fixed(..) | Ignored(_) | Segment(_) | Limit(_) | Quorum => None,
         });
         let own: Vec<&str> = own.collect();
         assert_eq!(own.iter().copied().collect::<BTreeSet<_>>(), known);
@@ -365,7 +374,7 @@ mod tests {
     #[test]
     fn reported_values_are_valid_for_their_types() {
         for row in TOPIC {
-            if let Fixed(value, _) | Ignored(value) | Limit(value) = row.mapping {
+            if let Fixed(value, _) | Ignored(value) | Segment(value) | Limit(value) = row.mapping {
                 assert!(row.kind.accepts(value), "{}", row.name);
             }
         }
