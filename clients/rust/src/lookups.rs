@@ -35,7 +35,7 @@ impl Client {
 }
 
 impl Lookups {
-    /// Gets keys from this partition, instead of the one that the default partitioner chooses.
+    /// Gets keys only from this partition, instead of searching all of them.
     #[must_use]
     pub fn partition(mut self, partition: u32) -> Self {
         self.partition = Some(partition);

@@ -28,6 +28,7 @@ use crate::transactions::unit::{Unit, UnitWrite};
 use crate::{Code, Kind, Options, testing};
 
 mod model;
+mod partitions;
 
 /// Returns settings with which every record is soon compacted, and every tombstone removed.
 fn settings(lookups: bool) -> Overrides {

@@ -23,7 +23,7 @@ pub struct GetArgs {
     topic: String,
     /// Key to look up
     key: String,
-    /// Partition to look in [default: the one that the key maps to]
+    /// Partition to look in [default: all, and the newest record wins]
     #[arg(long, value_name = "NUMBER")]
     partition: Option<u32>,
     #[command(flatten)]
@@ -89,10 +89,10 @@ pub(super) async fn get(client: &Client, args: GetArgs, json: bool) -> Result<()
     }
     let found = reader.get_many(&[key.clone().into()]).await?.pop().unwrap_or_default();
     if found.record.is_none() {
+        let place = partition.map(|number| format!("partition {number} of ")).unwrap_or_default();
         return Err(CommandError::not_found(format!(
-            "key {key:?} has no record in partition {} of topic {topic:?}: it was never written \
-             there, or is deleted",
-            found.partition
+            "key {key:?} has no record in {place}topic {topic:?}: it was never written there, or \
+             is deleted"
         )));
     }
     let format = if json { RecordFormat::Json } else { RecordFormat::for_stdout(None) };

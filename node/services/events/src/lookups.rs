@@ -5,6 +5,7 @@
 //!
 //! * `request`: the requests and their results; `key`: the form of a key in the index
 //! * `get`, `list`: the two reads, on any node; `topic`: finds their partitions
+//! * `search`: finds the partitions that have a key; `tombstones`: deletions across partitions
 //! * `after`: waits for a projector's checkpoint
 //! * `wire`: requests to a shard's leader; `serve`: handles them; `records`: loads their records
 //! * `indexer`: maintains one partition's index; `indexers`: runs one for each led partition
@@ -18,7 +19,9 @@ mod list;
 mod metrics;
 mod records;
 mod request;
+mod search;
 mod serve;
+mod tombstones;
 mod topic;
 mod wire;
 

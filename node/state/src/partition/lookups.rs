@@ -2,8 +2,8 @@
 //!
 //! A state machine cannot read payloads, so the leader reads the log and proposes the rows. The
 //! index's [progress](crate::partition::LookupProgress) is part of the partition's row. A tombstone
-//! deletes its key's row. A row whose record is below the log start is ignored until the leader
-//! prunes it.
+//! deletes its key's row, or in a topic with several partitions replaces it. The row of a value
+//! below the log start is ignored until the leader prunes it.
 
 mod apply;
 mod read;

@@ -78,7 +78,7 @@ pub struct LookupProgress {
     /// The index reflects exactly the committed records below this offset.
     #[cbor(n(1), with = "crate::codec::id")]
     pub next: Offset,
-    /// No row refers to a record below this offset.
+    /// No row refers to a value below this offset.
     #[cbor(n(2), with = "crate::codec::id")]
     pub pruned_to: Offset,
 }

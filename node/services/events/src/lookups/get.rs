@@ -1,4 +1,4 @@
-//! `Get`: reads the records of keys, with one request to each shard.
+//! `Get`: finds the partition of each key, and reads the records with one request to each shard.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use kontiki_records::partition_for_key;
 use kontiki_shards::Error;
-use kontiki_state::catalog::PartitionPlacement;
+use kontiki_state::catalog::{FeatureLevel, PartitionPlacement};
 use kontiki_storage::id::ShardId;
 use minicbor::bytes::ByteVec;
 
-use crate::lookups::Lookups;
 use crate::lookups::key::index_key;
 use crate::lookups::request::{Get, KeyedRecord};
 use crate::lookups::wire::{self, Entry, GetRecords};
+use crate::lookups::{Lookups, search};
 
 /// Maximum number of keys in a request.
 const KEYS_MAX: usize = 1_000;
@@ -39,9 +39,37 @@ impl Lookups {
             let number = partition.or_else(|| partition_for_key(key, count));
             (index_key(key).into(), number.unwrap_or_default())
         };
-        let entries: Vec<Entry> = keys.iter().map(entry).collect();
-        let found = self.read_entries(&partitions, &entries, bytes_max).await;
-        found.map_err(|error| error.about(format_args!("topic {topic:?}")))
+        let mut entries: Vec<Entry> = keys.iter().map(entry).collect();
+        let about_topic = |error: Error| error.about(format_args!("topic {topic:?}"));
+        let has_level = self.node.feature_level() >= FeatureLevel::LOOKUPS_IN_ANY_PARTITION;
+        if partition.is_none() && count > 1 && has_level {
+            Box::pin(self.choose_partitions(&partitions, &mut entries))
+                .await
+                .map_err(about_topic)?;
+        }
+        self.read_entries(&partitions, &entries, bytes_max).await.map_err(about_topic)
+    }
+
+    /// Changes the partition of each entry to the one to which its key was written last, if any.
+    async fn choose_partitions(
+        &self,
+        partitions: &[PartitionPlacement],
+        entries: &mut [Entry],
+    ) -> Result<(), Error> {
+        let deadline = self.node.default_deadline();
+        for chunk in entries.chunks_mut(search::keys_max(partitions.len())) {
+            let keys = chunk.iter().map(|(key, _)| key.clone()).collect();
+            let result = search::all_shards(&self.node, partitions, keys, true, deadline).await?;
+            let mut matches = result.matches;
+            // Within a millisecond, a value wins over a tombstone, as when a key is moved.
+            matches.sort_by_key(|it| {
+                (it.time_ms, it.has_value, it.partition == chunk[it.position].1, it.partition)
+            });
+            for found in matches {
+                chunk[found.position].1 = found.partition;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the records of the first entries, as many as fit into `bytes_max` and at least one.

@@ -1,5 +1,5 @@
 //! Maintains the index of one partition while this node leads it: adds new records as soon as they
-//! are stable, and prunes the rows that the log start has passed.
+//! are stable, and prunes the rows that the log start has passed, and obsolete tombstones.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -24,6 +24,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::lookups::key::index_key;
 use crate::lookups::metrics::Metrics;
+use crate::lookups::tombstones;
 
 /// The size of the parts in which the log is read.
 const PAGE: FetchLimit = FetchLimit { bytes_max: 1 << 20, rows_max: 1_024 };
@@ -47,9 +48,11 @@ pub(crate) struct Indexer {
     pruning: Option<PrunePass>,
     /// The earliest start of the next pass.
     prune_at: Instant,
+    /// Whether the next pass has tombstones to check; `None` before the first step.
+    has_tombstones: Option<bool>,
 }
 
-/// An unfinished scan for rows below the log start.
+/// An unfinished scan for obsolete rows.
 struct PrunePass {
     /// No row below this offset was written after the pass began.
     below: Offset,
@@ -100,7 +103,8 @@ impl Indexer {
         metrics: &Metrics,
     ) -> Self {
         let (node, shard, metrics) = (Arc::clone(node), shard.clone(), metrics.clone());
-        Self { node, shard, partition, metrics, lag: 0, pruning: None, prune_at: Instant::now() }
+        let (pruning, prune_at) = (None, Instant::now());
+        Self { node, shard, partition, metrics, lag: 0, pruning, prune_at, has_tombstones: None }
     }
 
     /// Runs until the index is disabled, or this node no longer leads the partition. Each step
@@ -147,24 +151,33 @@ impl Indexer {
         let lag = state.last_stable_offset().0.saturating_sub(progress.next.0);
         self.set_lag(lag.cast_signed());
         let below = prunable_end(&state, progress);
-        if self.pruning.is_none() && below > progress.pruned_to && Instant::now() >= self.prune_at {
+        let indexes_tombstones = tombstones::are_indexed(&self.node, state.topic);
+        // An earlier leader may have left tombstones.
+        let has_tombstones = *self.has_tombstones.get_or_insert(indexes_tombstones);
+        let has_obsolete = below > progress.pruned_to || has_tombstones;
+        if self.pruning.is_none() && has_obsolete && Instant::now() >= self.prune_at {
             self.pruning = Some(PrunePass { below, last_key: None, kept: 0 });
+            self.has_tombstones = Some(false);
         }
         if lag == 0 && self.pruning.is_none() {
             return Ok(Step::Idle);
         }
         let _permit = permits.acquire().await.expect("the semaphore is never closed");
         if lag > 0 {
-            self.index_page().await?;
+            Box::pin(self.index_page(indexes_tombstones)).await?;
         }
         if let Some(pass) = self.pruning.take() {
-            self.prune_page(pass).await?;
+            let pruned = Box::pin(self.prune_page(pass)).await;
+            if pruned.is_err() && indexes_tombstones {
+                self.has_tombstones = Some(true);
+            }
+            pruned?;
         }
         Ok(Step::Worked)
     }
 
     /// Indexes the next part of the log.
-    async fn index_page(&self) -> Result<(), Error> {
+    async fn index_page(&mut self, indexes_tombstones: bool) -> Result<(), Error> {
         // Keep the payloads from being deleted on disk between reading a row and its payload.
         let _pin = self.node.payloads.pin();
         let context = self.context();
@@ -177,8 +190,8 @@ impl Indexer {
         let _memory = self.node.memory.force_reserve(bytes);
         let mut pending = PendingRows::default();
         for stored in batches {
-            let base_offset = stored.base_offset;
-            let records = context.batch(stored).await?.records(&STORED_LIMITS)?;
+            let (base_offset, append_time) = (stored.base_offset, stored.row.append_time);
+            let records = self.context().batch(stored).await?.records(&STORED_LIMITS)?;
             for record in records {
                 let record = record?;
                 let offset = Offset(record.offset.cast_unsigned());
@@ -187,7 +200,12 @@ impl Indexer {
                 if pending.is_full() {
                     progress = self.advance(progress, offset, mem::take(&mut pending)).await?;
                 }
-                let row = record.value.is_some().then_some(LookupRow { offset, base_offset });
+                let deleted_ms = record.value.is_none().then_some(append_time);
+                if deleted_ms.is_some() && indexes_tombstones {
+                    self.has_tombstones = Some(true);
+                }
+                let has_row = deleted_ms.is_none() || indexes_tombstones;
+                let row = has_row.then_some(LookupRow { offset, base_offset, deleted_ms });
                 pending.insert(index_key(key), row);
             }
         }
@@ -220,23 +238,36 @@ impl Indexer {
             let rest = pass.last_key.as_ref().map(|key| all.after(&keys.lookup(key)));
             Ok((state, lookups::rows(view, keys, rest.unwrap_or(all), COMMAND)?))
         });
-        let (state, rows) = context.check_corruption(found).await?;
+        let (state, mut rows) = context.check_corruption(found).await?;
         let (state, progress) = state.ok_or_else(interrupted)?;
         let mut command = IndexLookups::new(self.partition, progress);
+        let Some(checked) = tombstones::check(&self.node, state.topic, &mut rows).await else {
+            // Another shard's outage is no failure of this index, so only the pass starts again.
+            (self.has_tombstones, self.prune_at) = (Some(true), Instant::now() + PRUNE_PAUSE_MIN);
+            return Ok(());
+        };
+        if checked.has_undecided {
+            self.has_tombstones = Some(true);
+        }
         let Some((last_key, _)) = rows.last() else {
             self.prune_at = Instant::now() + PRUNE_PAUSE_MIN.max(Duration::from_millis(pass.kept));
-            command.pruned_to = command.pruned_to.max(pass.below);
+            if pass.below <= command.pruned_to {
+                return Ok(());
+            }
+            command.pruned_to = pass.below;
             return self.propose(command).await;
         };
-        let obsolete = rows.iter().filter(|(_, row)| row.offset < state.log_start_offset);
-        command.changes =
-            obsolete.map(|(key, _)| RowChange { key: key.to_vec(), row: None }).collect();
+        let is_expired =
+            |row: &LookupRow| row.deleted_ms.is_none() && row.offset < state.log_start_offset;
+        let expired = rows.iter().filter(|(_, row)| is_expired(row)).map(|(key, _)| key);
+        let obsolete = expired.chain(&checked.obsolete);
+        command.changes = obsolete.map(|key| RowChange { key: key.to_vec(), row: None }).collect();
         let pruned = command.changes.len() as u64;
         if pruned == 0 {
             tokio::task::yield_now().await;
         } else {
             self.propose(command).await?;
-            self.metrics.pruned.inc_by(pruned);
+            self.metrics.pruned.inc_by(pruned - checked.obsolete.len() as u64);
         }
         let (last_key, kept) = (Some(last_key.clone()), pass.kept + rows.len() as u64 - pruned);
         self.pruning = Some(PrunePass { last_key, kept, ..pass });

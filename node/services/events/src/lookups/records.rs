@@ -49,7 +49,7 @@ pub(crate) fn locate(
     let mut numbers: BTreeMap<(PartitionId, Offset), usize> = BTreeMap::new();
     for (position, (id, key)) in keys.iter().enumerate() {
         let index = IndexKeys { space, partition: PartitionId(*id) };
-        let row = lookups::row(view, index, key)?;
+        let row = lookups::row(view, index, key)?.filter(|row| row.deleted_ms.is_none());
         let Some(row) = row.filter(|row| row.offset >= starts[&index.partition]) else {
             payloads[position] = Some(Bytes::new());
             continue;

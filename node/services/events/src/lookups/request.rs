@@ -39,7 +39,7 @@ pub struct Get {
     pub topic: String,
     /// 1 to 1,000 keys.
     pub keys: Vec<Bytes>,
-    /// The partition to look in; `None` for the one that the default partitioner chooses.
+    /// The partition to look in; `None` for the one to which the key was written last.
     pub partition: Option<u32>,
     /// The projector to wait for.
     pub after: Option<After>,
@@ -80,7 +80,7 @@ pub struct Page {
 /// The result for one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyedRecord {
-    /// The partition that was searched.
+    /// The record's partition; without a record, one of those that were searched.
     pub partition: u32,
     /// `None` if the key has no record, or its newest record is a tombstone.
     pub record: Option<Record>,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kontiki_shards::leader_read::{RECHECK_INTERVAL, ReadContext, ReadOutput, StorageResult};
-use kontiki_shards::wire::decode;
+use kontiki_shards::wire::{Response, decode, encode};
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::partition::{PartitionState, lookups, read};
 use kontiki_storage::View;
@@ -15,15 +15,17 @@ use kontiki_storage::key::index::IndexKeys;
 use minicbor::bytes::ByteVec;
 use tokio::time::Instant;
 
-use crate::lookups::Lookups;
 use crate::lookups::records::{self, LogStarts};
-use crate::lookups::wire::{self, Entry, KeyScan, Query};
+use crate::lookups::wire::{self, Entry, KeyScan, KeySearch, Query, SearchResult};
+use crate::lookups::{Lookups, search};
 
 /// Maximum time that a read waits for an index. It then fails with the index's progress.
 const INDEX_WAIT: Duration = Duration::from_secs(2);
 const RETRY_AFTER_MS: u32 = 200;
 /// The number of times that a read looks for records that compaction removes meanwhile.
 const ATTEMPTS: usize = 3;
+/// Maximum number of tombstones that a list skips in a partition. Further ones shorten its page.
+const SKIPPED_MAX: usize = 1_024;
 
 /// An index that has not reached the offset that a read needs.
 struct Lag {
@@ -53,7 +55,30 @@ impl Lookups {
                 let entries = Box::pin(self.read_indexed(reading, &ids, read)).await?;
                 Ok(wire::response(&entries).into())
             }
+            Query::Search(query) => {
+                let result = Box::pin(self.serve_search(reading, &query)).await?;
+                Ok(Response::Lookup(encode(&result)).into())
+            }
         }
+    }
+
+    async fn serve_search(
+        &self,
+        reading: &ReadContext<'_>,
+        query: &KeySearch,
+    ) -> Result<SearchResult, Error> {
+        if !query.waits {
+            let read = |_: &dyn View, space: Space| {
+                search::without_waiting(reading.replica.snapshot_view().as_ref(), space, query)
+            };
+            return reading.read_confirmed(read).await;
+        }
+        let ids: Vec<u64> = query.partitions.iter().map(|(_, id)| *id).collect();
+        let read = |view: &dyn View, space: Space, starts: &LogStarts| {
+            search::matches(view, space, starts, query)
+        };
+        let matches = self.read_indexed(reading, &ids, read).await?;
+        Ok(SearchResult { matches, indexed_ms: i64::MIN })
     }
 
     async fn serve_records(
@@ -167,12 +192,35 @@ fn keys(view: &dyn View, space: Space, scan: &KeyScan) -> StorageResult<Vec<Entr
         if let Some((last, _)) = entries.last().filter(|_| entries.len() >= scan.limit) {
             range.end = range.end.min(index.lookup(last));
         }
-        let rows = lookups::rows(view, index, range, ScanLimit::rows(scan.limit))?;
-        entries.extend(rows.into_iter().map(|(key, _)| (ByteVec::from(key.to_vec()), number)));
+        let found = first_keys(view, index, range, scan.limit)?;
+        entries.extend(found.into_iter().map(|key| (key, number)));
         entries.sort();
         entries.truncate(scan.limit);
     }
     Ok(entries)
+}
+
+/// Returns at least the first `limit` keys in a range of an index, or all of them.
+fn first_keys(
+    view: &dyn View,
+    index: IndexKeys,
+    mut range: KeyRange,
+    limit: usize,
+) -> StorageResult<Vec<ByteVec>> {
+    let (mut found, mut skipped) = (Vec::new(), 0);
+    loop {
+        let rows = lookups::rows(view, index, range.clone(), ScanLimit::rows(limit))?;
+        for (key, row) in &rows {
+            if row.deleted_ms.is_some() && skipped < SKIPPED_MAX {
+                skipped += 1;
+            } else {
+                found.push(ByteVec::from(key.to_vec()));
+            }
+        }
+        let has_more = rows.len() == limit && found.len() < limit;
+        let Some((last, _)) = rows.last().filter(|_| has_more) else { return Ok(found) };
+        range = range.after(&index.lookup(last));
+    }
 }
 
 impl Lag {

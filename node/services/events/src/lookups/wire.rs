@@ -34,6 +34,50 @@ pub(crate) enum Query {
     /// Lists keys. The response has their [`Entry`]s in order.
     #[n(1)]
     Keys(#[n(0)] KeyScan),
+    /// Looks for keys in several partitions. The response is a [`SearchResult`]. Requires feature
+    /// level 9.
+    #[n(2)]
+    Search(#[n(0)] KeySearch),
+}
+
+#[derive(Debug, Encode, Decode)]
+pub(crate) struct KeySearch {
+    /// The number and id of each partition.
+    #[n(0)]
+    pub(crate) partitions: Vec<(u32, u64)>,
+    /// The keys, as the index stores them.
+    #[n(1)]
+    pub(crate) keys: Vec<ByteVec>,
+    /// Whether to wait until each index has reached the last stable offset.
+    #[n(2)]
+    pub(crate) waits: bool,
+}
+
+#[derive(Debug, Encode, Decode)]
+pub(crate) struct SearchResult {
+    #[n(0)]
+    pub(crate) matches: Vec<Match>,
+    /// Every record that was appended before this time is indexed. Only a search that does not wait
+    /// determines it; others report `i64::MIN`.
+    #[n(1)]
+    pub(crate) indexed_ms: i64,
+}
+
+/// The newest record of a key in one partition.
+#[derive(Debug, Encode, Decode)]
+pub(crate) struct Match {
+    /// The key's position in the search.
+    #[n(0)]
+    pub(crate) position: usize,
+    /// The partition's number.
+    #[n(1)]
+    pub(crate) partition: u32,
+    /// The record's append time.
+    #[n(2)]
+    pub(crate) time_ms: i64,
+    /// False for a tombstone.
+    #[n(3)]
+    pub(crate) has_value: bool,
 }
 
 #[derive(Debug, Clone, Encode, Decode)]
@@ -61,6 +105,13 @@ peer_requests! {
         Request::Lookup(encode(&Query::Records { keys, bytes_max })), _ => ();
     pub(crate) ListKeys(scan: KeyScan) -> Vec<Entry> =
         Request::Lookup(encode(&Query::Keys(scan))), entries => entries;
+}
+
+peer_requests! {
+    into Request, from Response::Lookup(bytes) => decode::<SearchResult>(&bytes)?;
+
+    pub(crate) SearchKeys(search: KeySearch) -> SearchResult =
+        Request::Lookup(encode(&Query::Search(search))), result => result;
 }
 
 pub(crate) fn response(entries: &[Entry]) -> Response {

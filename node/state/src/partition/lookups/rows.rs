@@ -9,7 +9,7 @@ use crate::codec;
 
 const VERSION: u8 = 1;
 
-/// The location of a key's newest record. Compaction changes neither field.
+/// The location of a key's newest record. Compaction changes no field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct LookupRow {
     /// The record's offset.
@@ -18,6 +18,10 @@ pub struct LookupRow {
     /// The base offset of its batch, so that finding the batch needs no scan.
     #[cbor(n(1), with = "crate::codec::id")]
     pub base_offset: Offset,
+    /// The record's append time, if it is a tombstone. Such rows need feature level 9, and can
+    /// outlive their records.
+    #[n(2)]
+    pub deleted_ms: Option<i64>,
 }
 
 impl LookupRow {

@@ -27,7 +27,11 @@ fn three_batches() -> Shard {
 
 /// Returns a command from the current progress to `next`.
 fn command(shard: &Shard, next: u64, changes: &[(&str, Option<u64>)]) -> IndexLookups {
-    let row = |offset| LookupRow { offset: Offset(offset), base_offset: Offset(offset / 2 * 2) };
+    let row = |offset| LookupRow {
+        offset: Offset(offset),
+        base_offset: Offset(offset / 2 * 2),
+        deleted_ms: None,
+    };
     let change = |&(key, offset): &(&str, Option<u64>)| RowChange {
         key: key.as_bytes().to_vec(),
         row: offset.map(row),
