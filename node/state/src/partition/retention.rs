@@ -16,8 +16,14 @@ use crate::settings::UNLIMITED;
 /// Maximum number of rows that one storage scan reads.
 const SCAN_ROWS: usize = 256;
 
-/// Whether the oldest batch of a partition may be removed at `now_ms`.
+/// Whether the oldest batch of a partition may be removed at `now_ms`. Batches from the last stable
+/// offset on are kept, or an open transaction could commit with only some of its records.
 pub(super) fn is_removable(state: &PartitionState, oldest: &Batch, now_ms: i64) -> bool {
+    oldest.next_offset() <= state.last_stable_offset() && is_expired(state, oldest, now_ms)
+}
+
+/// Whether the oldest batch of a partition is deleted, or beyond its retention at `now_ms`.
+pub(super) fn is_expired(state: &PartitionState, oldest: &Batch, now_ms: i64) -> bool {
     let row = &oldest.row;
     if below_start(state, oldest) {
         return true;

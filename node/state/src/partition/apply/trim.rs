@@ -4,6 +4,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 
 use super::{ApplyError, Context, check_limit};
 use crate::effect::Effect;
+use crate::level::FeatureLevel;
 use crate::partition::retention::{self, RemovalTotals};
 use crate::partition::{Partitions, Reply, TrimReply};
 use crate::rejection::{Rejection, StoreOperation};
@@ -17,11 +18,16 @@ pub(super) fn retain(
     check_limit(limit)?;
     let start = machine.live_log(partition)?.log_start_offset;
     let now_ms = context.stamp.time_ms;
+    let spares_transactions = machine.level() >= FeatureLevel::STABLE_RETENTION;
     let at = (machine.space, partition);
     let state = machine.row_mut(partition);
     let Context { view, batch, .. } = context;
     let removed = retention::remove_head(view, batch, at, state, limit, |state, oldest| {
-        retention::is_removable(state, oldest, now_ms)
+        if spares_transactions {
+            retention::is_removable(state, oldest, now_ms)
+        } else {
+            retention::is_expired(state, oldest, now_ms)
+        }
     })?;
     if removed.batches > 0 {
         // The log start stays before a compaction gap, so that offsets in the gap remain valid.

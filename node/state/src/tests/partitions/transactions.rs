@@ -282,6 +282,27 @@ fn trimming_removes_a_range_with_its_marker_and_leaves_no_transaction_stuck() {
 }
 
 #[test]
+fn retention_stops_at_the_last_stable_offset() {
+    for settings in ["retention_ms=5000", "retention_bytes=1"] {
+        let mut shard = create(settings);
+        shard.apply(Command::RaiseLevel { level: FeatureLevel::STABLE_RETENTION }, &[]).unwrap();
+        shard.line("append 1");
+        open(&mut shard, 5);
+        produce(&mut shard, "5/0/0");
+        produce(&mut shard, "5/0/1");
+        shard.stamp.time_ms += 5_001;
+        shard.line("retain 1");
+        assert_eq!(shard.log().log_start_offset, Offset(1), "{settings}");
+        shard.write();
+        let (rows, now_ms) = (&shard.rows, shard.stamp.time_ms);
+        assert!(!read::retention_due(rows, shard.space, ID, shard.log(), now_ms).unwrap());
+        close(&mut shard, 5, Decision::Commit);
+        shard.line("retain 1");
+        assert_eq!(shard.log().log_start_offset, Offset(3), "{settings}");
+    }
+}
+
+#[test]
 fn deleting_a_partition_removes_its_transactions_and_ranges() {
     let mut shard = nested_aborts();
     open(&mut shard, 5);
