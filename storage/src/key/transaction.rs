@@ -8,12 +8,15 @@
 //! 56 producer     [name]                      a Kafka transactional id
 //! 57 idempotency  [name]                      an idempotency key
 //! 58 expiry       [time u64][kind u8][...]    the row with this key may expire at this time
+//! 59 order        [0][partition u64]          units of work with staged outputs for a partition
+//!                 [1][shard u32]              committed units of work with outputs on a shard
 //! ```
 
 use bytes::{BufMut as _, Bytes};
 
 use super::{SPACE_BYTES, Space, state_key, strip_space, with_space};
 use crate::engine::KeyRange;
+use crate::id::{PartitionId, ShardId};
 
 const TOTALS: u8 = 52;
 const TRANSACTION: u8 = 53;
@@ -22,6 +25,7 @@ const PART: u8 = 55;
 const PRODUCER: u8 = 56;
 const IDEMPOTENCY: u8 = 57;
 const EXPIRY: u8 = 58;
+const ORDER: u8 = 59;
 
 /// Key of a shard's transaction counters.
 #[must_use]
@@ -113,10 +117,26 @@ pub fn expiry_of(space: Space, key: &[u8]) -> Option<(i64, Bytes)> {
     Some((i64::from_be_bytes(*time), with_space(space, row_key)))
 }
 
+/// Key of a participant's list of the units of work that have staged outputs for a partition.
+#[must_use]
+pub fn staged(space: Space, partition: PartitionId) -> Bytes {
+    let mut suffix = [0; 9];
+    suffix[1..].copy_from_slice(&partition.0.to_be_bytes());
+    build(space, ORDER, &suffix)
+}
+
+/// Key of a coordinator's list of the committed units of work that have outputs on `shard`.
+#[must_use]
+pub fn committed(space: Space, shard: ShardId) -> Bytes {
+    let mut suffix = [1; 5];
+    suffix[1..].copy_from_slice(&shard.0.to_be_bytes());
+    build(space, ORDER, &suffix)
+}
+
 /// Key range of all rows of this module.
 #[must_use]
 pub fn all(space: Space) -> KeyRange {
-    KeyRange::new(totals(space), build(space, EXPIRY + 1, &[]))
+    KeyRange::new(totals(space), build(space, ORDER + 1, &[]))
 }
 
 /// The type of a row of this module.
@@ -136,6 +156,8 @@ pub enum Row {
     Idempotency,
     /// See [`expiry`].
     Expiry,
+    /// See [`staged`] and [`committed`].
+    Order,
 }
 
 /// Returns the type of row that a key belongs to; `None` for the keys of other modules.
@@ -149,6 +171,7 @@ pub fn row_of(key: &[u8]) -> Option<Row> {
         PRODUCER => Some(Row::Producer),
         IDEMPOTENCY => Some(Row::Idempotency),
         EXPIRY => Some(Row::Expiry),
+        ORDER => Some(Row::Order),
         _ => None,
     }
 }
@@ -163,7 +186,6 @@ fn build(space: Space, kind: u8, suffix: &[u8]) -> Bytes {
 mod tests {
     use super::super::is_backed_up;
     use super::*;
-    use crate::id::ShardId;
 
     const SPACE: Space = Space { shard: ShardId(3), generation: 1 };
 
@@ -172,7 +194,7 @@ mod tests {
     #[test]
     fn keys_are_frozen_and_backed_up() {
         let id = *b"0123456789abcdef";
-        let keys: [(Bytes, Row, &[u8]); 7] = [
+        let keys: [(Bytes, Row, &[u8]); 9] = [
             (totals(SPACE), Row::Totals, b"\x34"),
             (transaction(SPACE, id), Row::Transaction, b"\x350123456789abcdef"),
             (unfinished(SPACE, 255), Row::Unfinished, b"\x36\xff"),
@@ -184,6 +206,8 @@ mod tests {
                 Row::Expiry,
                 b"\x3a\0\0\0\0\0\0\x01\x02\x38tx",
             ),
+            (staged(SPACE, PartitionId(258)), Row::Order, b"\x3b\0\0\0\0\0\0\0\x01\x02"),
+            (committed(SPACE, ShardId(258)), Row::Order, b"\x3b\x01\0\0\x01\x02"),
         ];
         for (key, row, expected) in keys {
             assert_eq!(key, [b"\0\0\0\x03\0\0\0\x01", expected].concat());

@@ -5,6 +5,7 @@ mod failures;
 mod kafka;
 mod keys;
 mod operations;
+mod order;
 pub(super) mod pipeline;
 mod prepared;
 mod producer;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_state::transaction::{
-    Command, Decider, Decision, Phase, State, Step, Transaction, TransactionId, read,
+    Command, Decider, Decision, Origin, Phase, State, Step, Transaction, TransactionId, read,
 };
 use kontiki_storage::id::ShardId;
 
@@ -22,6 +22,13 @@ pub(super) fn finish_parts(shards: &mut Shards, notes: &mut Vec<String>) -> Resu
     let mut unfinished = BTreeSet::new();
     for state in shards.values() {
         unfinished.extend(read::unfinished_parts(state.view(), state.space)?);
+        // A committed unit may have no unfinished part because a shard has lost it.
+        for row in read::unfinished(state.view(), state.space, None, usize::MAX)? {
+            let is_unit = matches!(row.origin, Origin::Unit { .. });
+            if is_unit && row.state == State::Decided(Decision::Commit) {
+                unfinished.insert(row.id);
+            }
+        }
     }
     for id in unfinished {
         match finish(shards, id) {
@@ -68,12 +75,15 @@ fn finish(shards: &mut Shards, id: TransactionId) -> Result<Option<String>, Erro
         }
     };
     let deadline_ms = row.as_ref().map_or(0, |row| row.deadline_ms);
+    let mut earlier = earlier_steps(shards, id)?;
     for (shard, state) in shards.iter_mut() {
         let is_coordinator = *shard == id.coordinator();
         let decide = row.as_ref().filter(|_| is_coordinator).and_then(|it| decide(it, decision));
         let is_unfinished = parts.get(shard).is_some_and(|part| !part.is_finished);
         let finish = Step::Finish { id, deadline_ms, decision, phase: Phase::All };
-        for step in decide.into_iter().chain(is_unfinished.then_some(finish)) {
+        for step in
+            decide.into_iter().chain(earlier.remove(shard)).chain(is_unfinished.then_some(finish))
+        {
             // Only the commit of an open Kafka transaction is refused. Its row then times out,
             // which no longer affects the finished parts.
             let _ = state.execute(Command { steps: vec![step] })?;
@@ -83,6 +93,21 @@ fn finish(shards: &mut Shards, id: TransactionId) -> Result<Option<String>, Erro
     Ok(note.or_else(|| {
         is_partial.then(|| format!("transaction {id} is committed, but may have lost some writes"))
     }))
+}
+
+/// Returns, for each shard, the step that finishes the units that the same coordinator committed
+/// before this one.
+fn earlier_steps(shards: &Shards, id: TransactionId) -> Result<BTreeMap<ShardId, Step>, Error> {
+    let mut steps = BTreeMap::new();
+    let Some(coordinator) = shards.get(&id.coordinator()) else { return Ok(steps) };
+    for shard in shards.keys() {
+        let mut units = read::committed(coordinator.view(), coordinator.space, *shard)?;
+        units.truncate(units.iter().position(|unit| unit.id == id).unwrap_or(0));
+        if !units.is_empty() {
+            steps.insert(*shard, Step::FinishEarlier(units));
+        }
+    }
+    Ok(steps)
 }
 
 /// Returns the step that records `decision` in an undecided transaction.

@@ -99,6 +99,9 @@ impl Transactions {
         id: TransactionId,
         decision: Decision,
     ) -> Result<TransactionInfo, Error> {
+        if decision == Decision::Commit {
+            Box::pin(self.finish_foreign_of_prepared(id)).await?;
+        }
         let deadline = self.node.default_deadline();
         let mut row = match self.decide(id, decision, Decider::Client, deadline).await {
             Ok(row) => row,

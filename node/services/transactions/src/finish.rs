@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::queue::ConsumerWakeup;
-use kontiki_state::transaction::{Participant, Phase, Step, StepReply, Transaction, WriteResult};
+use kontiki_state::transaction::{
+    Origin, Participant, Phase, Step, StepReply, Transaction, UnitRef, WriteResult,
+};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
@@ -23,6 +25,9 @@ pub(crate) struct Finish {
     pub(crate) participants: Vec<Participant>,
     /// The phase that the coordinator's shard finished together with the decision.
     pub(crate) coordinator_phase: Option<Phase>,
+    /// The coordinator's committed units for each of the [other output
+    /// shards](Self::other_output_shards), as of the decision or later; `None` if not read yet.
+    pub(crate) committed: Option<Vec<Vec<UnitRef>>>,
     /// For each shard, the queue whose waiting consumers to serve.
     pub(crate) brings: BTreeMap<ShardId, ConsumerWakeup>,
     /// Shards that count as failed without an attempt, because one has just failed.
@@ -83,6 +88,7 @@ impl Finish {
             decision,
             participants,
             coordinator_phase: None,
+            committed: None,
             brings: BTreeMap::new(),
             unavailable: BTreeSet::new(),
             awaits_completion: false,
@@ -92,7 +98,17 @@ impl Finish {
     /// Returns the remaining work of a transaction; `None` if it is undecided or complete.
     pub(crate) fn of(row: &Transaction) -> Option<Self> {
         let State::Decided(decision) = row.state else { return None };
-        Some(Self::new(row.id, row.deadline_ms, decision, row.participants.clone()))
+        // A Kafka transaction has no predecessors, because its records already have their offsets.
+        let committed = matches!(row.origin, Origin::Kafka { .. }).then(Vec::new);
+        let finish = Self::new(row.id, row.deadline_ms, decision, row.participants.clone());
+        Some(Self { committed, ..finish })
+    }
+
+    /// Returns the shards, except the coordinator, on which outputs are to be performed.
+    pub(crate) fn other_output_shards(&self) -> Vec<ShardId> {
+        let (is_commit, coordinator) = (self.decision == Decision::Commit, self.id.coordinator());
+        let outputs = self.participants.iter().filter(|part| is_commit && part.has_outputs);
+        outputs.map(|part| part.shard).filter(|shard| *shard != coordinator).collect()
     }
 
     /// Returns the step that finishes `phase` of a part.
@@ -149,6 +165,8 @@ impl Transactions {
         deadline: Instant,
     ) -> Result<Results, Unfinished> {
         let (coordinator, rounds) = (finish.id.coordinator(), finish.rounds());
+        let predecessors = self.predecessors(finish, deadline).await;
+        let mut predecessors = predecessors.map_err(|error| Unfinished::new(coordinator, error))?;
         let (mut results, mut is_complete) = (Results::new(), false);
         for (number, (phase, shards)) in rounds.iter().enumerate() {
             let mut steps = vec![finish.step(*phase)];
@@ -156,7 +174,8 @@ impl Transactions {
             steps.extend(is_complete.then_some(Step::Complete(finish.id)));
             let mut calls = Vec::with_capacity(shards.len());
             for shard in shards {
-                calls.push(self.finish_part(finish, *shard, &steps, deadline));
+                let earlier = predecessors.remove(shard);
+                calls.push(self.finish_part(finish, *shard, earlier, &steps, deadline));
             }
             let replies = join_all(calls).await;
             collect_round(shards.iter().copied().zip(replies), &mut results)?;
@@ -174,10 +193,12 @@ impl Transactions {
         Ok(results)
     }
 
+    /// Proposes `steps`, after finishing the outputs of the `earlier` units in the same command.
     async fn finish_part(
         &self,
         finish: &Finish,
         shard: ShardId,
+        earlier: Option<Vec<UnitRef>>,
         steps: &[Step],
         deadline: Instant,
     ) -> Result<Vec<WriteResult>, Error> {
@@ -185,7 +206,11 @@ impl Transactions {
             return Err(Error::leader_timeout(&format!("shard {shard}")));
         }
         let brings = finish.brings.get(&shard).copied();
-        let reply = self.propose_with_retries(shard, steps, brings, deadline).await?;
+        let mut all = Vec::from_iter(earlier.map(Step::FinishEarlier));
+        let added = all.len();
+        all.extend_from_slice(steps);
+        let mut reply = self.propose_with_retries(shard, &all, brings, deadline).await?;
+        reply.steps.drain(..added.min(reply.steps.len()));
         let StepReply::Finished(results) = first_step(reply)? else {
             return Err(unexpected_reply());
         };

@@ -9,6 +9,7 @@
 //! * `plan`: turns its writes into shard writes; `parts`: groups them by shard and by command
 //! * `protocol`: stages and decides a unit; `finish`: performs the decision of any transaction
 //! * `events`: decides a unit together with its append of events
+//! * `order`: keeps a unit from overtaking the units that it can depend on
 //! * `kafka`: the requests of Kafka's transactional producers
 //! * [`admin`]: list, describe and decide; `query`: reads on shard leaders
 //! * [`inspection`]: the oldest transactions and their holdings, from the shards that respond
@@ -26,6 +27,7 @@ pub mod inspection;
 mod kafka;
 mod keys;
 mod metrics;
+mod order;
 mod parts;
 mod plan;
 mod propose;
@@ -61,8 +63,8 @@ pub struct Transactions {
     pub(crate) queues: Arc<Queues>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) events: Arc<Events>,
-    /// The shards that are known to have adopted the feature level of transactions.
-    raised: Mutex<BTreeSet<ShardId>>,
+    /// The feature levels that shards are known to have adopted.
+    raised: Mutex<BTreeSet<(ShardId, FeatureLevel)>>,
     tasks: DetachedTasks,
     metrics: Metrics,
 }

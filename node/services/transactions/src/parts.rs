@@ -1,13 +1,13 @@
 //! Groups the writes of a unit of work into one part for each shard, and each part into pieces that
 //! fit into one Raft command.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kontiki_state::codec;
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::transaction::{KeyClaim, Participant, Write};
-use kontiki_storage::id::ShardId;
+use kontiki_storage::id::{PartitionId, ShardId};
 
 use crate::plan::PlannedWrite;
 
@@ -42,6 +42,8 @@ pub(crate) struct Part {
     pub(crate) pieces: Vec<Piece>,
     /// For each output, in staging order, its index in the plan.
     pub(crate) outputs: Vec<usize>,
+    /// The partitions and queues of the outputs.
+    targets: BTreeSet<PartitionId>,
     /// A queue whose waiting consumers can be served together with the commit.
     pub(crate) brings: Option<ConsumerWakeup>,
 }
@@ -49,7 +51,13 @@ pub(crate) struct Part {
 impl Part {
     fn new(shard: ShardId) -> Self {
         let participant = Participant { shard, has_outputs: false, has_inputs: false };
-        Self { participant, pieces: Vec::new(), outputs: Vec::new(), brings: None }
+        let targets = BTreeSet::new();
+        Self { participant, pieces: Vec::new(), outputs: Vec::new(), targets, brings: None }
+    }
+
+    /// Returns the partitions and queues of the outputs.
+    pub(crate) fn targets(&self) -> Vec<PartitionId> {
+        self.targets.iter().copied().collect()
     }
 
     /// Returns the size of the encoded writes and their payloads.
@@ -61,6 +69,7 @@ impl Part {
         if write.is_output() {
             self.participant.has_outputs = true;
             self.outputs.extend(planned);
+            self.targets.extend(write.target());
         } else {
             self.participant.has_inputs = true;
         }

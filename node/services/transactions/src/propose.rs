@@ -91,12 +91,13 @@ impl Transactions {
     /// background, it would do so only about a second after a bootstrap or an upgrade.
     async fn raise_level(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
         let raised = || self.raised.lock().expect("the lock is not poisoned");
-        if raised().contains(&shard) {
+        let level = self.node.feature_level();
+        if raised().contains(&(shard, level)) {
             return Ok(());
         }
-        let raise = partition::Command::RaiseLevel { level: self.node.feature_level() };
+        let raise = partition::Command::RaiseLevel { level };
         Box::pin(self.node.call_partitions(shard, raise, deadline)).await.map_err(definite)?;
-        raised().insert(shard);
+        raised().insert((shard, level));
         Ok(())
     }
 

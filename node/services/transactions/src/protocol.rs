@@ -6,7 +6,7 @@
 
 use std::mem::take;
 
-use futures_util::future::{join, try_join_all};
+use futures_util::future::{Either, join, select, try_join_all};
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::Rejection;
 use kontiki_state::rejection::TransactionRejection;
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::finish::{Finish, Results};
 use crate::metrics::{Form, Outcome};
+use crate::order::{Targets, committed_of};
 use crate::parts::{Part, Piece};
 use crate::propose::{
     GRACE, definite, may_be_applied, outcome_unknown, rejection_error, with_grace,
@@ -124,10 +125,10 @@ impl Attempt {
     pub(crate) async fn execute(mut self, service: &Transactions) -> Result<Outputs, Failure> {
         let (id, mut part) = (self.id, self.parts.swap_remove(0));
         let Piece { writes, payloads, planned, .. } = part.pieces.swap_remove(0);
-        let steps = vec![Step::Execute { id, writes }];
+        let execute = (Step::Execute { id, writes }, payloads);
         let proposal =
-            service.propose(id.coordinator(), steps, payloads, part.brings, self.deadline);
-        let mut reply = match proposal.await {
+            service.execute_in_order(id, execute, part.targets(), part.brings, self.deadline);
+        let mut reply = match Box::pin(proposal).await {
             Ok(reply) => reply,
             Err(error) if may_be_applied(&error) => return Err(self.unknown_execution().into()),
             Err(error) => return Err(error.into()),
@@ -150,6 +151,7 @@ impl Attempt {
         let (coordinator, deadline) = (self.id.coordinator(), with_grace(self.deadline));
         let brings = self.parts[0].brings.filter(|_| self.goal == Goal::Commit);
         let answer = service.propose_with_retries(coordinator, &steps, brings, deadline).await;
+        commit.committed = answer.as_ref().ok().and_then(committed_of);
         let own = match Verdict::of(answer) {
             Verdict::Applied(own) => own,
             Verdict::Unknown => return Err(self.unknown().into()),
@@ -199,12 +201,49 @@ impl Attempt {
         let has_other_outputs = self.parts[1..].iter().any(|part| part.participant.has_outputs);
         let phase = if has_other_outputs { Phase::Outputs } else { Phase::All };
         commit.coordinator_phase = Some(phase);
-        let decide = Step::Decide { id, decision: Decision::Commit, by: Decider::Proposer };
-        vec![decide, commit.step(phase)]
+        let mut steps =
+            vec![Step::Decide { id, decision: Decision::Commit, by: Decider::Proposer }];
+        if has_other_outputs && service.keeps_order() {
+            steps.push(Step::ListCommitted(commit.other_output_shards()));
+        }
+        steps.push(commit.step(phase));
+        steps
     }
 
-    /// Stages all parts, or aborts the unit.
+    /// Stages all parts, or aborts the unit. For a commit, it meanwhile finishes the units of other
+    /// coordinators that must precede this one.
     pub(crate) async fn stage_all(&mut self, service: &Transactions) -> Result<(), Failure> {
+        let (mut pieces, mut targets) = (Vec::with_capacity(self.parts.len()), Targets::new());
+        for part in &mut self.parts {
+            pieces.push((part.participant.shard, take(&mut part.pieces)));
+            targets.push((part.participant.shard, part.targets()));
+        }
+        let staged = Box::pin(self.stage_parts(service, pieces));
+        if self.goal != Goal::Commit {
+            return staged.await;
+        }
+        let ordered = service.finish_foreign(self.id, targets, self.deadline);
+        // Staging always runs to its end, because it aborts the unit if it fails.
+        let ordered = match select(staged, ordered).await {
+            Either::Left((staged, ordered)) => {
+                staged?;
+                ordered.await
+            }
+            Either::Right((ordered, staged)) => {
+                staged.await?;
+                ordered
+            }
+        };
+        let Err(error) = ordered else { return Ok(()) };
+        self.abort(service, &self.parts).await;
+        Err(error.into())
+    }
+
+    async fn stage_parts(
+        &self,
+        service: &Transactions,
+        mut pieces: Vec<(ShardId, Vec<Piece>)>,
+    ) -> Result<(), Failure> {
         let begin = Step::Begin {
             id: self.id,
             deadline_ms: self.deadline_ms,
@@ -212,10 +251,6 @@ impl Attempt {
             key: self.key.clone(),
             open_max: service.node.options.transactions.open_max,
         };
-        let mut pieces = Vec::with_capacity(self.parts.len());
-        for part in &mut self.parts {
-            pieces.push((part.participant.shard, take(&mut part.pieces)));
-        }
         // The row must exist before any other part, or recovery could not find that part.
         let (shard, own) = pieces.remove(0);
         if let Err((failure, may_exist)) = self.stage(service, shard, Some(begin), own).await {

@@ -1,12 +1,14 @@
 //! Reads of transactional state on a shard's leader, and their encoding between nodes: one version
 //! byte, then CBOR whose field numbers are only ever appended.
 
+use std::collections::BTreeSet;
+
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult};
 use kontiki_shards::wire::{PeerRequest, Request, Response, decode, encode};
 use kontiki_shards::{Error, peer_requests};
-use kontiki_state::transaction::{KeyRow, ProducerRow, Target, Transaction, read};
+use kontiki_state::transaction::{KeyRow, ProducerRow, Target, Transaction, UnitRef, read};
 use kontiki_storage::View;
-use kontiki_storage::id::ShardId;
+use kontiki_storage::id::{PartitionId, ShardId};
 use kontiki_storage::key::Space;
 use minicbor::{Decode, Encode};
 
@@ -35,6 +37,12 @@ enum Query {
     /// The targets of a transaction's part.
     #[n(5)]
     Targets(#[n(0)] TransactionId),
+    /// The units of other coordinators that have staged outputs for these partitions or queues.
+    #[n(6)]
+    Staged(#[cbor(n(0), with = "kontiki_state::codec::id")] Vec<PartitionId>),
+    /// For each of these shards, the committed and incomplete units that have outputs on it.
+    #[n(7)]
+    Committed(#[cbor(n(0), with = "kontiki_state::codec::id")] Vec<ShardId>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -47,6 +55,10 @@ enum Rows {
     Producers(#[n(0)] Vec<ProducerEntry>),
     #[n(3)]
     Targets(#[n(0)] Vec<(Target, u64)>),
+    #[n(4)]
+    Staged(#[n(0)] BTreeSet<TransactionId>),
+    #[n(5)]
+    Committed(#[n(0)] Vec<Vec<UnitRef>>),
 }
 
 peer_requests! {
@@ -63,6 +75,10 @@ peer_requests! {
         Query::Producers(after).embed(), Rows::Producers(entries) => entries;
     pub(crate) ListTargets(id: TransactionId) -> Vec<(Target, u64)> =
         Query::Targets(id).embed(), Rows::Targets(targets) => targets;
+    pub(crate) ListStaged(targets: Vec<PartitionId>) -> BTreeSet<TransactionId> =
+        Query::Staged(targets).embed(), Rows::Staged(ids) => ids;
+    pub(crate) ListCommitted(shards: Vec<ShardId>) -> Vec<Vec<UnitRef>> =
+        Query::Committed(shards).embed(), Rows::Committed(lists) => lists;
 }
 
 /// A transactional id with its latest transaction.
@@ -104,6 +120,11 @@ impl Query {
                 Rows::Transactions(read::unfinished(view, space, *after, PAGE_ROWS)?)
             }
             Self::Targets(id) => Rows::Targets(read::targets(view, space, *id)?),
+            Self::Staged(targets) => Rows::Staged(read::staged(view, space, targets)?),
+            Self::Committed(shards) => {
+                let lists = shards.iter().map(|shard| read::committed(view, space, *shard));
+                Rows::Committed(lists.collect::<StorageResult<_>>()?)
+            }
             Self::Key(name) => Rows::Key(read::key(view, space, name)?),
             Self::Producer(name) => {
                 Rows::Producers(ProducerEntry::read(view, space, name)?.into_iter().collect())
@@ -176,6 +197,8 @@ mod tests {
             (Query::Producer(name()), with_name(3)),
             (Query::Producers(name()), with_name(4)),
             (Query::Targets(id), with_id(5)),
+            (Query::Staged(vec![PartitionId(9)]), vec![1, 0x82, 6, 0x81, 0x81, 9]),
+            (Query::Committed(vec![ShardId(2)]), vec![1, 0x82, 7, 0x81, 0x81, 2]),
         ] {
             assert_eq!(codec::encode(VERSION, &query), frozen);
             assert_eq!(codec::decode(VERSION, &frozen), Ok(query));

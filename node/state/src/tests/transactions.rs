@@ -4,6 +4,7 @@ mod expiry;
 mod frozen;
 mod kafka;
 mod model;
+mod order;
 mod positions;
 mod restoring;
 mod units;

@@ -4,11 +4,13 @@
 //! * `producer`: Kafka's transactional ids, which drive the coordinator
 //! * `participant`: the part of a transaction on one shard
 //! * `write`, `key`: staging, committing and aborting one write of a unit of work
+//! * `order`: the lists that keep a unit of work from overtaking an earlier one
 //! * `expire`: the index that removes old rows
 
 mod coordinator;
 mod expire;
 mod key;
+mod order;
 mod participant;
 mod producer;
 mod write;
@@ -121,6 +123,15 @@ impl Machine<'_> {
             }
             Step::Complete(id) => {
                 self.complete(id)?;
+                StepReply::Done
+            }
+            Step::CheckStaged(ref targets) => {
+                self.check_staged(targets)?;
+                StepReply::Done
+            }
+            Step::ListCommitted(ref shards) => StepReply::Committed(self.list_committed(shards)?),
+            Step::FinishEarlier(ref units) => {
+                self.finish_earlier(units)?;
                 StepReply::Done
             }
             Step::Expire(limit) => StepReply::Expired(self.expire(limit)?),

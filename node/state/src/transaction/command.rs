@@ -8,7 +8,7 @@ use crate::partition::Append;
 use crate::partition::events::AppendEvents;
 use crate::partition::transaction::AdvancePosition;
 use crate::queue::{ConsumerWakeup, Enqueue, StageSettle};
-use crate::transaction::{Decision, ProducerIdentity, TransactionId};
+use crate::transaction::{Decision, ProducerIdentity, TransactionId, UnitRef};
 
 /// Steps that one shard applies in order. The first refusal skips the remaining steps; the earlier
 /// ones keep their effect. Every step can be repeated safely, except [`Step::Execute`] and
@@ -42,7 +42,7 @@ impl Command {
     /// Returns the first queue to which this command sends messages directly, if there is one.
     #[must_use]
     pub fn consumer_wakeup(&self) -> Option<ConsumerWakeup> {
-        let Some(Step::Execute { writes, .. }) = self.steps.first() else { return None };
+        let Some(Step::Execute { writes, .. }) = self.steps.last() else { return None };
         writes.iter().find_map(|write| {
             let Write::Send(enqueue) = write else { return None };
             Some(ConsumerWakeup::Messages(enqueue.queue))
@@ -236,6 +236,20 @@ pub enum Step {
         #[n(1)]
         events: AppendEvents,
     },
+    /// Participant: refused if a unit of work that another shard coordinates has staged outputs for
+    /// one of these partitions or queues. It keeps a following [`Step::Execute`] from overtaking
+    /// them.
+    #[n(12)]
+    CheckStaged(#[cbor(n(0), with = "crate::codec::id")] Vec<PartitionId>),
+    /// Coordinator: returns the [committed units](crate::transaction::read::committed) for each of
+    /// these shards.
+    #[n(13)]
+    ListCommitted(#[cbor(n(0), with = "crate::codec::id")] Vec<ShardId>),
+    /// Participant: finishes the outputs of these units in order. They must be the beginning of one
+    /// coordinator's [committed units](crate::transaction::read::committed) for this shard. It is
+    /// never refused.
+    #[n(14)]
+    FinishEarlier(#[n(0)] Vec<UnitRef>),
 }
 
 /// The highest epoch that a producer is given. One more is reserved to fence it.
@@ -337,6 +351,20 @@ impl Write {
         match self {
             Self::Produce { .. } | Self::Send(_) | Self::Open { .. } => true,
             Self::Settle(_) | Self::Position(_) | Self::Offsets(_) | Self::Key(_) => false,
+        }
+    }
+
+    /// Returns the partition or queue that an output of a unit of work goes to.
+    #[must_use]
+    pub fn target(&self) -> Option<PartitionId> {
+        match self {
+            Self::Produce { append, .. } => Some(append.partition),
+            Self::Send(enqueue) => Some(enqueue.queue),
+            Self::Open { .. }
+            | Self::Settle(_)
+            | Self::Position(_)
+            | Self::Offsets(_)
+            | Self::Key(_) => None,
         }
     }
 }

@@ -140,4 +140,13 @@ impl StagedWrite {
     pub(crate) fn is_output(&self) -> bool {
         matches!(self, Self::Produce { .. } | Self::Send { .. })
     }
+
+    /// See [`Write::target`](crate::transaction::Write::target).
+    pub(crate) fn target(&self) -> Option<PartitionId> {
+        match self {
+            Self::Produce { append, .. } => Some(append.partition),
+            Self::Send { enqueue, .. } => Some(enqueue.queue),
+            Self::Settle(_) | Self::Offsets { .. } | Self::Key { .. } | Self::Position(_) => None,
+        }
+    }
 }

@@ -1,13 +1,18 @@
 //! Reads transactions, transactional ids and idempotency keys directly from rows.
 
+use std::collections::BTreeSet;
+
 use kontiki_storage::engine::{Order, Row, ScanLimit};
+use kontiki_storage::id::{PartitionId, ShardId};
 use kontiki_storage::key::{Space, transaction as keys};
 use kontiki_storage::{Error, Family, View};
 use minicbor::Decode;
 
 use crate::transaction::part::{Part, StagedWrite, Target};
 use crate::transaction::rows::{self, bucket_of};
-use crate::transaction::{Decision, KeyRow, ProducerRow, Totals, Transaction, TransactionId};
+use crate::transaction::{
+    Decision, KeyRow, ProducerRow, Totals, Transaction, TransactionId, UnitRef,
+};
 
 /// Number of index buckets that one scan reads.
 const SCAN_BUCKETS: usize = 32;
@@ -83,6 +88,33 @@ pub fn slots(view: &dyn View, space: Space, id: TransactionId) -> Result<Vec<u64
         | StagedWrite::Position(_) => None,
     });
     Ok(slots.collect())
+}
+
+/// Returns the units of work that other shards coordinate, and that have staged outputs for any of
+/// these partitions or queues.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn staged(
+    view: &dyn View,
+    space: Space,
+    targets: &[PartitionId],
+) -> Result<BTreeSet<TransactionId>, Error> {
+    let mut ids = BTreeSet::new();
+    for target in targets {
+        let units: Option<Vec<UnitRef>> = get(view, space, &keys::staged(space, *target))?;
+        ids.extend(units.into_iter().flatten().map(|unit| unit.id));
+    }
+    Ok(ids)
+}
+
+/// Returns the committed, incomplete units of work that this shard coordinates and that have
+/// outputs on the other shard `shard`, in the order of their decisions.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn committed(view: &dyn View, space: Space, shard: ShardId) -> Result<Vec<UnitRef>, Error> {
+    Ok(get(view, space, &keys::committed(space, shard))?.unwrap_or_default())
 }
 
 /// The progress of a transaction on one participant.

@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 use crate::partition::BatchAppendReply;
 use crate::queue::EnqueueReply;
 use crate::rejection::Rejection;
-use crate::transaction::{ProducerIdentity, Transaction};
+use crate::transaction::{ProducerIdentity, Transaction, UnitRef};
 
 /// The reply to a [`Command`](crate::transaction::Command).
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -32,7 +32,7 @@ pub struct Refusal {
 /// The result of one [`Step`](crate::transaction::Step).
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum StepReply {
-    /// The reply to `Stage`, `CommitWithEvents` and `Complete`.
+    /// The reply to `Stage`, `CommitWithEvents`, `Complete`, `CheckStaged` and `FinishEarlier`.
     #[n(0)]
     Done,
     /// The reply to `Begin`, `Enlist`, `Prepare` and `Decide`: the row after the step.
@@ -55,6 +55,9 @@ pub enum StepReply {
     /// The reply to `Expire`: whether more rows are due.
     #[n(4)]
     Expired(#[n(0)] bool),
+    /// The reply to `ListCommitted`: one list for each shard.
+    #[n(5)]
+    Committed(#[n(0)] Vec<Vec<UnitRef>>),
 }
 
 /// The result of a committed output.

@@ -7,7 +7,7 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 use crate::overlay;
 use crate::transaction::part::Part;
 use crate::transaction::rows::{self, decode};
-use crate::transaction::{KeyRow, ProducerRow, Totals, Transaction, TransactionId};
+use crate::transaction::{KeyRow, ProducerRow, Totals, Transaction, TransactionId, UnitRef};
 
 /// Prepares a shard for the rows of a backup. Clients can create transactional ids and idempotency
 /// keys before any topic exists; those rows are deleted, because the backup's counters and indexes
@@ -38,6 +38,7 @@ pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error
             let belongs = |id| row_key == keys::unfinished(space, rows::bucket_of(id));
             ids.is_sorted() && ids.into_iter().all(belongs)
         }
+        Row::Order => decode::<Vec<UnitRef>>(space, value).map(|_| true)?,
         Row::Part => decode::<Part>(space, value).map(|_| true)?,
         Row::Producer => {
             decode::<ProducerRow>(space, value).map(|_| keys::name_of(row_key).is_some())?

@@ -100,6 +100,17 @@ impl Transaction {
     }
 }
 
+/// A unit of work in one of the lists that order outputs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct UnitRef {
+    /// The unit's id.
+    #[n(0)]
+    pub id: TransactionId,
+    /// The unit's original deadline, until which the stubs of its parts are kept.
+    #[n(1)]
+    pub deadline_ms: i64,
+}
+
 /// The two forms of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Origin {

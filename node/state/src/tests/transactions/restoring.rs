@@ -94,6 +94,7 @@ fn corrupt_rows_of_a_backup_are_refused() {
         keys::transaction(space, id(1).0),
         keys::unfinished(space, 1),
         keys::part(space, id(1).0),
+        keys::staged(space, LOG),
         keys::producer(space, "tx"),
         keys::idempotency(space, "k"),
         keys::expiry(space, 5, &key::partition(space, LOG)),

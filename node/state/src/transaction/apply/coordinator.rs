@@ -125,7 +125,15 @@ impl Machine<'_> {
                 }
             }
         }
+        let was_prepared = transaction.state == State::Prepared;
         self.set_state(&mut transaction, State::Decided(decision))?;
+        if decision == Decision::Commit {
+            self.add_committed(&transaction)?;
+            // The proposer of an open unit finishes them with a further step of this command.
+            if was_prepared {
+                self.finish_own_outputs(&transaction)?;
+            }
+        }
         Ok(transaction)
     }
 
@@ -142,7 +150,7 @@ impl Machine<'_> {
         let valid = events::check(self.partitions, &mut self.context, command)?;
         self.decide(id, Decision::Commit, Decider::Proposer)?;
         events::perform(self.partitions, self.context.reborrow(), command, valid);
-        Ok(())
+        Ok(self.finish_own_outputs(&transaction)?)
     }
 
     pub(super) fn complete(&mut self, id: TransactionId) -> Result<(), ApplyError> {
@@ -156,6 +164,7 @@ impl Machine<'_> {
         };
         self.set_state(&mut transaction, State::Complete(decision))?;
         self.set_unfinished(id, false)?;
+        self.remove_committed(&transaction)?;
         decrease(&mut self.totals()?.unfinished, 1);
         let kept_ms = transaction.retention_ms.unwrap_or(0).max(RETRY_WINDOW_MS);
         let expires_ms = self.now_ms().saturating_add(kept_ms).max(transaction.deadline_ms);

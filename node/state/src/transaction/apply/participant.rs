@@ -14,7 +14,8 @@ use crate::partition::transaction as partition;
 use crate::rejection::{Rejection, TransactionLimit, TransactionRejection};
 use crate::transaction::part::{Part, StagedWrite};
 use crate::transaction::{
-    Decision, PARTITIONS_MAX, Phase, RETRY_WINDOW_MS, TransactionId, WRITES_MAX, Write, WriteResult,
+    Decision, PARTITIONS_MAX, Phase, RETRY_WINDOW_MS, TransactionId, UnitRef, WRITES_MAX, Write,
+    WriteResult,
 };
 
 impl Machine<'_> {
@@ -57,6 +58,7 @@ impl Machine<'_> {
                 let staged = self.stage_unit(id, writes, part.writes.len(), Payloads::Staged)?;
                 part.writes.extend(staged);
                 part.pieces += 1;
+                self.add_staged(UnitRef { id, deadline_ms }, writes)?;
             }
         }
         self.put(row_key, &part);
@@ -76,6 +78,7 @@ impl Machine<'_> {
             return Ok(part.results);
         }
         let decision = *part.decision.get_or_insert(decision);
+        self.remove_staged(id, &part)?;
         self.finish_part(id, &mut part, decision, phase)?;
         if part.is_empty() {
             let expires_ms = self.now_ms().saturating_add(RETRY_WINDOW_MS).max(deadline_ms);
