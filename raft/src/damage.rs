@@ -16,7 +16,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kontiki_storage::Error;
 use kontiki_storage::id::{PartitionId, SegmentId, ShardId};
-use kontiki_storage::payload::{PayloadLocation, PayloadStats, Payloads, SegmentInfo, SegmentPin};
+use kontiki_storage::payload::{
+    PayloadLocation, PayloadStats, Payloads, PinBarrier, SegmentInfo, SegmentPin,
+};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -169,6 +171,14 @@ impl Payloads for DamageMonitor {
 
     fn pin(&self) -> SegmentPin {
         self.store.pin()
+    }
+
+    fn pin_barrier(&self) -> PinBarrier {
+        self.store.pin_barrier()
+    }
+
+    fn erase(&self, segment: SegmentId, end: u64, live: &[PayloadLocation]) -> Result<u64, Error> {
+        self.store.erase(segment, end, live)
     }
 
     fn segments(&self) -> Vec<SegmentInfo> {

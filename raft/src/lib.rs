@@ -14,6 +14,7 @@ mod damage;
 mod digest;
 mod disk;
 mod election;
+mod erasure;
 mod error;
 mod failover;
 mod host;

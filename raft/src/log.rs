@@ -195,6 +195,20 @@ impl ShardLog {
         self.lock().tail.trim(index.min(flushed));
     }
 
+    /// Returns the first index whose purge has not been written to storage.
+    pub(crate) fn first_stored(&self) -> std::io::Result<u64> {
+        let purged = self.context.engine.get(Family::Log, &key::raft_purged(self.shard));
+        let purged = purged.map_err(|error| self.storage_error(error))?.map(codec::decode_log_id);
+        let purged = purged.transpose().map_err(|error| self.decode_failed(&error))?;
+        Ok(purged.map_or(0, |id| id.index + 1))
+    }
+
+    /// Returns the last index, including an append that has already written its payloads.
+    pub(crate) fn last_stored(&self) -> u64 {
+        drop(self.storing.lock().expect("no code panics while it stores payloads"));
+        self.bounds().1
+    }
+
     /// Returns the payload segment files that this log's entries still use. A purged entry counts
     /// until its purge is written. Segments created after the call starts are not covered.
     ///
@@ -204,11 +218,7 @@ impl ShardLog {
         // Wait for any append in progress: it may have written payloads whose log entries are not
         // visible yet.
         drop(self.storing.lock().expect("no code panics while it stores payloads"));
-        // Read the purged index from storage, because the latest purge may not be written yet.
-        let purged = self.context.engine.get(Family::Log, &key::raft_purged(self.shard));
-        let purged = purged.map_err(|error| self.storage_error(error))?.map(codec::decode_log_id);
-        let purged = purged.transpose().map_err(|error| self.decode_failed(&error))?;
-        let first = purged.map_or(0, |id| id.index + 1);
+        let first = self.first_stored()?;
         let mut unsearched = self.unsearched.lock().expect("no code panics during a search");
         unsearched.start = unsearched.start.max(first);
         for _ in 0..SEARCH_SCANS {

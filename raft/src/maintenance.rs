@@ -1,4 +1,5 @@
-//! Background maintenance, once a second: purges logs, frees memory, and compacts sparse segments.
+//! Background maintenance, once a second: purges logs, frees memory, compacts sparse segments, and
+//! erases deleted data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -8,6 +9,7 @@ use kontiki_storage::compaction::Compactor;
 use kontiki_storage::id::{ReplicaId, SegmentId, ShardId};
 use openraft::async_runtime::watch::WatchReceiver as _;
 
+use crate::erasure::Erasure;
 use crate::log::retention::{LogStatus, Member, Retention};
 use crate::node::{NodeInner, RaftNode};
 use crate::shard::Shard;
@@ -24,10 +26,12 @@ const LOW_BYTES_KEEP: u64 = 16 << 20;
 
 pub(crate) async fn run(node: Weak<NodeInner>) {
     let mut compactor: Option<Compactor> = None;
+    let mut erasure: Option<Erasure> = None;
     let mut retentions: BTreeMap<ShardId, (ReplicaId, Retention)> = BTreeMap::new();
     for round in (1..=DISCARD_ROUNDS).cycle() {
         tokio::time::sleep(INTERVAL).await;
         let Some(node) = node.upgrade().map(RaftNode) else { return };
+        let erasure = erasure.get_or_insert_with(|| Erasure::load(&node));
         let shards = node.shards();
         retentions.retain(|id, (replica, _)| {
             node.shard(*id).is_some_and(|shard| shard.replica() == *replica)
@@ -37,7 +41,7 @@ pub(crate) async fn run(node: Weak<NodeInner>) {
         for shard in shards.iter().filter(|shard| !shard.has_failed()) {
             let new = || (shard.replica(), Retention::default());
             let (_, retention) = retentions.entry(shard.id()).or_insert_with(new);
-            retained += purge(&node, shard, retention, leaders).await;
+            retained += purge(&node, shard, retention, leaders, erasure.purge_target(shard)).await;
         }
         node.0.metrics.catch_up_entries.set(retained);
         update_metrics(&node, &shards);
@@ -46,6 +50,7 @@ pub(crate) async fn run(node: Weak<NodeInner>) {
         }
         let compactor = compactor.get_or_insert_with(|| new_compactor(&node));
         compact(&node, compactor).await;
+        erasure.step(&node, compactor).await;
     }
 }
 
@@ -76,9 +81,15 @@ fn update_metrics(node: &RaftNode, shards: &[Shard]) {
 
 /// Purges Raft log entries that are no longer needed, and uncaches those that all followers have.
 /// Returns the number of entries that are kept only for lagging followers.
-async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leaders: usize) -> u64 {
+async fn purge(
+    node: &RaftNode,
+    shard: &Shard,
+    retention: &mut Retention,
+    leaders: usize,
+    erase: u64,
+) -> u64 {
     let (log, bytes_max) = (&shard.0.log, catch_up_bytes_max(node, leaders));
-    let status = log_status(node, shard, bytes_max);
+    let status = log_status(node, shard, bytes_max, erase);
     let matched = status.members.iter().map(|member| member.matched.unwrap_or(0));
     let slowest = matched.min().filter(|_| status.leads);
     log.trim_tail(slowest.unwrap_or(status.applied).min(status.applied));
@@ -138,7 +149,7 @@ fn catch_up_bytes_max(node: &RaftNode, leaders: usize) -> u64 {
     options.log_bytes_catch_up_max.min(spare / leaders.max(1) as u64)
 }
 
-fn log_status(node: &RaftNode, shard: &Shard, catch_up_bytes: u64) -> LogStatus {
+fn log_status(node: &RaftNode, shard: &Shard, catch_up_bytes: u64, erase: u64) -> LogStatus {
     let (options, log) = (&node.0.options, &shard.0.log);
     let applied = shard.applied().0;
     let is_disk_low = node.0.admission.free_bytes() < options.free_bytes_propose_min;
@@ -159,13 +170,14 @@ fn log_status(node: &RaftNode, shard: &Shard, catch_up_bytes: u64) -> LogStatus 
         applied,
         window: log.purge_target(applied, entries, bytes),
         bound: log.purge_target(applied, u64::MAX, catch_up_bytes.max(bytes)),
+        erase,
         is_disk_low,
         allows_ranges: node.0.source.allows_ranges(),
         members,
     }
 }
 
-fn discard_stale(node: &RaftNode) {
+pub(crate) fn discard_stale(node: &RaftNode) {
     let Ok(_lifecycle) = node.0.lifecycle.try_lock() else { return };
     for shard in node.shards().iter().filter(|shard| !shard.has_failed()) {
         if let Err(error) = node.0.staging.discard_stale(shard.id()) {

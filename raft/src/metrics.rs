@@ -32,6 +32,8 @@ pub struct Metrics {
     pub(crate) repaired_batches: Counter,
     pub(crate) scrubbed_bytes: Counter,
     pub(crate) scrub_completed: Gauge,
+    pub(crate) erasure_lag: Gauge<u64, AtomicU64>,
+    pub(crate) erasure_deadline: Gauge<u64, AtomicU64>,
     pub(crate) clock_offset: Gauge<f64, AtomicU64>,
     pub(crate) elections_won: Counter,
     pub(crate) leader_changes: Counter,
@@ -62,6 +64,8 @@ impl Default for Metrics {
             repaired_batches: Counter::default(),
             scrubbed_bytes: Counter::default(),
             scrub_completed: Gauge::default(),
+            erasure_lag: Gauge::default(),
+            erasure_deadline: Gauge::default(),
             clock_offset: Gauge::default(),
             elections_won: Counter::default(),
             leader_changes: Counter::default(),
@@ -115,6 +119,10 @@ impl Metrics {
         let help =
             "End of the scrub's last complete pass, in seconds since 1970; 0 before the first";
         raft.register("scrub_completed_timestamp_seconds", help, self.scrub_completed.clone());
+        let help = "Age of the oldest deletion whose data may still be on this node's disk";
+        raft.register("erasure_lag_seconds", help, self.erasure_lag.clone());
+        let help = "The setting raft.erasure_deadline_ms in seconds; 0 if erasure is disabled";
+        raft.register("erasure_deadline_seconds", help, self.erasure_deadline.clone());
         let help = "Seconds that this node's clock is ahead of the cluster time";
         raft.register("clock_offset_seconds", help, self.clock_offset.clone());
         let help = "Elections won by replicas on this node, including leadership transfers";

@@ -92,6 +92,10 @@ pub struct Options {
     pub scrub_bytes_per_second: u64,
     /// Time from the end of one pass of the scrub to the start of the next.
     pub scrub_interval_ms: u64,
+    /// Time within which deleted data leaves this node's files, even those that also hold live
+    /// data. A node erases earlier if that costs little. It may rewrite all of RocksDB twice in
+    /// this time, and needs at least a minute. 0: no erasure.
+    pub erasure_deadline_ms: u64,
     /// Free disk space below which the node rejects new records and transfers leadership to nodes
     /// that have space.
     pub free_bytes_propose_min: u64,
@@ -138,6 +142,7 @@ impl Default for Options {
             copy_bytes_per_second: 0,
             scrub_bytes_per_second: 4 << 20,
             scrub_interval_ms: 86_400_000,
+            erasure_deadline_ms: 7 * 86_400_000,
             free_bytes_propose_min: 512 << 20,
             free_bytes_append_min: 256 << 20,
             clocks_apart_ms_max: 1_000,

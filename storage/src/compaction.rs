@@ -3,6 +3,8 @@
 //! The order matters: a copy is durable before a row refers to it, and the row is durable before
 //! the original is deleted.
 
+mod erase;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -10,6 +12,7 @@ use bytes::Bytes;
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
+pub use self::erase::SegmentPass;
 use crate::accounting::{Accounting, Relocation, current_space};
 use crate::batch::WriteBatch;
 use crate::engine::{Engine, Family, Order, ScanLimit};
@@ -163,6 +166,7 @@ impl Compactor {
             // to it.
             if self.is_dead(id) && self.try_remove(id) {
                 batch.delete_range(Family::State, key::payload_refs(id));
+                batch.delete(Family::State, key::segment_erased(id));
                 removed += 1;
             }
         }

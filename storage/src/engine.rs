@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::batch::WriteBatch;
+use crate::erasure::{Outcome, RowsRequest};
 use crate::error::Error;
 
 /// A column family. The two are stored separately because their access patterns differ.
@@ -206,6 +207,13 @@ pub trait Engine: View {
     /// Lets a sync write only the journal, a separate file with a copy of the newest WAL data.
     /// Older releases ignore that file, so call this only once a downgrade is ruled out.
     fn allow_journal(&self) {}
+
+    /// Removes deleted and overwritten rows, and their keys, from all files. The work runs in the
+    /// background, after older snapshots are dropped. Repeat the call until it returns the outcome.
+    /// An engine without files has nothing to do.
+    fn erase(&self, _request: RowsRequest) -> Option<Outcome> {
+        Some(Outcome::default())
+    }
 
     /// Converts the engine to a view that always shows the latest rows.
     fn into_view(self: Arc<Self>) -> Arc<dyn View>;

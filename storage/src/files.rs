@@ -1,13 +1,14 @@
 //! Payload segments on disk.
 //!
 //! A directory of append-only [files](format). All shards append to the newest segment, with one
-//! vectored write per call. A full segment is sealed and stays unchanged until it is removed. Reads
-//! open files on demand and verify checksums.
+//! vectored write per call. A full segment is sealed, and changes only when unused payloads are
+//! erased. Reads open files on demand and verify checksums.
 //!
 //! After a failed write or sync, all writes fail until the directory is reopened: the kernel may
 //! have dropped the unwritten pages, and would report success on a retry.
 
 mod directory;
+mod erase;
 mod format;
 mod options;
 mod positional_io;
@@ -35,7 +36,9 @@ use self::table::SegmentTable;
 use self::writer::Writer;
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
-use crate::payload::{PayloadLocation, PayloadStats, Payloads, SegmentInfo, SegmentPin};
+use crate::payload::{
+    PayloadLocation, PayloadStats, Payloads, PinBarrier, SegmentInfo, SegmentPin,
+};
 use crate::pins::Pins;
 
 /// A payload store backed by the segment files in one directory.
@@ -211,6 +214,14 @@ impl Payloads for Files {
 
     fn pin(&self) -> SegmentPin {
         self.pins.pin(|| self.table.newest())
+    }
+
+    fn pin_barrier(&self) -> PinBarrier {
+        self.pins.barrier()
+    }
+
+    fn erase(&self, segment: SegmentId, end: u64, live: &[PayloadLocation]) -> Result<u64, Error> {
+        crate::blocking::run(|| self.erase_blocking(segment, end, live))
     }
 
     fn segments(&self) -> Vec<SegmentInfo> {

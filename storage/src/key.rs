@@ -56,6 +56,8 @@
 //!   67 live        [segment u64][shard u32][generation u32] live bytes in the segment
 //!   68 promise     [] duration for which local replicas vote only for their leader
 //!   69 scrub       [] position of the background scrub, and the time of its last complete pass
+//!   70 erasure     [target u8] schedule of the erasure of deleted data in segments or in rows
+//!   71 erased      [segment u64] size and live bytes of the segment at its last erasure
 //! ```
 
 pub mod access;
@@ -79,8 +81,9 @@ pub use self::catalog::{
     refused_topic, refused_topics, subscription, subscriptions, topic, topics,
 };
 pub use self::local::{
-    identity, payload_ref, payload_ref_of, payload_refs, promise, replica, replica_shard, replicas,
-    scrub, segment_live, segment_live_of, segments_live,
+    erasure, identity, payload_ref, payload_ref_of, payload_refs, promise, replica, replica_shard,
+    replicas, scrub, segment_erased, segment_live, segment_live_of, segment_live_totals,
+    segments_live,
 };
 pub use self::log::{raft_entries, raft_entry, raft_purged, raft_reverted, raft_rows, raft_vote};
 pub use self::partition::{
@@ -137,6 +140,8 @@ const PAYLOAD_REF: u8 = 66;
 const LIVE: u8 = 67;
 const PROMISE: u8 = 68;
 const SCRUB: u8 = 69;
+const ERASURE: u8 = 70;
+const ERASED: u8 = 71;
 
 /// Length of the [`Space`] prefix of a key, in bytes.
 const SPACE_BYTES: usize = 8;

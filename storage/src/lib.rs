@@ -12,6 +12,7 @@ pub mod compaction;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 pub mod engine;
+pub mod erasure;
 pub mod error;
 pub mod files;
 pub mod id;

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
+pub use crate::pins::PinBarrier;
 
 /// Location of a payload on this node, with the length and checksum to verify it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,7 +58,8 @@ impl PayloadRef {
     }
 }
 
-/// A guard that prevents the removal of all segments that existed when it was created.
+/// A guard that prevents the removal of all segments that existed when it was created, and the
+/// erasure of payloads that are released or appended while it exists.
 #[derive(Clone)]
 pub struct SegmentPin {
     _guard: Arc<dyn std::any::Any + Send + Sync>,
@@ -123,6 +125,17 @@ pub trait Payloads: Send + Sync {
 
     /// Prevents the removal of all existing segments until the pin is dropped.
     fn pin(&self) -> SegmentPin;
+
+    /// Returns a barrier that tells when all existing pins have been dropped.
+    fn pin_barrier(&self) -> PinBarrier;
+
+    /// Durably destroys the payloads in the first `end` bytes of a segment, except those in `live`,
+    /// which must be sorted. Returns the number of bytes written. Pins are not checked. `end` must
+    /// be a size that [`segments`](Self::segments) has reported.
+    ///
+    /// # Errors
+    /// A failed sync poisons the store. After other errors, some of the payloads may remain.
+    fn erase(&self, segment: SegmentId, end: u64, live: &[PayloadLocation]) -> Result<u64, Error>;
 
     /// Lists all segments, oldest first.
     fn segments(&self) -> Vec<SegmentInfo>;

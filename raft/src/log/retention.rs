@@ -42,6 +42,9 @@ pub(crate) struct LogStatus {
     pub(crate) window: u64,
     /// Entries up to this index may be purged even if a lagging follower still needs them.
     pub(crate) bound: u64,
+    /// Entries up to this index hold data that must be erased soon. Only a follower that is making
+    /// progress keeps them.
+    pub(crate) erase: u64,
     pub(crate) is_disk_low: bool,
     /// Whether followers catch up by range copy.
     pub(crate) allows_ranges: bool,
@@ -89,6 +92,7 @@ impl Retention {
         let timeout = Duration::from_millis(options.append_timeout_ms.saturating_mul(2));
         let absent_keep = if log.is_disk_low { 0 } else { options.log_absent_keep_ms };
         let (mut window, mut shared, mut overrun) = (log.window, log.applied, Vec::new());
+        let mut erase = log.erase.min(log.applied);
         for member in &log.members {
             let mut idle = self.idle(log, member);
             let mut member_index = if log.leads {
@@ -117,6 +121,9 @@ impl Retention {
             if is_active || (idle < Duration::from_millis(absent_keep) && !needs_copy) {
                 shared = shared.min(member_index);
             }
+            if is_active {
+                erase = erase.min(member_index);
+            }
             if log.leads && is_active && !mutant::is(Mutant::PurgeDuringSnapshot) {
                 if member_index >= log.bound {
                     window = window.min(member_index);
@@ -126,7 +133,11 @@ impl Retention {
             }
         }
         let expired = self.expire(shared, Duration::from_millis(options.log_keep_ms));
-        PurgeDecision { purge: window.max(expired), retained: log.window - window, overrun }
+        PurgeDecision {
+            purge: window.max(expired).max(erase),
+            retained: log.window - window,
+            overrun,
+        }
     }
 
     /// Returns how long ago another replica last made progress or was fully caught up.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kontiki_storage::batch::{Op, WriteBatch};
 use kontiki_storage::engine::{EngineStats, KeyRange, Order, Row, ScanLimit, Sequence};
+use kontiki_storage::erasure::{Outcome, RowsRequest};
 use kontiki_storage::{Engine, Error, Family, View};
 use rocksdb::statistics::Ticker;
 use rocksdb::{Cache, ColumnFamily, DB, ReadOptions, properties};
@@ -72,6 +73,7 @@ pub struct Store {
     wal_bytes: AtomicU64,
     syncs: AtomicU64,
     pub deleted: DeletedBytes,
+    pub erasure: reclaim::erase::Requests,
 }
 
 /// The use that a store is opened for.
@@ -144,6 +146,7 @@ impl Store {
             wal_bytes: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
             deleted: DeletedBytes::default(),
+            erasure: reclaim::erase::Requests::default(),
         };
         corruption_flag::verify(dir, &store)?;
         Ok(store)
@@ -345,6 +348,13 @@ impl Store {
         Ok(Sequence(sequence))
     }
 
+    /// Overwrites the journal's copies of earlier writes. Returns the bytes written.
+    pub fn erase_journal(&self) -> Result<u64, Error> {
+        let mut wal = self.wal.lock().expect("lock is not poisoned");
+        self.check_not_poisoned()?;
+        wal.erase_journal(&self.db).map_err(|error| self.poison_with(error))
+    }
+
     fn record_synced(&self, sequence: u64) {
         self.synced.fetch_max(sequence, Ordering::Relaxed);
         let raised = self.mark.lock().unwrap_or_else(PoisonError::into_inner).advance(sequence);
@@ -441,6 +451,10 @@ impl Engine for RocksEngine {
 
     fn allow_journal(&self) {
         self.store.journal_allowed.store(true, Ordering::Relaxed);
+    }
+
+    fn erase(&self, request: RowsRequest) -> Option<Outcome> {
+        self.store.erasure.poll(request)
     }
 
     fn into_view(self: Arc<Self>) -> Arc<dyn View> {

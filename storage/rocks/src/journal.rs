@@ -62,6 +62,8 @@ pub struct Journal {
     file: File,
     capacity: usize,
     used: usize,
+    /// The number of bytes at the start of the file that may hold copies, of any lap.
+    dirty: usize,
     /// The journal file is overwritten from its start again and again, and this number identifies
     /// the current pass. It starts at a random value, so that old client data in the file cannot
     /// pass for a journal record.
@@ -82,7 +84,7 @@ impl Journal {
         }
         file.sync_all()?;
         File::open(dir)?.sync_all()?;
-        Ok(Self { file, capacity, used: 0, lap: rand::random(), frame: Vec::new() })
+        Ok(Self { file, capacity, used: 0, dirty: 0, lap: rand::random(), frame: Vec::new() })
     }
 
     /// Marks the journal as in use, by writing and syncing [`TRAILER`] at the end of its file. Must
@@ -116,6 +118,7 @@ impl Journal {
         frame[..4].copy_from_slice(&crc.to_le_bytes());
         self.file.write_all_at(frame, self.used as u64)?;
         self.used += frame.len();
+        self.dirty = self.dirty.max(self.used);
         self.file.sync_data()
     }
 
@@ -124,6 +127,16 @@ impl Journal {
     pub fn rewind(&mut self) {
         self.used = 0;
         self.lap = self.lap.wrapping_add(1);
+    }
+
+    /// Like [`Self::rewind`], and overwrites all copies with zeros. Returns the bytes written.
+    pub fn erase(&mut self) -> io::Result<usize> {
+        self.rewind();
+        for at in (0..self.dirty).step_by(BLOCK) {
+            self.file.write_all_at(&[0; BLOCK], at as u64)?;
+        }
+        self.file.sync_data()?;
+        Ok(std::mem::take(&mut self.dirty))
     }
 }
 

@@ -33,6 +33,7 @@ mod error;
 mod inventory;
 mod journal;
 mod low_space;
+mod manifest;
 mod options;
 mod overlay;
 mod range_delete;

@@ -4,6 +4,10 @@
 //! A background thread flushes the memtables, which frees WAL files. Once enough rows may have been
 //! deleted, it compacts the key ranges ("slices") that contain much deleted data. It first checks
 //! for free space and corrupt blocks, because a failed compaction stops all writes.
+//!
+//! The same thread runs [`erase`], so that two compactions never count on the same free space.
+
+pub mod erase;
 
 use std::cell::OnceCell;
 use std::io;
@@ -23,6 +27,9 @@ use crate::engine::Store;
 use crate::wal;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Interval at which the thread checks for a request to erase rows.
+const ERASE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Write rate above which the store counts as busy. Disk space is then reclaimed less often
 /// (`BUSY_INTERVAL`) and with longer pauses (`BUSY_PAUSE_FACTOR`).
@@ -135,6 +142,10 @@ pub enum ReclaimError {
     Failed(#[from] rocksdb::Error),
 }
 
+fn is_busy(written_bytes: u64, time: Duration) -> bool {
+    written_bytes as f64 > BUSY_BYTES_PER_SECOND * time.as_secs_f64()
+}
+
 fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
     // Sleeps for `time`, and returns whether RocksDB's write rate was high meanwhile.
     let wait = |time: Duration| {
@@ -142,15 +153,34 @@ fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
         if stopped.recv_timeout(time) != Err(RecvTimeoutError::Timeout) {
             return Err(ReclaimError::Closing);
         }
-        Ok((store.written_bytes() - before) as f64 > BUSY_BYTES_PER_SECOND * time.as_secs_f64())
+        Ok(is_busy(store.written_bytes() - before, time))
     };
     let pause = |worked: Duration| -> Result<(), ReclaimError> {
         let end = Instant::now() + worked * BUSY_PAUSE_FACTOR;
-        while wait(worked.clamp(PAUSE_MIN, CHECK_INTERVAL))? && Instant::now() < end {}
+        let is_urgent = || store.erasure.current().is_some_and(|request| request.is_urgent);
+        let time = worked.clamp(PAUSE_MIN, CHECK_INTERVAL);
+        while wait(time)? && Instant::now() < end && !is_urgent() {}
         Ok(())
     };
+    let mut job = None;
+    // Erases or sleeps until the next check, and returns whether the write rate was high meanwhile.
+    let mut erase_until_check = || -> Result<bool, ReclaimError> {
+        let (began, before) = (Instant::now(), store.written_bytes());
+        while began.elapsed() < CHECK_INTERVAL {
+            let (started, request) = (Instant::now(), store.erasure.current());
+            in_pass.store(request.is_some(), Ordering::SeqCst);
+            let has_worked = request.is_some_and(|request| erase::step(store, request, &mut job));
+            in_pass.store(false, Ordering::SeqCst);
+            if has_worked {
+                pause(started.elapsed())?;
+            } else {
+                wait(ERASE_INTERVAL)?;
+            }
+        }
+        Ok(is_busy(store.written_bytes() - before, began.elapsed()))
+    };
     let (mut last_pass, mut failed) = (Instant::now(), false);
-    while let Ok(busy) = wait(CHECK_INTERVAL) {
+    while let Ok(busy) = erase_until_check() {
         if (busy || failed) && last_pass.elapsed() < BUSY_INTERVAL {
             continue;
         }

@@ -2,5 +2,6 @@
 
 mod corruption;
 pub(crate) mod engine;
+mod erase;
 mod power_cut;
 mod space;

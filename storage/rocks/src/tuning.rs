@@ -4,7 +4,7 @@ use kontiki_storage::Family;
 use rocksdb::statistics::StatsLevel;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
-    DBRecoveryMode, LruCacheOptions, WriteBufferManager,
+    DBRecoveryMode, InfoLogger, LogLevel, LruCacheOptions, WriteBufferManager,
 };
 
 use crate::options::Options;
@@ -36,8 +36,13 @@ pub fn database(options: &Options) -> rocksdb::Options {
     // writes.
     let manager = WriteBufferManager::new_write_buffer_manager(options.write_buffers_bytes, false);
     db.set_write_buffer_manager(&manager);
-    db.set_keep_log_file_num(4);
-    db.set_max_log_file_size(4 << 20);
+    // RocksDB's own log file would retain the keys at which compactions start and end.
+    db.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, |severity, text| {
+        // The dumps of the options arrive as `Info`, regardless of the level.
+        if matches!(severity, LogLevel::Warn | LogLevel::Error | LogLevel::Fatal) {
+            tracing::info!(?severity, "RocksDB: {text}");
+        }
+    }));
     db.set_stats_dump_period_sec(0);
     db.set_stats_persist_period_sec(0);
     db.enable_statistics();

@@ -89,6 +89,16 @@ impl Wal {
         Ok(())
     }
 
+    /// Syncs the WAL, and overwrites its copies in the journal. Returns the bytes written.
+    pub fn erase_journal(&mut self, db: &DB) -> Result<u64, Error> {
+        let Some(journal) = &mut self.journal else { return Ok(0) };
+        db.flush_wal(true).map_err(|e| convert("sync", &e))?;
+        self.durable = None;
+        let failed =
+            |e| Error::io(format!("erasing {}", self.dir.join(journal::FILE).display()), e);
+        Ok(journal.erase().map_err(failed)? as u64)
+    }
+
     /// Syncs the WAL and deletes the journal, the side file used for fast syncs.
     pub fn close(&mut self, db: &DB) -> Result<(), Error> {
         self.journal = None;

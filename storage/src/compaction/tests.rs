@@ -1,5 +1,7 @@
 //! Tests of which payloads compaction moves and which segments it removes.
 
+mod erase;
+
 use futures_util::FutureExt;
 
 use super::*;

@@ -369,3 +369,39 @@ fn an_unreadable_segment_can_recover_and_blocks_no_appends() {
     fs::remove_file(&file).unwrap();
     assert!(files.remove(old.segment).unwrap());
 }
+
+#[test]
+fn erasure_overwrites_only_unused_payloads_before_its_end() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = open(dir.path());
+    let all: Vec<_> = (0..6).map(|n| append(&files, n, 5_000)).collect();
+    let (segment, end) = (all[0].segment, files.segments()[0].bytes);
+    let later = append(&files, 6, 5_000);
+    sync(&files).unwrap();
+    let live = [all[1], all[4]];
+    // A corrupt header must not hide the unused payloads behind it.
+    flip(dir.path(), segment, u64::from(all[2].offset));
+
+    let link = dir.path().join("copy");
+    fs::hard_link(path(dir.path(), segment), &link).unwrap();
+    assert!(files.erase(segment, end, &live).unwrap_err().to_string().contains("hard link"));
+    assert_eq!(files.read(all[0]).unwrap(), payload(0, 5_000));
+    fs::remove_file(link).unwrap();
+
+    // An interrupted erasure has covered only a part of the file.
+    assert_eq!(files.erase(segment, u64::from(all[1].offset), &[]).unwrap(), 5_000);
+    drop(files);
+    let files = open(dir.path());
+    assert!(files.erase(segment, end, &live).unwrap() >= 15_000);
+    assert_eq!(files.erase(segment, end, &live).unwrap(), 0);
+    drop(files);
+
+    let (files, bytes) = (open(dir.path()), fs::read(path(dir.path(), segment)).unwrap());
+    for at in [0, 2, 3, 5].map(|n| all[n]) {
+        let erased = &bytes[at.offset as usize + FRAME_HEADER_BYTES..][..5_000];
+        assert!(erased.iter().all(|byte| *byte == 0), "offset {}", at.offset);
+    }
+    for (n, at) in [(1, all[1]), (4, all[4]), (6, later)] {
+        assert_eq!(files.read(at).unwrap(), payload(n, 5_000));
+    }
+}

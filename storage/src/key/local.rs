@@ -2,7 +2,10 @@
 
 use bytes::{BufMut as _, Bytes};
 
-use super::{IDENTITY, LIVE, PAYLOAD_REF, PROMISE, REPLICA, SCRUB, Space, space_of, state_key};
+use super::{
+    ERASED, ERASURE, IDENTITY, LIVE, PAYLOAD_REF, PROMISE, REPLICA, SCRUB, Space, space_of,
+    state_key,
+};
 use crate::engine::KeyRange;
 use crate::id::{SegmentId, ShardId};
 
@@ -25,6 +28,22 @@ pub fn promise() -> Bytes {
 #[must_use]
 pub fn scrub() -> Bytes {
     state_key(LOCAL_SPACE, SCRUB, 0).freeze()
+}
+
+/// Key of the row that stores the schedule of erasure for one type of files.
+#[must_use]
+pub fn erasure(target: u8) -> Bytes {
+    let mut key = state_key(LOCAL_SPACE, ERASURE, 1);
+    key.put_u8(target);
+    key.freeze()
+}
+
+/// Key of the row that describes the last erasure of a segment's unused payloads.
+#[must_use]
+pub fn segment_erased(segment: SegmentId) -> Bytes {
+    let mut key = state_key(LOCAL_SPACE, ERASED, 8);
+    key.put_u64(segment.0);
+    key.freeze()
 }
 
 /// Key of the row that stores the id of this node's replica of a shard.
@@ -82,6 +101,14 @@ pub fn segment_live(segment: SegmentId, space: Space) -> Bytes {
     key.put_u32(space.shard.0);
     key.put_u32(space.generation);
     key.freeze()
+}
+
+/// Key range of the [`segment_live`] counters of one segment.
+#[must_use]
+pub fn segment_live_totals(segment: SegmentId) -> KeyRange {
+    let mut key = state_key(LOCAL_SPACE, LIVE, 8);
+    key.put_u64(segment.0);
+    KeyRange::prefix(&key)
 }
 
 /// Key range of all [`segment_live`] counters, which track the bytes in use in each segment file.

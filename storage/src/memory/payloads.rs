@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::{Device, DeviceStatus, Disk, ReadError};
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
-use crate::payload::{PayloadLocation, PayloadStats, Payloads, SegmentInfo, SegmentPin};
+use crate::payload::{
+    PayloadLocation, PayloadStats, Payloads, PinBarrier, SegmentInfo, SegmentPin,
+};
 use crate::pins::Pins;
 
 /// Simulated size of both the segment header and each frame header.
@@ -265,6 +267,25 @@ impl Payloads for MemoryPayloads {
 
     fn pin(&self) -> SegmentPin {
         self.pins.pin(|| self.disk.payloads().last)
+    }
+
+    fn pin_barrier(&self) -> PinBarrier {
+        self.pins.barrier()
+    }
+
+    fn erase(&self, segment: SegmentId, end: u64, live: &[PayloadLocation]) -> Result<u64, Error> {
+        let mut device = self.disk.payloads();
+        device.status.check_writable(self.epoch)?;
+        device.status.check_space("erasing payloads")?;
+        let Some(segment) = device.segments.get_mut(&segment) else { return Ok(0) };
+        let mut written = 0;
+        segment.frames.retain(|offset, frame| {
+            let is_kept = u64::from(*offset) >= end
+                || live.binary_search_by_key(offset, |at| at.offset).is_ok();
+            written += if is_kept { 0 } else { frame.payload.len() as u64 };
+            is_kept
+        });
+        Ok(written)
     }
 
     fn segments(&self) -> Vec<SegmentInfo> {

@@ -21,6 +21,7 @@ impl Fixture {
             applied: 1_000,
             window: 0,
             bound: 0,
+            erase: 0,
             is_disk_low: false,
             allows_ranges: true,
             members: vec![Member { id: FOLLOWER, matched, reachable }],
@@ -126,4 +127,13 @@ async fn a_transfer_stalls_only_without_progress() {
     };
     tokio::join!(send, transfer.stalled(timeout));
     assert_eq!(started.elapsed().as_secs(), 55);
+}
+
+#[tokio::test(start_paused = true)]
+async fn urgent_erasure_purges_past_an_absent_follower_but_not_past_an_active_one() {
+    for (reachable, purge) in [(true, 500), (false, 800)] {
+        let mut fixture = Fixture::new(Some(500), reachable);
+        fixture.log.erase = 800;
+        assert_eq!(fixture.run_for(1).await.purge, purge);
+    }
 }

@@ -20,6 +20,7 @@
 //! | `slow_disks` | elections and publishes while syncs are slow |
 //! | `sizes` | empty, 50 kB and maximum-size messages on every path |
 //! | `compaction` | compacted topics: node failures, disk space, backup and restore |
+//! | `erasure` | deleted values in the files of running nodes |
 //! | `schemas` | the registry, converted reads, export and import |
 //! | `access` | authentication and authorization |
 //! | `limits` | users who exceed their quotas |
@@ -56,6 +57,7 @@ mod compaction;
 mod cqrs;
 mod damaged_batches;
 mod disk;
+mod erasure;
 mod event_commands;
 mod events;
 mod exchanges;
