@@ -89,7 +89,7 @@ pub use self::limits::{CONSUMER_BYTES_MAX, ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_M
 pub use self::list::{Counts, List, QueueListing};
 pub use self::lookup::queue_error;
 pub use self::messages::deaths::{Death, DeathRoute, death_summary, deaths, first_death};
-pub use self::messages::message::{GatewayId, NewMessage, SendOutcome};
+pub use self::messages::message::{DeduplicationNamespace, GatewayId, NewMessage, SendOutcome};
 pub use self::messages::origin::origin;
 pub use self::messages::receipt::{offset_of, sequence_of};
 pub use self::outbox::rules::{AT_LEAST_ONCE_LABEL, EMPTY_KEY_LABEL, STRICT_CYCLES_LABEL};

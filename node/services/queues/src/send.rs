@@ -497,9 +497,11 @@ fn deduplication(message: &NewMessage, settings: &QueueSettings) -> Option<[u8; 
         (None, Deduplication::Content) => digest(b"body", &message.body),
         (None, Deduplication::Explicit) => return None,
     };
-    let id = message.deduplication_namespace.map_or(id, |namespace| digest(&namespace, &id));
+    let namespace = message.deduplication_namespace;
+    let id = namespace.map_or(id, |namespace| digest(&namespace.id, &id));
     Some(match settings.deduplication_scope {
         Scope::Queue => id,
+        Scope::Group if namespace.is_some_and(|it| it.spans_groups) => id,
         Scope::Group => digest(&id, message.group.as_bytes()),
     })
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::exchanges::{Exchange, Labels};
+use kontiki_broker::queues::DeduplicationNamespace;
 use kontiki_broker::{FeatureLevel, Kind, Session};
 
 use super::PREFIX;
@@ -87,8 +88,8 @@ impl<'a> AuthorizedTopic<'a> {
 
     /// Returns a value that keeps this topic's deduplication IDs apart from those of other topics,
     /// including earlier ones with the same name. With `FifoThroughputScope=MessageGroup`, each
-    /// `group` has its own.
-    pub(super) fn deduplication_namespace(&self, group: &str) -> Option<[u8; 16]> {
+    /// `group` has its own. The scope of a subscribed queue does not apply.
+    pub(super) fn deduplication_namespace(&self, group: &str) -> Option<DeduplicationNamespace> {
         // Scope deduplication IDs to the topic only once all nodes support that. Otherwise an older
         // node would not recognize a retry as a duplicate.
         if !self.arn.ends_with(FIFO_SUFFIX)
@@ -98,10 +99,13 @@ impl<'a> AuthorizedTopic<'a> {
         }
         let Exchange { name, created_ms, labels, .. } = &*self.exchange;
         let mut namespace = names::uuid(&created_ms.to_be_bytes(), name.as_bytes());
-        if labels.get(THROUGHPUT_SCOPE).is_some_and(|it| it == "MessageGroup") {
+        let is_per_group = labels.get(THROUGHPUT_SCOPE).is_some_and(|it| it == "MessageGroup");
+        if is_per_group {
             namespace = names::uuid(namespace.as_bytes(), group.as_bytes());
         }
-        Some(namespace.into_bytes())
+        let spans_groups =
+            !is_per_group && self.session.has_feature_level(FeatureLevel::SNS_TOPIC_SCOPE);
+        Some(DeduplicationNamespace { id: namespace.into_bytes(), spans_groups })
     }
 
     pub(super) fn fifo_rules(&self) -> FifoRules {

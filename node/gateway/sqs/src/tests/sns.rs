@@ -280,8 +280,35 @@ async fn a_policy_that_omits_the_topic_or_is_invalid_loses_no_message() {
 }
 
 #[tokio::test]
-async fn a_queue_that_deduplicates_by_group_gets_an_id_once_per_group() {
-    let node = TestNode::start(Options::default()).await;
+async fn a_fifo_topic_deduplicates_by_its_own_scope_in_every_queue() {
+    let (node, queues) = (TestNode::start(Options::default()).await, ["queue", "messageGroup"]);
+    for scope in queues {
+        let attributes = json!({"FifoQueue": "true", "DeduplicationScope": scope});
+        let create = json!({"QueueName": format!("{scope}.fifo"), "Attributes": attributes});
+        node.call("CreateQueue", create).await.json();
+    }
+    for (topic, count) in [("Topic", 1), ("MessageGroup", 2)] {
+        let name = format!("{topic}.fifo");
+        for queue in queues {
+            node.subscribe(&name, &format!("{queue}.fifo")).await;
+        }
+        let scope = format!("AttributeName=FifoThroughputScope&AttributeValue={topic}");
+        node.sns("SetTopicAttributes", &format!("TopicArn={TOPIC}:{name}&{scope}")).await;
+        for group in ["g", "h", "g"] {
+            node.publish(&name, &format!("a&MessageGroupId={group}&MessageDeduplicationId=7"))
+                .await;
+        }
+        for queue in queues {
+            node.drain(&format!("{queue}.fifo"), count, Action::Acknowledge).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_scope_of_the_queue_applies_while_older_nodes_may_get_a_retry() {
+    let mut start = testing::start(&Disk::new(), now_ms());
+    start.spec.features.newest = FeatureLevel(FeatureLevel::SNS_TOPIC_SCOPE.0 - 1);
+    let node = TestNode::start_from(Options::default(), start).await;
     let attributes = json!({"FifoQueue": "true", "DeduplicationScope": "messageGroup"});
     node.call("CreateQueue", json!({"QueueName": "q.fifo", "Attributes": attributes})).await.json();
     node.subscribe("a.fifo", "q.fifo").await;

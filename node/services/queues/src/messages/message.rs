@@ -50,9 +50,18 @@ pub struct NewMessage {
     pub deduplication_id: String,
     /// The scope of the deduplication id: ids are compared only within one namespace. Each SNS
     /// topic has its own.
-    pub deduplication_namespace: Option<[u8; 16]>,
+    pub deduplication_namespace: Option<DeduplicationNamespace>,
     /// The id that the sender is given instead of the queue's. Only a tracked queue records it.
     pub gateway_id: Option<GatewayId>,
+}
+
+/// A set of deduplication ids that a sender keeps apart from the others of a queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DeduplicationNamespace {
+    /// The value that identifies the set.
+    pub id: [u8; 16],
+    /// Whether ids are compared across message groups, even if the queue's scope is the group.
+    pub spans_groups: bool,
 }
 
 /// An id that a gateway returns for a message, and that is not among its headers.
