@@ -12,14 +12,17 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::StorageResult;
-use kontiki_shards::{Tasks, check_corruption};
+use kontiki_shards::{Node, Tasks, check_corruption};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::transaction::{Totals, read};
+use kontiki_state::transaction::{Step, Totals, read};
 use kontiki_storage::id::ShardId;
 use prometheus_client::metrics::gauge::Gauge;
 
 use self::pass::Report;
 use crate::Transactions;
+
+/// Maximum number of rows that one command removes.
+const EXPIRE_ROWS: u32 = 1_000;
 
 /// Checks the led shards periodically. Never returns.
 pub(crate) async fn run(service: &Arc<Transactions>) {
@@ -54,14 +57,13 @@ impl Scheduler {
         }
         let (mut all, mut busy) = (Vec::new(), BTreeSet::new());
         for shard in self.service.node.led_shards() {
-            let Some((totals, expires)) = check_corruption(&shard, status(&shard)).await else {
-                continue;
-            };
+            let found = status(&self.service.node, &shard);
+            let Some((totals, expiries)) = check_corruption(&shard, found).await else { continue };
             if totals.unfinished > 0 {
                 busy.insert(shard.id());
             }
-            if (totals.unfinished > 0 || expires) && self.running.insert(shard.id()) {
-                self.start_pass(shard, expires);
+            if (totals.unfinished > 0 || !expiries.is_empty()) && self.running.insert(shard.id()) {
+                self.start_pass(shard, expiries);
             }
             all.push(totals);
         }
@@ -69,12 +71,12 @@ impl Scheduler {
         self.publish(&all);
     }
 
-    fn start_pass(&mut self, shard: Shard, expires: bool) {
+    fn start_pass(&mut self, shard: Shard, expiries: Vec<Step>) {
         let service = Arc::clone(&self.service);
         let previous = self.reports.get_mut(&shard.id());
         let blocked = previous.map(|it| std::mem::take(&mut it.blocked)).unwrap_or_default();
         let task = Box::pin(async move {
-            (shard.id(), Box::pin(pass::run(&service, &shard, &blocked, expires)).await)
+            (shard.id(), Box::pin(pass::run(&service, &shard, &blocked, &expiries)).await)
         });
         self.passes.spawn("pass", task);
     }
@@ -94,10 +96,20 @@ impl Scheduler {
     }
 }
 
-/// Returns a shard's totals, and whether any of its rows have expired.
-fn status(shard: &Shard) -> StorageResult<(Totals, bool)> {
+/// Returns a shard's totals, and the steps that remove its expired rows.
+fn status(node: &Node, shard: &Shard) -> StorageResult<(Totals, Vec<Step>)> {
     let (view, space) = shard.view();
     let totals = read::totals(view.as_ref(), space)?;
-    let is_unused = totals == Totals::default();
-    Ok((totals, !is_unused && read::is_expiry_due(view.as_ref(), space, shard.time_ms())?))
+    let (now_ms, mut expiries) = (shard.time_ms(), Vec::new());
+    if totals != Totals::default() && read::is_expiry_due(view.as_ref(), space, now_ms)? {
+        expiries.push(Step::Expire(EXPIRE_ROWS));
+    }
+    let options = &node.options.transactions;
+    let (expiry_ms, ids_max) = (options.id_expiry_ms.cast_signed(), options.ids_max);
+    if totals.is_id_expiry_due(now_ms, expiry_ms, ids_max)
+        && node.supports(FeatureLevel::ID_EVICTION)
+    {
+        expiries.push(Step::ExpireIds { limit: EXPIRE_ROWS, expiry_ms, ids_max });
+    }
+    Ok((totals, expiries))
 }

@@ -136,14 +136,18 @@ impl Session {
         Ok(found)
     }
 
-    /// Returns the Kafka transactional ids in the shards that this node leads.
+    /// Returns the Kafka transactional ids that pass `matches`, in the shards that this node leads.
     ///
     /// # Errors
-    /// One of those shards is unavailable.
-    pub async fn list_transactional_ids(&self) -> Result<Vec<TransactionalIdInfo>, Error> {
+    /// One of those shards is unavailable, or too many ids match.
+    pub async fn list_transactional_ids(
+        &self,
+        matches: &(dyn Fn(&TransactionalIdInfo) -> bool + Sync),
+    ) -> Result<Vec<TransactionalIdInfo>, Error> {
         let call = self.caller.start(Verb::ListTransactions, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Transaction]);
-        let listed = Box::pin(self.services.transactions.list_transactional_ids(&visible)).await;
+        let listed =
+            Box::pin(self.services.transactions.list_transactional_ids(&visible, matches)).await;
         let mut found = call.finish(listed)?;
         found.iter_mut().for_each(|one| self.hide_topics(&mut one.partitions));
         Ok(found)

@@ -7,6 +7,7 @@ use kontiki_storage::id::{ProducerId, ShardId};
 use super::pipeline::{Layout, Pipeline, TOPIC, name_in, pass_seconds};
 use super::producer::{Producer, committed, partitions};
 use crate::records::DeleteTarget;
+use crate::tests::log_lines::LogLines;
 use crate::transactions::Decision::{Abort, Commit};
 use crate::transactions::State;
 use crate::{Code, Error, Kind, Options, Protocol, Routing};
@@ -135,6 +136,31 @@ async fn a_timeout_aborts_the_transaction_and_the_producer_can_recover() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_timeout_is_logged_whether_recovery_or_a_request_detects_it() {
+    // Columns: the interval of recovery, and whether the producer commits late or starts again.
+    for (check_ms, commits, restarts) in
+        [(1_000, false, false), (20_000, true, false), (20_000, true, true)]
+    {
+        let (log, mut options) = (LogLines::capture(), Options::default());
+        options.transactions.check_ms = check_ms;
+        let pipeline = Pipeline::start_with(Layout::TwoShards, options).await;
+        let mut producer = Producer::start(&pipeline, "slow-billing", 2_000).await;
+        producer.write("aborted in time").await;
+        producer.end(Abort).await.unwrap();
+        producer.write("slow").await;
+        pass_seconds(3).await;
+        if commits {
+            assert_fenced(producer.end(Commit).await);
+        }
+        if restarts {
+            Producer::start(&pipeline, &producer.name, LONG_MS).await;
+        }
+        pass_seconds(if commits { 25 } else { 2 }).await;
+        assert_eq!(log.count(&["timed out", "slow-billing"]), 1, "{commits} {restarts}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn with_rising_epochs_delayed_requests_do_not_reach_the_next_transaction() {
     let (pipeline, mut producer) = start(LONG_MS).await;
     let session = &pipeline.node.session;
@@ -245,7 +271,8 @@ async fn an_operator_sees_an_open_transaction_and_fences_its_producer_by_abortin
     );
     let described = session.describe_transactional_id(&producer.name).await.unwrap().unwrap();
     assert_eq!((described.state, &described.partitions), (Some(State::Open), &partitions()));
-    assert_eq!(session.list_transactional_ids().await, Ok(vec![described]));
+    assert_eq!(session.list_transactional_ids(&|_| true).await, Ok(vec![described]));
+    assert_eq!(session.list_transactional_ids(&|_| false).await, Ok(Vec::new()));
     assert_eq!(session.transaction_coordinator(&producer.name), Ok(Some(session.node())));
 
     let error = session.decide_transaction(open.id, Commit).await.unwrap_err();
@@ -304,14 +331,40 @@ async fn a_transactional_id_expires_only_while_it_is_idle_and_then_frees_its_pla
     let mut producer = Producer::start(&pipeline, &first, LONG_MS).await;
     producer.write("slow").await;
     pass_seconds(6).await;
-    let error = session.init_transactions(&second, None, LONG_MS).await.unwrap_err();
-    assert_eq!((error.kind, error.code), (Kind::Throttled, Code::TRANSACTION_LIMIT));
     producer.end(Commit).await.unwrap();
 
     pass_seconds(15).await;
     assert_eq!(producer.add_partitions().await.unwrap_err().code, Code::PRODUCER_MISMATCH);
     session.init_transactions(&second, None, LONG_MS).await.unwrap();
     assert_eq!(committed(&pipeline).await, stable(&["slow"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_transactional_ids_replace_the_least_recently_used_ones() {
+    let mut options = Options::default();
+    options.transactions.ids_max = 2;
+    let pipeline = Pipeline::start_with(Layout::TwoShards, options).await;
+    let mut producers = Vec::new();
+    for prefix in ["a", "b", "c", "d"] {
+        let name = name_in(&pipeline.node, ShardId(1), prefix);
+        let mut producer = Producer::start(&pipeline, &name, 30_000).await;
+        producer.write(prefix).await;
+        producer.end(Commit).await.unwrap();
+        producers.push(producer);
+        pass_seconds(1).await;
+    }
+    // Within its timeout, even the oldest commit can be repeated.
+    producers[0].end(Commit).await.unwrap();
+
+    pass_seconds(35).await;
+    let mut repeats = Vec::new();
+    for producer in &mut producers {
+        repeats.push(producer.end(Commit).await.map_err(|error| error.code));
+    }
+    let removed = Err(Code::PRODUCER_MISMATCH);
+    assert_eq!(repeats, [removed, removed, Ok(()), Ok(())]);
+    producers[0].produce("zombie").await.unwrap_err();
+    assert_eq!(committed(&pipeline).await, stable(&["a", "b", "c", "d"]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -150,7 +150,7 @@ async fn transactions_and_their_rules_work_only_after_the_feature_level_is_raise
         session.add_partitions_to_transaction("app", producer, partitions()).await.err(),
         session.add_group_to_transaction("app", producer, "group").await.err(),
         session.end_transaction("app", producer, Abort, true).await.err(),
-        session.list_transactional_ids().await.err(),
+        session.list_transactional_ids(&|_| true).await.err(),
         session.add_rule(rule("allow write transaction app")).await.err(),
     ] {
         let error = error.expect("the level is too low");

@@ -245,7 +245,7 @@ async fn descriptions_omit_hidden_topics_and_transactional_ids() {
         denial(ann.describe_transactional_id("hidden").await);
         let described = ann.describe_transactional_id("app").await.unwrap().unwrap();
         assert_eq!(described.partitions, expected);
-        assert_eq!(ann.list_transactional_ids().await, Ok(vec![described]));
+        assert_eq!(ann.list_transactional_ids(&|_| true).await, Ok(vec![described]));
         let described = ann.describe_transaction(id).await.unwrap();
         assert_eq!(described.partitions, expected);
         let listed = ann.list_transactions(ListTransactions::default()).await;

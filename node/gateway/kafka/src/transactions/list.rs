@@ -48,7 +48,8 @@ impl Api for ListTransactions {
         let Some(filter) = Filter::of(&request, call.session.time_ms()) else {
             return response.with_error_code(ResponseError::InvalidRegularExpression.code());
         };
-        let all = match Box::pin(call.session.list_transactional_ids()).await {
+        let matches = |found: &TransactionalIdInfo| filter.matches(found);
+        let all = match Box::pin(call.session.list_transactional_ids(&matches)).await {
             Ok(all) => all,
             // Below the feature level of transactions, no transactional id exists.
             Err(error) if error.code == Code::UNSUPPORTED => Vec::new(),
@@ -60,7 +61,7 @@ impl Api for ListTransactions {
                 return response.with_error_code(code(&error, Self::KEY, call.version).code());
             }
         };
-        let states = all.into_iter().filter(|found| filter.matches(found)).map(|found| {
+        let states = all.into_iter().map(|found| {
             TransactionState::default()
                 .with_producer_id(ProducerId(found.producer.id.0.cast_signed()))
                 .with_transaction_state(text(state_name(found.state)))

@@ -19,14 +19,12 @@ use tokio::time::Instant;
 use crate::finish::{Finish, Unfinished};
 use crate::metrics::{Form, Outcome};
 use crate::propose::{GRACE, first_step};
-use crate::{Decision, State, TransactionId, Transactions};
+use crate::{Decision, State, TransactionId, Transactions, timeouts};
 
 /// Number of transactions that are read, and recovered concurrently, at a time.
 const PAGE_ROWS: usize = 64;
 /// The time for which a decided transaction is left to the node that decided it.
 const ABANDONED_MS: i64 = 1_000;
-/// Maximum number of rows that one command removes.
-const EXPIRE_ROWS: u32 = 1_000;
 
 /// The transactions that a pass could not finish, each with the shards that did not respond.
 pub(super) type Blocked = BTreeMap<TransactionId, BTreeSet<ShardId>>;
@@ -39,16 +37,16 @@ pub(super) struct Report {
     pub(super) blocked: Blocked,
 }
 
-/// Runs a pass. `blocked` comes from the previous one.
+/// Runs a pass. `blocked` comes from the previous one, and `expiries` remove expired rows.
 pub(super) async fn run(
     service: &Transactions,
     shard: &Shard,
     blocked: &Blocked,
-    expires: bool,
+    expiries: &[Step],
 ) -> Report {
     let expiry = async {
-        if expires {
-            expire(service, shard.id()).await;
+        for step in expiries {
+            expire(service, shard.id(), step).await;
         }
     };
     join(recover_all(service, shard, blocked), expiry).await.0
@@ -69,6 +67,10 @@ async fn recover_all(service: &Transactions, shard: &Shard, blocked: &Blocked) -
                 report.blocked.insert(row.id, by.clone());
             } else if is_due(&row, now_ms) {
                 let skipped = unavailable.clone();
+                // A request that arrives after the deadline aborts the transaction itself.
+                if !blocked.contains_key(&row.id) {
+                    timeouts::log(&row);
+                }
                 recoveries.push(async move { (row.id, recover(service, row, skipped).await) });
             }
         }
@@ -118,6 +120,7 @@ async fn recover(
         };
         if row.state == State::Decided(Decision::Abort) {
             service.metrics.count(Form::of(&row), Outcome::TimedOut);
+            timeouts::log(&row);
         }
     }
     let Some(finish) = Finish::of(&row) else { return Ok(()) };
@@ -127,10 +130,10 @@ async fn recover(
 
 /// Removes expired rows for about one check interval, so that a backlog does not delay the next
 /// pass.
-async fn expire(service: &Transactions, shard: ShardId) {
+async fn expire(service: &Transactions, shard: ShardId, step: &Step) {
     let until = Instant::now() + Duration::from_millis(service.node.options.transactions.check_ms);
     loop {
-        let steps = vec![Step::Expire(EXPIRE_ROWS)];
+        let steps = vec![step.clone()];
         let reply = service.propose(shard, steps, Vec::new(), None, Instant::now() + GRACE).await;
         match reply.and_then(first_step) {
             Ok(reply) if reply == StepReply::Expired(true) && Instant::now() < until => {}

@@ -71,3 +71,83 @@ fn expiry_is_bounded_and_does_not_scan_removed_entries_again() {
     }
     assert_eq!(fixture.shard.rows.tombstones_skipped.load(Relaxed), 0);
 }
+
+impl Fixture {
+    fn enable_id_eviction(&mut self) {
+        let level = FeatureLevel::ID_EVICTION;
+        self.shard.apply(partition::Command::RaiseLevel { level }, &[]).unwrap();
+    }
+
+    /// Removes the transactional ids that are due, and returns the names of the others.
+    fn expire_ids(&mut self, expiry_ms: i64, ids_max: u64) -> Vec<String> {
+        let now_ms = self.shard.stamp.time_ms;
+        if self.totals().is_id_expiry_due(now_ms, expiry_ms, ids_max) {
+            let step = Step::ExpireIds { limit: 2, expiry_ms, ids_max };
+            while self.ok(step.clone()) == StepReply::Expired(true) {}
+        }
+        self.shard.write();
+        let rows = read::producers(&self.shard.rows, self.shard.space, "", 1_000).unwrap();
+        rows.into_iter().map(|(name, _)| name).collect()
+    }
+}
+
+#[test]
+fn ids_above_the_limit_are_accepted_and_removed_after_their_timeout() {
+    let mut fixture = Fixture::new();
+    fixture.enable_id_eviction();
+    for number in 0..103 {
+        fixture.ok(init(&format!("{number:03}"), None, number));
+    }
+    fixture.advance(TIMEOUT_MS - 1);
+    assert_eq!(fixture.expire_ids(DAY_MS, 100).len(), 103);
+    fixture.advance(1);
+    assert_eq!(fixture.expire_ids(DAY_MS, 100).len(), 100);
+    fixture.advance(DAY_MS);
+    assert_eq!(fixture.expire_ids(DAY_MS, 100).len(), 0);
+    fixture.assert_no_leak();
+}
+
+#[test]
+fn eviction_follows_the_last_use_and_spares_unfinished_transactions() {
+    let mut fixture = Fixture::new();
+    fixture.enable_id_eviction();
+    let producer = fixture.producer(init("tx", None, 10));
+    fixture.write_in(id(1), producer, 101);
+    for (name, spare) in [("a", 11), ("b", 12), ("a", 13), ("c", 14)] {
+        fixture.advance(1);
+        fixture.ok(init(name, None, spare));
+    }
+    fixture.advance(TIMEOUT_MS);
+    assert_eq!(fixture.expire_ids(DAY_MS, 3), ["a", "c", "tx"]);
+    assert_eq!(fixture.expire_ids(DAY_MS, 2), ["c", "tx"]);
+
+    // The producer of a removed id cannot write, and its successor fences it.
+    let (name, removed) = ("a".to_owned(), identity(11, 1));
+    fixture.refuses(enlist("a", removed, Some(id(2))), Refused::ProducerMismatch(name, removed));
+    assert_eq!(fixture.producer(init("a", None, 15)), identity(15, 0));
+    fixture.refuses(init("a", Some(removed), 16), Refused::Fenced("a".to_owned(), removed));
+}
+
+#[test]
+fn the_current_expiry_applies_to_existing_ids_of_any_level() {
+    let mut fixture = Fixture::new();
+    // More keys than one step handles have the same time in the index.
+    for number in 0..5 {
+        fixture.ok(execute(id(number), vec![key(&number.to_string())]));
+    }
+    fixture.ok(init("old", None, 10));
+    let early = Step::ExpireIds { limit: 2, expiry_ms: 1, ids_max: 1 };
+    fixture.refuses(early, Refused::FeatureLevelTooLow(ShardId(1)));
+    fixture.enable_id_eviction();
+    fixture.advance(1);
+    fixture.ok(init("new", None, 11));
+    fixture.advance(4_999);
+    assert_eq!(fixture.expire_ids(5_000, 100), ["new"]);
+    assert_eq!(fixture.totals().keys, 5);
+
+    fixture.advance(2 * DAY_MS);
+    fixture.expire();
+    assert_eq!(fixture.expire_ids(3 * DAY_MS, 100), ["new"]);
+    assert_eq!(fixture.expire_ids(DAY_MS, 100).len(), 0);
+    fixture.assert_no_leak();
+}

@@ -2,10 +2,10 @@
 //! index that is ordered by time.
 //!
 //! An index entry stays unchanged when its row is used or replaced. Once the entry is due, the row
-//! itself determines whether it has expired.
+//! itself determines whether it has expired. From feature level 9, `ids` removes transactional ids.
 
 use bytes::Bytes;
-use kontiki_storage::key::transaction::{self as keys, Row};
+use kontiki_storage::key::transaction::{self as keys, ID_USE_OFFSET_MS, Row};
 use kontiki_storage::{Error, Family};
 
 use super::{Machine, decrease};
@@ -13,7 +13,7 @@ use crate::overlay;
 use crate::transaction::{KeyRow, ProducerRow, RETRY_WINDOW_MS, rows};
 
 /// Maximum number of entries that one step handles, which bounds the command's cost.
-const ENTRIES_MAX: u32 = 4_096;
+pub(super) const ENTRIES_MAX: u32 = 4_096;
 
 impl Machine<'_> {
     /// Adds an index entry for the row with this key.
@@ -26,7 +26,9 @@ impl Machine<'_> {
     /// Handles at most `limit` due entries. Returns whether more are due.
     pub(super) fn expire(&mut self, limit: u32) -> Result<bool, Error> {
         let Some(first_ms) = self.totals()?.next_expiry_ms.take() else { return Ok(false) };
-        let mut range = keys::expiries_from(self.space, first_ms);
+        let ids = keys::expiries_from(self.space, ID_USE_OFFSET_MS).start;
+        let mut range =
+            keys::expiries_from(self.space, first_ms.min(ID_USE_OFFSET_MS)).before(&ids);
         let mut left = limit.min(ENTRIES_MAX) as usize;
         loop {
             let (view, batch) = (self.context.view, &*self.context.batch);

@@ -83,6 +83,8 @@ impl Machine<'_> {
                 self.set_state(open, State::Decided(Decision::Abort))?;
             }
             new.transaction = old.transaction;
+        } else if self.evicts_ids() {
+            self.add_id(name)?;
         } else {
             let totals = self.totals()?;
             if totals.transactional_ids >= ids_max {
@@ -92,7 +94,7 @@ impl Machine<'_> {
             totals.transactional_ids += 1;
         }
         // An existing index entry is moved when it is due, so it only must not be too late.
-        if old.is_none_or(|old| expiry_ms < old.expiry_ms) {
+        if !self.evicts_ids() && old.is_none_or(|old| expiry_ms < old.expiry_ms) {
             self.schedule_expiry(&keys::producer(self.space, name), new.expires_ms())?;
         }
         self.put_producer(name, &mut new);
