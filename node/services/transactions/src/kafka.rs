@@ -28,7 +28,7 @@ use crate::propose::{
 };
 use crate::query::{GetProducer, ProducerEntry};
 use crate::submit::GROUP_RETRIES_MAX;
-use crate::{Decision, ProducerIdentity, State, TransactionId, Transactions};
+use crate::{Decision, ProducerIdentity, State, TransactionId, Transactions, timeouts};
 
 /// Maximum time to wait for another transaction to finish. After that, the client must retry.
 const CONTENTION_WAIT: Duration = Duration::from_secs(1);
@@ -419,11 +419,15 @@ fn unfinished_previous(refusal: Option<&Refusal>) -> Option<TransactionId> {
     None
 }
 
-/// Returns the identity in the reply to `Init` or `End`, and the work that is left.
+/// Returns the identity in the reply to `Init` or `End`, and the work that is left. Logs a
+/// timeout, because recovery will not see a transaction that the caller finishes.
 fn producer_of(reply: StepReply) -> Result<(ProducerIdentity, Option<Finish>), Error> {
     let StepReply::Producer { producer, unfinished } = reply else {
         return Err(unexpected_reply());
     };
+    if let Some(row) = &unfinished {
+        timeouts::log(row);
+    }
     Ok((producer, unfinished.as_deref().and_then(Finish::of)))
 }
 
