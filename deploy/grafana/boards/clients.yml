@@ -71,6 +71,12 @@ panels:
       memory, or add nodes.
     queries: {"{{listener}}": 'sum by (listener) (rate(kontiki_connections_refused_total{@}[@]))'}
     runbook: client-memory
+  - title: Limit usage
+    unit: percentunit
+    about: The highest usage of each limit that can stop producers. Should stay below 80%.
+    queries: {"{{limit}}": 'max by (limit) (kontiki_broker_limit_usage_ratio{@})'}
+    red: 0.8
+    runbook: limits
   - title: Client memory usage
     unit: percentunit
     about: Share of each node's client memory limit in use. Producers are throttled above 50%.

@@ -266,6 +266,15 @@ groups:
           summary: Node {{ or $labels.pod $labels.instance }} is rejecting clients because it is low on client memory
           runbook_url: docs/runbooks/client-memory.md
 
+      # Nodes log the affected object at the same threshold.
+      - alert: KontikiLimitNear
+        expr: max without (instance, pod) (kontiki_broker_limit_usage_ratio) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The limit {{ $labels.limit }} is {{ $value | humanizePercentage }} used
+          runbook_url: docs/runbooks/limits.md
+
       - alert: KontikiCertificateExpiring
         expr: kontiki_tls_certificate_expires_seconds - time() < 14 * 86400
         for: 1h

@@ -486,6 +486,24 @@ tests:
               summary: Group billing is 2h 0m 0s behind
               runbook_url: docs/runbooks/consumers-behind.md
 
+  # The shard with many keys moves from `a` to `b`. A queue is full for only 3 minutes.
+  - interval: 1m
+    input_series:
+      - {series: 'kontiki_broker_limit_usage_ratio{limit="idempotency_keys", instance="a"}', values: 0.8x2 0x20}
+      - {series: 'kontiki_broker_limit_usage_ratio{limit="idempotency_keys", instance="b"}', values: 0x2 0.8x7 0.5x10}
+      - {series: 'kontiki_broker_limit_usage_ratio{limit="queue_length", instance="a"}', values: 0x2 1x2 0x20}
+      - {series: 'kontiki_broker_limit_usage_ratio{limit="topics", instance="a"}', values: 0.79x20}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: KontikiLimitNear, exp_alerts: []}
+      - eval_time: 5m
+        alertname: KontikiLimitNear
+        exp_alerts:
+          - exp_labels: {severity: warning, limit: idempotency_keys}
+            exp_annotations:
+              summary: The limit idempotency_keys is 80% used
+              runbook_url: docs/runbooks/limits.md
+      - {eval_time: 12m, alertname: KontikiLimitNear, exp_alerts: []}
+
   # In `stuck`, a unit stays prepared while its shard's leader moves from `a` to `b`, and is decided
   # after 30 minutes. In `slow`, a transaction is aborted just after the longest timeout.
   - interval: 1m

@@ -33,6 +33,7 @@ use crate::activity::Sampler;
 use crate::connections::ConnectionRegistry;
 use crate::counters::{RequestCollector, RequestCounters};
 use crate::gateways::Responder;
+use crate::limits::{self, LimitGauges, ListenerUsage};
 use crate::peer::PeerService;
 use crate::services::Services;
 use crate::session::{Listener, Session};
@@ -124,6 +125,7 @@ pub struct Broker {
     pub(crate) cluster: Cluster,
     pub(crate) auth: Authenticator,
     counters: Arc<RequestCounters>,
+    limit_gauges: LimitGauges,
     pub(crate) responder: Arc<OnceLock<Responder>>,
 }
 
@@ -202,10 +204,8 @@ impl Broker {
         });
         services.node.attach(Arc::downgrade(&services) as _);
         services.node.attach_validator(Arc::downgrade(&services.schemas) as _);
-        Ok((
-            Self { services, cluster, auth, counters: Arc::default(), responder: Arc::default() },
-            committer,
-        ))
+        let (counters, limit_gauges, responder) = Default::default();
+        Ok((Self { services, cluster, auth, counters, limit_gauges, responder }, committer))
     }
 
     /// Creates the session through which a connected client makes all its requests.
@@ -257,6 +257,13 @@ impl Broker {
         };
         tasks.shutdown().await;
         result
+    }
+
+    /// Returns the task that reports the usage of [limits]. It runs until it is dropped.
+    #[must_use]
+    pub fn watch_limits(&self, listeners: Box<dyn ListenerUsage>) -> BoxFuture<'static, ()> {
+        let (node, gauges) = (Arc::clone(self.node()), self.limit_gauges.clone());
+        Box::pin(limits::run(node, self.auth.clone(), listeners, gauges))
     }
 
     pub(crate) fn node(&self) -> &Arc<Node> {
@@ -354,6 +361,7 @@ impl Broker {
         self.services.events.register(broker);
         self.services.lookups.register(broker);
         self.services.feeds.register(broker);
+        self.limit_gauges.register(broker);
         node.register_shared(registry);
         self.auth.register(registry);
         registry.register_collector(Box::new(queues.gauges()));

@@ -17,6 +17,7 @@
 //! * [`backup`]: backup of all shards, and restore into a new cluster
 //! * [`activity`]: cluster-wide statistics for the console
 //! * [`connections`]: the client connections of all nodes
+//! * [`limits`]: warnings before a limit stops producers
 //! * [`headers`]: reserved headers, and the properties that all protocols share
 //! * [`error`], [`options`], [`memory`]: types shared by all services
 
@@ -29,6 +30,7 @@ mod counters;
 mod gateways;
 pub mod headers;
 mod history;
+pub mod limits;
 mod peer;
 mod services;
 mod session;

@@ -46,6 +46,8 @@ mod idle;
 mod inspection;
 mod isolation;
 mod last_backup;
+mod limits;
+mod log_lines;
 mod logins;
 mod lookups;
 mod lost_responses;

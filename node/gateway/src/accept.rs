@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt as _};
 use kontiki_broker::connections::{ConnectionRegistry, Registration};
+use kontiki_broker::limits::{Limit, Survey};
 use kontiki_broker::memory::{Memory, Purpose as MemoryPurpose, Share};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -69,6 +70,28 @@ pub struct Acceptor {
     /// The registry that lists the connections, and the name of their protocol.
     registry: Option<(ConnectionRegistry, &'static str)>,
     security: ListenerSecurity,
+}
+
+/// A view of a listener's connection limits that outlives the move of its [`Acceptor`] to a task.
+#[derive(Debug)]
+pub struct ConnectionUsage {
+    name: Arc<str>,
+    slots: Arc<Semaphore>,
+    slots_max: usize,
+    budget: ConnectionBudget,
+}
+
+impl ConnectionUsage {
+    /// Records the current usage of the listener's own limit, and of the one that it shares.
+    pub fn observe(&self, survey: &mut Survey) {
+        let Self { name, slots, slots_max, budget } = self;
+        for (limit, used, max) in [
+            (Limit::ListenerConnections, slots_max - slots.available_permits(), *slots_max),
+            (Limit::FileDescriptors, budget.used(), budget.connections_max()),
+        ] {
+            survey.observe(limit, format_args!("listener {name}"), used as u64, max as u64);
+        }
+    }
 }
 
 /// The encryption and peer authentication that a listener requires.
@@ -187,6 +210,17 @@ impl Acceptor {
     #[must_use]
     pub fn connections_max(&self) -> usize {
         self.options.connections_max.min(self.budget.connections_max())
+    }
+
+    /// Returns a view of the connection limits. Call it after [`with_budget`](Self::with_budget).
+    #[must_use]
+    pub fn usage(&self) -> ConnectionUsage {
+        ConnectionUsage {
+            name: Arc::clone(&self.name),
+            slots: Arc::clone(&self.slots),
+            slots_max: self.options.connections_max.min(Semaphore::MAX_PERMITS),
+            budget: self.budget.clone(),
+        }
     }
 
     /// Returns the TLS configuration, if the listener uses TLS.

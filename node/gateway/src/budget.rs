@@ -25,6 +25,10 @@ impl ConnectionBudget {
         self.connections_max
     }
 
+    pub(crate) fn used(&self) -> usize {
+        self.connections_max - self.free.available_permits()
+    }
+
     pub(crate) fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.free).try_acquire_owned().ok()
     }

@@ -155,6 +155,12 @@ impl Memory {
         }
     }
 
+    /// Returns the reserved bytes above which producers are throttled.
+    #[must_use]
+    pub fn write_limit(&self) -> usize {
+        Purpose::Write.limit_within(self.limit())
+    }
+
     /// Returns the bytes that are currently reserved.
     #[must_use]
     pub fn used(&self) -> usize {

@@ -142,3 +142,19 @@ async fn listeners_share_a_budget_from_before_the_handshake() {
     let _next = TcpStream::connect(address).await.unwrap();
     let _accepted = second.accept().await;
 }
+
+#[tokio::test]
+async fn open_connections_count_toward_the_listener_and_its_budget() {
+    let mut acceptor = acceptor(2, 60_000).await.0.with_budget(ConnectionBudget::new(4));
+    let usage = acceptor.usage();
+    let ratios = || {
+        let mut survey = Survey::default();
+        usage.observe(&mut survey);
+        [Limit::ListenerConnections, Limit::FileDescriptors].map(|limit| survey.ratio(limit))
+    };
+    let _client = TcpStream::connect(acceptor.address().unwrap()).await.unwrap();
+    let accepted = acceptor.accept().await;
+    assert_eq!(ratios(), [0.5, 0.25]);
+    drop(accepted);
+    assert_eq!(ratios(), [0.0, 0.0]);
+}

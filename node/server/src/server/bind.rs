@@ -1,8 +1,10 @@
 //! Binds the ports of a node.
 
 use anyhow::Context as _;
+use kontiki_amqp::topology::Hosts;
 use kontiki_broker::connections::ConnectionRegistry;
-use kontiki_gateway::accept::{AcceptOptions, Acceptor};
+use kontiki_broker::limits::{ListenerUsage, Survey};
+use kontiki_gateway::accept::{AcceptOptions, Acceptor, ConnectionUsage};
 use kontiki_gateway::budget::ConnectionBudget;
 use kontiki_gateway::connections::ConnectionMetrics;
 use kontiki_gateway::tls::ListenerKind;
@@ -42,6 +44,22 @@ impl ClientListener {
     fn with_registry(self, registry: &ConnectionRegistry) -> Self {
         let acceptor = self.acceptor.with_registry(registry.clone(), self.protocol.name());
         Self { acceptor, ..self }
+    }
+}
+
+/// The connections of a node, as they count toward limits.
+struct NodeConnections {
+    listeners: Vec<ConnectionUsage>,
+    hosts: Hosts,
+}
+
+impl ListenerUsage for NodeConnections {
+    fn observe(&self, survey: &mut Survey) {
+        self.listeners.iter().for_each(|listener| listener.observe(survey));
+    }
+
+    fn host_connections(&self, host: &str) -> usize {
+        self.hosts.connection_count(host)
     }
 }
 
@@ -106,6 +124,12 @@ fn catalog_entry(gateway: &Gateway, config: &Config) -> Option<(String, String)>
 }
 
 impl Listeners {
+    /// Returns a view of the connection limits of the client and peer listeners.
+    pub fn usage(&self, hosts: Hosts) -> Box<dyn ListenerUsage> {
+        let acceptors = self.clients.iter().map(|it| &it.acceptor).chain([&self.peer]);
+        Box::new(NodeConnections { listeners: acceptors.map(Acceptor::usage).collect(), hosts })
+    }
+
     /// Binds all listeners.
     ///
     /// # Errors

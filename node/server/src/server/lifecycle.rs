@@ -83,7 +83,8 @@ async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Resu
     let security = preflight::run(&config)?;
     metrics.register(|registry| security.register(registry, certificates));
     let listeners = Listeners::bind(&config, &metrics, &security).await?;
-    let gateways = listeners.advertised;
+    let amqp = Registry::default();
+    let (usage, gateways) = (listeners.usage(amqp.hosts.clone()), listeners.advertised);
     // Dropping the set aborts these tasks.
     let mut background = JoinSet::new();
     background.spawn(security.clone().watch_certificates());
@@ -116,7 +117,15 @@ async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Resu
     let peers = listeners::peer_server(&server.peer.fit_round_trip(&config.raft));
     let peers = kontiki_grpc::serve(peers, listeners.peer, peer_routes, stopped.clone());
     tasks.spawn(async move { ("the peer listener", peers.await) });
-    background.spawn(spawn_clients(&mut tasks, &config, &broker, listeners.clients, &stopped));
+    background.spawn(spawn_clients(
+        &mut tasks,
+        &config,
+        &broker,
+        listeners.clients,
+        amqp,
+        &stopped,
+    ));
+    background.spawn(broker.watch_limits(usage));
     background.spawn(broker.record_history(config.console.history_bytes_max));
     tasks.spawn(run_membership(broker.clone()));
     assert!(state.broker.set(broker.clone()).is_ok(), "the broker is set only once");
@@ -140,9 +149,9 @@ fn spawn_clients(
     config: &Arc<Config>,
     broker: &Broker,
     listeners: Vec<ClientListener>,
+    registry: Registry,
     stop: &watch::Receiver<bool>,
 ) -> impl Future<Output = ()> + use<> {
-    let registry = Registry::default();
     let ports: Arc<[Port]> = listeners.iter().map(port).collect();
     let (closed, is_closed) = watch::channel(false);
     for mut listener in listeners {

@@ -85,6 +85,18 @@ impl Usage {
         Self { name, quota: Mutex::new(quota), connections: AtomicU32::new(0), requests, bytes }
     }
 
+    /// Returns the user's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the number of open connections, and their quota; 0 if it is unlimited.
+    #[must_use]
+    pub fn connections(&self) -> (u64, u64) {
+        (self.connections.load(Ordering::Relaxed).into(), lock(&self.quota).connections.into())
+    }
+
     /// Replaces the quota, effective immediately.
     pub(crate) fn set_quota(&self, quota: Quota) {
         *lock(&self.quota) = quota;

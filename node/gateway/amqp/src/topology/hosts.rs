@@ -50,6 +50,12 @@ impl Drop for QueueOwner {
 }
 
 impl Hosts {
+    /// Returns the number of open connections to a virtual host.
+    #[must_use]
+    pub fn connection_count(&self, host: &str) -> usize {
+        lock(&self.0.connections).get(host).map_or(0, BTreeSet::len)
+    }
+
     /// Opens a virtual host for a connection.
     ///
     /// # Errors

@@ -222,6 +222,13 @@ impl Authenticator {
         }
     }
 
+    /// Returns the usage counters of the users that have a quota and are logged in to this node.
+    #[must_use]
+    pub fn usages(&self) -> Vec<Arc<Usage>> {
+        let usages = self.0.usages.lock().unwrap_or_else(PoisonError::into_inner);
+        usages.values().filter_map(Weak::upgrade).collect()
+    }
+
     /// Returns the usage counters that all connections of an account share, and applies `quota` to
     /// them. `None` if there are none yet and the quota is unlimited.
     fn usage(&self, account: Account, quota: Quota) -> Option<Arc<Usage>> {

@@ -190,12 +190,11 @@ pub(super) fn add_partitions(
 /// Checks that `more` bytes of queue labels (client-defined metadata) fit the cluster-wide limit.
 /// Every node keeps all labels in memory.
 pub(super) fn check_labels(catalog: &Catalog, more: usize) -> Result<(), Rejection> {
-    const BYTES_MAX: usize = 128 << 20;
-    let bytes = catalog.label_bytes + more;
-    if bytes <= BYTES_MAX {
+    let (bytes, bytes_max) = (catalog.label_bytes + more, Catalog::LABEL_BYTES_MAX);
+    if bytes <= bytes_max {
         return Ok(());
     }
-    let expected = format!("at most {BYTES_MAX} bytes: remove labels or queues");
+    let expected = format!("at most {bytes_max} bytes: remove labels or queues");
     Err(Rejection::invalid("total size of all queue labels", bytes, &expected))
 }
 
@@ -207,10 +206,29 @@ fn exempt_queue_count(catalog: &Catalog) -> u32 {
     if is_enabled { catalog.deleted_queues.min(EXEMPT_MAX) } else { 0 }
 }
 
+impl Catalog {
+    /// Maximum total size of the labels of all queues, in bytes.
+    pub const LABEL_BYTES_MAX: usize = 128 << 20;
+
+    /// Returns the total size of the labels of all active queues, in bytes.
+    pub fn label_bytes(&self) -> usize {
+        self.label_bytes
+    }
+
+    /// Returns the number of topics and queues that count toward `topics_max`.
+    pub fn counted_topics(&self) -> u32 {
+        u32::try_from(self.topics.len()).unwrap_or(u32::MAX) - exempt_queue_count(self)
+    }
+
+    /// Returns the number of partitions that count toward `partitions_max`.
+    pub fn counted_partitions(&self) -> u32 {
+        self.partitions_count().saturating_sub(exempt_queue_count(self))
+    }
+}
+
 fn check_topics(catalog: &Catalog) -> Result<(), Rejection> {
     let topics_max = catalog.require_cluster()?.limits.topics_max;
-    let topics =
-        u32::try_from(catalog.topics.len()).unwrap_or(u32::MAX) - exempt_queue_count(catalog);
+    let topics = catalog.counted_topics();
     if topics < topics_max { Ok(()) } else { Err(Rejection::TopicsLimit { topics, topics_max }) }
 }
 
@@ -221,7 +239,7 @@ fn check_partitions(catalog: &Catalog, total: u32, more: u32) -> Result<(), Reje
     if total > partitions_max {
         return Err(Rejection::TopicPartitionsLimit { requested: total, partitions_max });
     }
-    let partitions = catalog.partitions_count().saturating_sub(exempt_queue_count(catalog));
+    let partitions = catalog.counted_partitions();
     let partitions_max = limits.partitions_max;
     if more > partitions_max.saturating_sub(partitions) {
         return Err(Rejection::PartitionsLimit { requested: more, partitions, partitions_max });

@@ -24,7 +24,7 @@ use crate::level::FeatureLevel;
 use crate::mutant::{self, Mutant};
 use crate::queue::machine::Machine;
 use crate::queue::search::Detached;
-use crate::queue::{Demand, LengthCounted, LimitScope, QueueState, Reply};
+use crate::queue::{Demand, LengthCounted, LimitScope, QueueSettings, QueueState, Reply};
 use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 
 /// One command may drop this many more messages from an overfull queue than it adds. A timer drops
@@ -45,12 +45,16 @@ struct Usage {
 
 impl Usage {
     fn of(update: &QueueUpdate<'_>) -> Self {
-        let state = &update.queue.state;
+        Self::of_state(&update.queue.state, &update.settings)
+    }
+
+    fn of_state(state: &QueueState, settings: &QueueSettings) -> Self {
+        let is_ready_scope = settings.limit_scope == LimitScope::Ready;
         let mut usage = Self { messages: state.unsettled - state.moving(), bytes: state.bytes };
-        if is_ready_scope(update) || update.settings.length_counted == LengthCounted::Waiting {
+        if is_ready_scope || settings.length_counted == LengthCounted::Waiting {
             usage.messages -= state.leased;
         }
-        if is_ready_scope(update) {
+        if is_ready_scope {
             usage.bytes = usage.bytes.saturating_sub(state.leased_bytes);
         }
         usage
@@ -67,6 +71,15 @@ impl Usage {
 
     fn is_too_large(self, update: &QueueUpdate<'_>) -> bool {
         exceeds(self.bytes, update.settings.bytes_max)
+    }
+}
+
+impl QueueState {
+    /// Returns the messages and bytes that count toward `length_max` and `bytes_max`, including the
+    /// reservations of transactions.
+    pub fn limit_usage(&self, settings: &QueueSettings) -> (u64, u64) {
+        let Usage { messages, bytes } = Usage::of_state(self, settings);
+        (messages + self.reserved.messages, bytes + self.reserved.bytes)
     }
 }
 

@@ -1,0 +1,156 @@
+//! Measures the limits of the cluster, of this node, and of the shards that it leads. A row that
+//! cannot be read is skipped; the requests that need it report the error.
+
+use std::collections::BTreeMap;
+
+use kontiki_access::Authenticator;
+use kontiki_raft::Shard;
+use kontiki_shards::Node;
+use kontiki_shards::options::TransactionOptions;
+use kontiki_state::catalog::{
+    BINDINGS_MAX, Catalog, Component, EXCHANGES_MAX, PartitionRef, Topic, schemas,
+};
+use kontiki_state::partition::transaction::OPEN_MAX;
+use kontiki_state::{partition, queue, transaction};
+use kontiki_storage::id::{PartitionId, ShardId};
+
+use super::{Limit, ListenerUsage, Survey};
+
+/// Number of partitions that are handled before other tasks can run.
+const PAGE_PARTITIONS: usize = 256;
+
+pub(super) async fn observe_all(
+    node: &Node,
+    auth: &Authenticator,
+    listeners: &dyn ListenerUsage,
+    survey: &mut Survey,
+) {
+    listeners.observe(survey);
+    observe_node(node, auth, survey);
+    node.catalog.read(|catalog| observe_catalog(catalog, survey));
+    observe_hosts(node, listeners, survey);
+    let shards: BTreeMap<ShardId, Shard> =
+        node.led_shards().into_iter().map(|shard| (shard.id(), shard)).collect();
+    for shard in shards.values() {
+        observe_transactions(shard, &node.options.transactions, survey);
+    }
+    let mut next = Some(PartitionId(0));
+    while let Some(first) = next {
+        next = observe_partitions(node, &shards, first, survey);
+        tokio::task::yield_now().await;
+    }
+}
+
+fn observe_node(node: &Node, auth: &Authenticator, survey: &mut Survey) {
+    let (used, max) = (node.memory.used() as u64, node.memory.write_limit() as u64);
+    survey.observe(Limit::ClientMemory, "this node", used, max);
+    let disk = *node.raft.watch_disk().borrow();
+    survey.observe(Limit::DiskSpace, "this node", disk.limit, disk.free.max(1));
+    for usage in auth.usages() {
+        let (used, max) = usage.connections();
+        let user = usage.name();
+        survey.observe(Limit::UserConnections, format_args!("user {user:?}"), used, max);
+    }
+}
+
+fn observe_catalog(catalog: &Catalog, survey: &mut Survey) {
+    let Some(limits) = catalog.cluster().map(|cluster| cluster.limits) else { return };
+    let (routes, registry) = (catalog.routes(), catalog.schemas());
+    let exchanges_max = limits.exchanges_max.unwrap_or(EXCHANGES_MAX) as usize;
+    let bindings_max = limits.bindings_max.unwrap_or(BINDINGS_MAX) as usize;
+    for (limit, used, max) in [
+        (Limit::Topics, catalog.counted_topics() as usize, limits.topics_max as usize),
+        (Limit::Partitions, catalog.counted_partitions() as usize, limits.partitions_max as usize),
+        (Limit::Exchanges, routes.exchanges_count(), exchanges_max),
+        (Limit::Bindings, routes.bindings_count(), bindings_max),
+        (Limit::QueueLabels, catalog.label_bytes(), Catalog::LABEL_BYTES_MAX),
+        (Limit::SchemaBytes, registry.bytes(), schemas::BYTES_MAX),
+        (Limit::SchemaSubjects, registry.subjects_count(), schemas::SUBJECTS_MAX),
+    ] {
+        survey.observe(limit, "the cluster", used as u64, max as u64);
+    }
+    for (name, subject) in registry.subjects("", "", true) {
+        let (used, max) = (subject.versions(true).count() as u64, schemas::VERSIONS_MAX as u64);
+        survey.observe(Limit::SchemaVersions, format_args!("subject {name:?}"), used, max);
+    }
+}
+
+/// Measures the limits of virtual hosts. A negative one means unlimited.
+fn observe_hosts(node: &Node, listeners: &dyn ListenerUsage, survey: &mut Survey) {
+    let limits: Vec<_> = node
+        .catalog
+        .read(|catalog| catalog.parameters().of(Component::Limit, None).cloned().collect());
+    for parameter in limits {
+        let Ok(max) = serde_json::from_str::<u64>(&parameter.value) else { continue };
+        let host = parameter.key.host.as_str();
+        let (limit, used) = match parameter.key.name.as_str() {
+            "max-connections" => (Limit::HostConnections, listeners.host_connections(host)),
+            "max-queues" => (Limit::HostQueues, node.catalog.read(|it| it.queues_in_host(host))),
+            _ => continue,
+        };
+        survey.observe(limit, format_args!("virtual host {host:?}"), used as u64, max);
+    }
+}
+
+fn observe_transactions(shard: &Shard, options: &TransactionOptions, survey: &mut Survey) {
+    let (view, space) = shard.view();
+    let Ok(totals) = transaction::read::totals(view.as_ref(), space) else { return };
+    for (limit, used, max) in [
+        (Limit::OpenTransactions, totals.unfinished, options.open_max),
+        (Limit::PreparedUnits, totals.prepared, options.prepared_max),
+        (Limit::StagedBytes, totals.staged_bytes, options.staged_bytes_max),
+        (Limit::IdempotencyKeys, totals.keys, options.keys_max),
+        (Limit::TransactionalIds, totals.transactional_ids, options.ids_max),
+    ] {
+        survey.observe(limit, format_args!("shard {}", shard.id()), used, max);
+    }
+}
+
+/// Measures a page of partitions from the id `first` on. Returns the start of the next page.
+fn observe_partitions(
+    node: &Node,
+    shards: &BTreeMap<ShardId, Shard>,
+    first: PartitionId,
+    survey: &mut Survey,
+) -> Option<PartitionId> {
+    let (mut led, mut next) = (Vec::new(), None);
+    node.catalog.read(|catalog| {
+        for (id, at) in catalog.partitions_from(first).take(PAGE_PARTITIONS) {
+            next = Some(PartitionId(id.0 + 1));
+            if let Some(shard) = shards.get(&at.shard)
+                && let Some(topic) = catalog.topic(at.topic).filter(|it| can_refuse(it))
+            {
+                led.push((id, at, shard, topic.name.clone(), topic.queue.clone()));
+            }
+        }
+    });
+    // Read the rows without the catalog's lock.
+    for (id, PartitionRef { index, .. }, shard, name, settings) in led {
+        let (view, space) = shard.view();
+        if let Some(settings) = settings {
+            let Ok(Some(state)) = queue::read::queue(view.as_ref(), space, id) else { continue };
+            let (messages, bytes) = state.limit_usage(&settings);
+            for (limit, used, max) in [
+                (Limit::QueueLength, messages, settings.length_max),
+                (Limit::QueueBytes, bytes, settings.bytes_max),
+            ] {
+                let max = u64::try_from(max).unwrap_or(0);
+                survey.observe(limit, format_args!("queue {name:?}"), used, max);
+            }
+        } else if let Ok(Some(state)) = partition::read::partition(view.as_ref(), space, id) {
+            let (limit, used) = (Limit::PartitionTransactions, state.open_transactions().len());
+            let max = OPEN_MAX as u64;
+            survey.observe(limit, format_args!("partition {name}/{index}"), used as u64, max);
+        }
+    }
+    next
+}
+
+/// Whether a topic or queue has a limit at which it refuses writes. A queue that drops its oldest
+/// messages stops no producer.
+fn can_refuse(topic: &Topic) -> bool {
+    topic.is_active()
+        && topic.queue.as_deref().is_none_or(|queue| {
+            !queue.overflow.evicts() && (queue.length_max > 0 || queue.bytes_max > 0)
+        })
+}
