@@ -242,6 +242,9 @@ pub struct ReadPayloadResponse {
     /// Whether the replica has log entries that it will still apply.
     #[prost(bool, tag = "4")]
     pub has_unapplied: bool,
+    /// Whether the damage is a read error, which may be transient.
+    #[prost(bool, tag = "5")]
+    pub is_unreadable: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentifyRequest {
@@ -624,6 +627,9 @@ pub mod status_response {
         /// Whether a copy is changing the replica, so that it accepts no entries.
         #[prost(bool, tag = "15")]
         pub incomplete: bool,
+        /// Whether the replica has a damaged batch of which another replica may have an intact copy.
+        #[prost(bool, tag = "16")]
+        pub awaits_repair: bool,
     }
     /// Nested message and enum types in `Shard`.
     pub mod shard {
@@ -905,6 +911,9 @@ pub mod activity_part {
         pub id: u64,
         #[prost(uint64, optional, tag = "6")]
         pub end_offset: ::core::option::Option<u64>,
+        /// Whether some offsets may be markers, aborted records or gaps. Not set by earlier releases.
+        #[prost(bool, tag = "7")]
+        pub is_sparse: bool,
     }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Queue {

@@ -657,6 +657,13 @@ pub mod list_offsets_request {
         pub topic: ::prost::alloc::string::String,
         #[prost(uint32, tag = "2")]
         pub partition: u32,
+        /// If not 0, replaces `at`: the offset from which a reader gets this many records below
+        /// `before_offset`, or the log start offset if there are fewer. Older nodes ignore both fields.
+        /// If only the partition's leader is older, the result is their difference.
+        #[prost(uint64, tag = "6")]
+        pub last_records: u64,
+        #[prost(uint64, tag = "7")]
+        pub before_offset: u64,
         #[prost(oneof = "query::At", tags = "3, 4, 5")]
         pub at: ::core::option::Option<query::At>,
     }
@@ -1393,7 +1400,7 @@ pub mod events_server {
             + std::marker::Send
             + 'static;
         /// Returns stored events, then new ones as they are appended. A slow client is slowed down, never
-        /// dropped. After an error, subscribe again from the last `next`.
+        /// dropped. After an error, subscribe again with the last `next` and `live_from`.
         fn subscribe(
             &self,
             request: tonic::Request<crate::v1::SubscribeEventsRequest>,
@@ -4339,6 +4346,7 @@ pub mod feeds_server {
     /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",
     /// "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
     /// queue, the record's key determines the message group, so the events of a stream stay in order.
+    /// A tombstone becomes an empty body with the header "kontiki.source.tombstone".
     #[derive(Debug)]
     pub struct FeedsServer<T> {
         inner: Arc<T>,
@@ -4863,6 +4871,7 @@ pub mod lookups_server {
         >> + std::marker::Send;
         /// Returns the newest records of a range of keys from all partitions, in byte order of the keys.
         /// Keys that agree in their first 1,024 bytes are in no particular order among themselves.
+        /// A key is listed once for each partition in which it has a value.
         fn list(
             &self,
             request: tonic::Request<crate::v1::ListRecordsRequest>,
@@ -6516,6 +6525,41 @@ pub mod schemas_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionDescription {
+    #[prost(message, optional, tag = "1")]
+    pub info: ::core::option::Option<crate::v1::PartitionInfo>,
+    #[prost(uint64, tag = "2")]
+    pub log_start_offset: u64,
+    #[prost(uint64, tag = "3")]
+    pub high_watermark: u64,
+    /// Bytes of the stored batches.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    /// Whether the offsets and size are known. If the partition's leader did not respond, they are 0.
+    #[prost(bool, tag = "5")]
+    pub known: bool,
+    /// The first offset of the oldest open Kafka transaction, or else the high watermark. Absent if
+    /// it is unknown, or the node is older.
+    #[prost(uint64, optional, tag = "6")]
+    pub last_stable_offset: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeTopicResponse {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub topic_id: u64,
+    #[prost(map = "string, string", tag = "3")]
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(message, repeated, tag = "4")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionDescription>,
+    #[prost(bool, tag = "5")]
+    pub is_queue: bool,
+}
 /// Generated server implementations.
 pub mod topics_server {
     #![allow(
@@ -6550,7 +6594,7 @@ pub mod topics_server {
             &self,
             request: tonic::Request<crate::v1::DescribeTopicRequest>,
         ) -> impl Future<Output = std::result::Result<
-            tonic::Response<crate::v1::DescribeTopicResponse>,
+            tonic::Response<super::DescribeTopicResponse>,
             tonic::Status,
         >> + std::marker::Send;
         /// Lists topics in name order, with pagination.
@@ -6753,7 +6797,7 @@ pub mod topics_server {
                         T: Topics,
                     > tonic::server::UnaryService<crate::v1::DescribeTopicRequest>
                     for DescribeTopicSvc<T> {
-                        type Response = crate::v1::DescribeTopicResponse;
+                        type Response = super::DescribeTopicResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -10410,6 +10454,241 @@ pub mod queue_client {
             let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Peek");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Peek"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated client implementations.
+pub mod topics_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Creates, alters, describes and deletes topics.
+    #[derive(Debug, Clone)]
+    pub struct TopicsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> TopicsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TopicsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TopicsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a topic. When it returns, the topic can be written to on any node.
+        pub async fn create_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::CreateTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CreateTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Topics/CreateTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Topics", "CreateTopic"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes a topic's settings. For a queue, use `Queue.AlterQueue`.
+        pub async fn alter_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::AlterTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::AlterTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Topics/AlterTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Topics", "AlterTopic"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a topic's settings, partitions, sizes and offsets. Also accepts a queue, and then
+        /// returns the queue's settings.
+        pub async fn describe_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::DescribeTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DescribeTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Topics/DescribeTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Topics", "DescribeTopic"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists topics in name order, with pagination.
+        pub async fn list_topics(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::ListTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListTopicsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Topics/ListTopics",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Topics", "ListTopics"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a topic and its records. The name can be reused immediately; disk space is freed in the
+        /// background. For a queue, use `Queue.DeleteQueue`.
+        pub async fn delete_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::DeleteTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DeleteTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Topics/DeleteTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Topics", "DeleteTopic"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Increases the number of partitions. This may change which partition a key maps to.
+        pub async fn add_partitions(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::AddPartitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::AddPartitionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Topics/AddPartitions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Topics", "AddPartitions"));
             self.inner.unary(req, path, codec).await
         }
     }

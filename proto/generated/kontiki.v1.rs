@@ -2763,6 +2763,11 @@ pub struct Event {
     /// The reason why `data` is unchanged, if the read asked for a conversion; see `Schemas`.
     #[prost(string, tag = "11")]
     pub convert_error: ::prost::alloc::string::String,
+    /// 0 for a stored event. Otherwise this is a placeholder for a removed event, which only a
+    /// `complete` selection returns, and the value is the number of the store's removal that included
+    /// it. A placeholder has only the stream, type, revision, position and time.
+    #[prost(uint64, tag = "12")]
+    pub removal: u64,
 }
 /// A condition on one stream, which the append need not write to.
 #[non_exhaustive]
@@ -2951,6 +2956,15 @@ pub struct EventSelection {
     /// Applied to the events of the source.
     #[prost(message, optional, tag = "4")]
     pub filter: ::core::option::Option<EventFilter>,
+    /// Account for every selected event: also return the deleted, truncated and expired ones that are
+    /// still stored, and a placeholder (see `Event.removal`) for each that is removed. A read must be
+    /// forward, and not bounded by time.
+    ///
+    /// 24 hours after their removal, the events of one stream and type keep only the placeholder of
+    /// the last, which then matches any tags. If `stream` is set, one placeholder stands for all
+    /// removed revisions up to its own, matches any filter, and has no type, position or time.
+    #[prost(bool, tag = "5")]
+    pub complete: bool,
     /// Absent: the whole store. It includes deleted and truncated events until they are removed in the
     /// background.
     #[prost(oneof = "event_selection::Source", tags = "2, 3")]
@@ -3014,6 +3028,10 @@ pub struct ReadEventsResponse {
     /// Set if one stream was read.
     #[prost(message, optional, tag = "4")]
     pub stream: ::core::option::Option<StreamDescription>,
+    /// The number of removals so far, in a `complete` read of the whole store. An event that is
+    /// removed later gets a higher `Event.removal`.
+    #[prost(uint64, tag = "5")]
+    pub removals: u64,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3027,6 +3045,9 @@ pub struct SubscribeEventsRequest {
     /// Converts or decodes the returned values.
     #[prost(message, optional, tag = "3")]
     pub conversion: ::core::option::Option<Conversion>,
+    /// To resume a subscription, the `live_from` of its last response.
+    #[prost(uint64, optional, tag = "4")]
+    pub live_from: ::core::option::Option<u64>,
 }
 /// The first response is sent at once. Later ones are sent when `next` advances, and at least every
 /// 10 seconds.
@@ -3042,6 +3063,14 @@ pub struct SubscribeEventsResponse {
     /// Whether no later event existed when these were read.
     #[prost(bool, tag = "3")]
     pub caught_up: bool,
+    /// The cursor of the first event that was appended after the subscription began. From there on,
+    /// it also gets the events that a limit or a deletion has hidden since their append.
+    #[prost(uint64, optional, tag = "4")]
+    pub live_from: ::core::option::Option<u64>,
+    /// Whether such events before `next` were removed before they could be sent, because the
+    /// subscriber was more than 10 seconds behind. A `complete` selection gets placeholders instead.
+    #[prost(bool, tag = "5")]
+    pub missed: bool,
 }
 /// The state of a stream.
 #[non_exhaustive]
@@ -3084,7 +3113,8 @@ pub struct DescribeStreamResponse {
     pub stream: ::core::option::Option<StreamDescription>,
 }
 /// Absent limits are not changed. Events that exceed a limit are hidden from stream reads at once,
-/// and removed in the background.
+/// and removed in the background. Raising `count_max` or `age_ms_max` shows those that are not
+/// removed yet again.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterStreamRequest {
@@ -3348,7 +3378,7 @@ pub mod events_client {
             self.inner.unary(req, path, codec).await
         }
         /// Returns stored events, then new ones as they are appended. A slow client is slowed down, never
-        /// dropped. After an error, subscribe again from the last `next`.
+        /// dropped. After an error, subscribe again with the last `next` and `live_from`.
         pub async fn subscribe(
             &mut self,
             request: impl tonic::IntoRequest<super::SubscribeEventsRequest>,
@@ -3501,7 +3531,7 @@ pub mod events_server {
             + std::marker::Send
             + 'static;
         /// Returns stored events, then new ones as they are appended. A slow client is slowed down, never
-        /// dropped. After an error, subscribe again from the last `next`.
+        /// dropped. After an error, subscribe again with the last `next` and `live_from`.
         async fn subscribe(
             &self,
             request: tonic::Request<super::SubscribeEventsRequest>,
@@ -4233,6 +4263,7 @@ pub mod list_subscriptions_response {
         #[prost(uint64, tag = "4")]
         pub high_watermark: u64,
         /// Number of records between `position` and `high_watermark`, whether they match or not.
+        /// Transaction markers and aborted records do not count.
         #[prost(uint64, tag = "5")]
         pub lag: u64,
         /// Set if the partition's lag could not be determined. The offsets and `lag` are then 0.
@@ -9013,6 +9044,10 @@ pub struct FeedPartition {
     /// The reason why copying is paused; empty if it is not.
     #[prost(string, tag = "5")]
     pub error: ::prost::alloc::string::String,
+    /// Number of records between the two offsets, without transaction markers and aborted records.
+    /// Older nodes omit it.
+    #[prost(uint64, optional, tag = "6")]
+    pub lag: ::core::option::Option<u64>,
 }
 /// Generated client implementations.
 pub mod feeds_client {
@@ -9032,6 +9067,7 @@ pub mod feeds_client {
     /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",
     /// "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
     /// queue, the record's key determines the message group, so the events of a stream stay in order.
+    /// A tombstone becomes an empty body with the header "kontiki.source.tombstone".
     #[derive(Debug, Clone)]
     pub struct FeedsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -9190,6 +9226,7 @@ pub mod feeds_server {
     /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",
     /// "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
     /// queue, the record's key determines the message group, so the events of a stream stay in order.
+    /// A tombstone becomes an empty body with the header "kontiki.source.tombstone".
     #[derive(Debug)]
     pub struct FeedsServer<T> {
         inner: Arc<T>,
@@ -9995,7 +10032,8 @@ pub struct GetRecordsRequest {
     /// 1 to 1,000 keys.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// The partition to look in. Absent: the one that Kafka's default partitioner chooses for the key.
+    /// The partition to look in. Absent: all partitions, of which the one that was written last wins,
+    /// also with a tombstone; below feature level 9, the one that Java's partitioner chooses.
     #[prost(uint32, optional, tag = "3")]
     pub partition: ::core::option::Option<u32>,
     /// Wait for a projector first.
@@ -10169,6 +10207,7 @@ pub mod lookups_client {
         }
         /// Returns the newest records of a range of keys from all partitions, in byte order of the keys.
         /// Keys that agree in their first 1,024 bytes are in no particular order among themselves.
+        /// A key is listed once for each partition in which it has a value.
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRecordsRequest>,
@@ -10215,6 +10254,7 @@ pub mod lookups_server {
         >;
         /// Returns the newest records of a range of keys from all partitions, in byte order of the keys.
         /// Keys that agree in their first 1,024 bytes are in no particular order among themselves.
+        /// A key is listed once for each partition in which it has a value.
         async fn list(
             &self,
             request: tonic::Request<super::ListRecordsRequest>,
@@ -10652,8 +10692,8 @@ pub struct GroupLag {
     pub metadata: ::prost::alloc::string::String,
     #[prost(int64, tag = "5")]
     pub committed_ms: i64,
-    /// The partition's end offset, and the group's lag in records. Absent if the partition's leader
-    /// does not respond.
+    /// The partition's end offset, and the group's lag in records, without transaction markers and
+    /// aborted records. Absent if the partition's leader does not respond.
     #[prost(uint64, optional, tag = "6")]
     pub end_offset: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "7")]
@@ -13359,6 +13399,10 @@ pub mod schemas_server {
 /// compaction_lag_ms_max
 /// Compact once an uncompacted record was appended this long ago; at least
 /// compaction_lag_ms_min, or -1: unlimited (the default).
+/// compaction_spares_recent
+/// true: do not compact the newest 1 GiB of a partition for 7 days, like Kafka's
+/// active segment; compaction_lag_ms_max still applies. Needs feature level 9.
+/// Default false, but true for topics that Kafka clients create.
 /// dirty_ratio_min     Compact once this fraction of a partition's bytes is uncompacted, 0 to 1.
 /// Default 0.5.
 /// lookups             true: index the newest record of each key for the `Lookups` service.
@@ -15181,7 +15225,7 @@ pub struct FetchStableOffsetsResponse {
 /// Nested message and enum types in `FetchStableOffsetsResponse`.
 pub mod fetch_stable_offsets_response {
     #[non_exhaustive]
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Position {
         /// The committed offset. Absent if there is none.
         #[prost(uint64, optional, tag = "1")]
@@ -15190,6 +15234,9 @@ pub mod fetch_stable_offsets_response {
         /// about to change: repeat the call shortly.
         #[prost(bool, tag = "2")]
         pub pending: bool,
+        /// The text that was committed with `offset`.
+        #[prost(string, tag = "3")]
+        pub metadata: ::prost::alloc::string::String,
     }
 }
 #[non_exhaustive]

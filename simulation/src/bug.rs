@@ -56,6 +56,7 @@ impl Bug {
                 StateMutant::TransactionCommitDropsWrite
                 | StateMutant::TransactionAbortPerformsWrites
                 | StateMutant::TransactionPinnedLeaseExpires
+                | StateMutant::TransactionOvertakes
                 | StateMutant::TransactionKeyIgnored,
             ) => Profile::Transactions,
             Self::Queues(

@@ -75,6 +75,9 @@ pub fn run(spec: &Spec, trace: &Trace, announce: fn(&Plan)) -> (RunResult, Evide
     entropy::arm(derive_seed(spec.seed, "process"));
     if let Some(mutant) = spec.mutant {
         mutant.arm();
+    } else {
+        // A deliberate bug may cause an underflow, but its own check must detect it.
+        kontiki_state::accounting::make_fatal();
     }
     crate::cluster::capture_logs(trace.clone());
     let derive = if spec.is_unmixed { SeedParams::unmixed } else { SeedParams::new };

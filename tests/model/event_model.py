@@ -17,12 +17,16 @@ class Event:
     position: int
     tag: str | None
     is_hidden: bool = False
+    # A raised limit has made it visible again, so a feed may have omitted it.
+    is_revealed: bool = False
 
 
 @dataclass
 class Stream:
     events: list[Event] = field(default_factory=list)
     count_max: int = 0
+    # Events below this revision are truncated or deleted, which is final.
+    truncated: int = 0
     is_deleted: bool = False
     is_tombstoned: bool = False
     # The next revision of its persistent subscription, if it has one.
@@ -37,12 +41,23 @@ class Stream:
         return bool(self.events) and not self.is_deleted
 
     def hide_before(self, revision: int) -> None:
-        for event in self.events[: max(revision, 0)]:
-            event.is_hidden = True
+        self.truncated = max(self.truncated, revision)
+        self.apply_limit()
+
+    @property
+    def first_allowed(self) -> int:
+        kept = self.count_max or len(self.events)
+        return max(self.truncated, len(self.events) - kept)
+
+    def reveal(self, first_stored: int) -> None:
+        """Shows the stored events that a raised limit no longer hides."""
+        for event in self.events[max(self.first_allowed, first_stored) :]:
+            event.is_revealed |= event.is_hidden
+            event.is_hidden = False
 
     def apply_limit(self) -> None:
-        if self.count_max:
-            self.hide_before(len(self.events) - self.count_max)
+        for event in self.events[: self.first_allowed]:
+            event.is_hidden = True
 
 
 @dataclass

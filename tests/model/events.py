@@ -243,9 +243,6 @@ def alter_stream(world: World, stream: str, changes: Settings) -> None:
         limits["age_max"] = int(changes["max-age-ms"]) / 1000
     if "max-count" in changes:
         count = int(changes["max-count"])
-        is_raised = 0 < model.count_max < (count or len(model.events))
-        if is_raised and not world.has_rule("hidden-events-stay-hidden"):
-            return
         model.count_max = limits["count_max"] = count
     if "truncate-before" in changes:
         before = min(int(changes["truncate-before"]), len(model.events))
@@ -253,6 +250,11 @@ def alter_stream(world: World, stream: str, changes: Settings) -> None:
         model.hide_before(before)
     model.apply_limit()
     native.alter_stream(stream, **limits)
+    if len(model.visible) < len(model.events) - model.first_allowed:
+        # Only the store knows how far its cleanup got.
+        stored = (it.revision for it in native.read(stream))
+        model.reveal(min(stored, default=len(model.events)))
+        read_stream(world, stream)
     # A request that changes nothing may take no position.
     head = native.head()
     require(head - store.head in (0, 1), "position", f"{head} follows {store.head}")
@@ -377,6 +379,8 @@ def read_persistent(world: World, stream: str, last: Item, strategy: Any) -> Non
     model.subscribed = len(model.events)
     if world.has_rule("persistent-subscriptions-skip-deleted-events"):
         unread = [it for it in unread if not it.is_hidden]
+    delivered = {position for _, position, _ in seen}
+    unread = [it for it in unread if not it.is_revealed or it.position in delivered]
     subject = f"the persistent subscription of {stream}"
     compare("persistent", subject, seen, without_missed(unread, seen))
 

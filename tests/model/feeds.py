@@ -47,7 +47,8 @@ def copies(world: World, source: str) -> Iterator[tuple[int, int, Message]]:
     """Yields the partition, the offset and the message of each readable record."""
     if source == STORE:
         for event in get_store(world).events:
-            message = Message(event.payload, None, is_optional=event.is_hidden)
+            is_optional = event.is_hidden or event.is_revealed
+            message = Message(event.payload, None, is_optional=is_optional)
             yield 0, event.position - 1, message
         return
     for number, partition in enumerate(world.topics[source].partitions):

@@ -33,6 +33,7 @@ TOPIC: Table = {
     "cleanup_policy": ("delete", "compact", "compact,delete", "none"),
     "compaction_lag_ms_max": ("-1", "100", HOUR),
     "compaction_lag_ms_min": ("0", HOUR),
+    "compaction_spares_recent": Excluded("creating a topic through Kafka sets it"),
     "compression": ("producer", *CODECS),
     "delete_retention_ms": ("86400000", "0"),
     "dirty_ratio_min": ("0.5", "0", "1"),

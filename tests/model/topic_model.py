@@ -78,13 +78,18 @@ class Topic:
     settings: Settings
     partitions: list[Partition]
     # Kafka does not compact the active segment, and its applications rely on that.
-    spares_recent: bool = False
+    has_active_segment: bool = False
     # Whether each key is in the partition that its producer's partitioner chooses now.
     is_hashed: bool = True
     was_compacted: bool = False
 
     def has_policy(self, policy: str) -> bool:
         return policy in self.settings["cleanup_policy"].split(",")
+
+    @property
+    def spares_recent(self) -> bool:
+        lag_max = self.settings["compaction_lag_ms_max"]
+        return self.has_active_segment and lag_max != "100"
 
     @property
     def compacts(self) -> bool:

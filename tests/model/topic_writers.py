@@ -99,10 +99,7 @@ def create_topic(
     if rest := {it: value for it, value in changes.items() if it not in KAFKA_NAMES}:
         request = topics_pb2.AlterTopicRequest(topic=name, set=rest)
         world.clients.call("Topics/AlterTopic", request, topics_pb2.AlterTopicResponse)
-    model.spares_recent = (
-        world.has_rule("kafka-topics-spare-recent-records")
-        and merged["compaction_lag_ms_max"] != "100"
-    )
+    model.has_active_segment = world.has_rule("kafka-topics-spare-recent-records")
 
 
 @operation(
@@ -120,7 +117,6 @@ def alter_topic(world: World, topic: str, changes: Settings) -> None:
         return
     altered = world.clients.call("Topics/AlterTopic", request, response).settings
     model.settings |= changes
-    model.spares_recent &= model.settings["compaction_lag_ms_max"] != "100"
     for name, value in changes.items():
         equal("settings", name, altered[name], value)
 

@@ -21,7 +21,6 @@ RULES = (
     "kafka-topics-spare-recent-records",
     "retention-spares-transactions",
     "sns-topic-scope",
-    "hidden-events-stay-hidden",
     "live-subscribers-see-every-append",
     "persistent-subscriptions-skip-deleted-events",
 )

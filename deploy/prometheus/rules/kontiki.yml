@@ -199,6 +199,18 @@ groups:
             p99 write latency is {{ $value | humanizeDuration }}{{ end }}
           runbook_url: docs/runbooks/slow-writes.md
 
+      # A single failure leaves the window before the alert fires. Compaction waits for the index of
+      # a topic with lookups.
+      - alert: KontikiCompactionFailing
+        expr: |
+          increase(kontiki_broker_compaction_failures_total[30m]) > 0
+            or increase(kontiki_broker_lookup_index_failures_total[30m]) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Log compaction on node {{ or $labels.pod $labels.instance }} keeps failing
+          runbook_url: docs/runbooks/compaction-failing.md
+
       # The limit is cluster.backup_age_ms_max. The time of the last backup is 0 if there is none.
       - alert: KontikiBackupOld
         expr: |

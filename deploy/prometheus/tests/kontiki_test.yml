@@ -584,3 +584,23 @@ tests:
           - {exp_labels: {severity: warning, namespace: never}, exp_annotations: *backup}
           - {exp_labels: {severity: warning, namespace: unknown}, exp_annotations: *backup}
           - {exp_labels: {severity: warning, namespace: old}, exp_annotations: *backup}
+
+  # The node `good` has a few failures, which then stop.
+  - interval: 1m
+    input_series:
+      - {series: 'kontiki_broker_compaction_failures_total{instance="a"}', values: 0+2x80}
+      - {series: 'kontiki_broker_lookup_index_failures_total{instance="b"}', values: 0+12x80}
+      - {series: 'kontiki_broker_compaction_failures_total{instance="good"}', values: 0+1x9 10x70}
+    alert_rule_test:
+      - {eval_time: 55m, alertname: KontikiCompactionFailing, exp_alerts: []}
+      - eval_time: 70m
+        alertname: KontikiCompactionFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: Log compaction on node a keeps failing
+              runbook_url: docs/runbooks/compaction-failing.md
+          - exp_labels: {severity: warning, instance: b}
+            exp_annotations:
+              summary: Log compaction on node b keeps failing
+              runbook_url: docs/runbooks/compaction-failing.md

@@ -56,6 +56,7 @@ pub use kontiki_shards::{
     Backoff, Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, error, memory,
     options, trace, validation,
 };
+pub use kontiki_state::accounting;
 pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKey, host};
 pub use kontiki_state::partition::ProducerEpoch;
 pub use kontiki_topics as topics;

@@ -72,6 +72,9 @@ impl ReadHandler for Services {
                 Request::ReadEvents { request: query, wait_ms } => {
                     return self.events.serve_read(&reading, &query, wait_ms).await;
                 }
+                Request::EventVisibility(query) => {
+                    return Events::serve_visibility(&reading, &query).await;
+                }
                 Request::Lookup(query) => return self.lookups.serve(&reading, &query).await,
                 Request::Tracking(query) => return Tracking::serve(&reading, &query).await,
                 Request::PurgeRefused { queue, before } => {

@@ -33,6 +33,7 @@ impl Dialer for NoPeers {
 pub fn start(disk: &Disk, begin_ms: i64) -> BrokerConfig {
     // A restarted node must not draw the same random numbers again.
     static STARTS: AtomicU64 = AtomicU64::new(0);
+    crate::accounting::make_fatal();
     let first = (STARTS.fetch_add(1, Ordering::Relaxed) << 32) + 1;
     let mut options = Options::default();
     options.timers.topics_check_ms = 20;

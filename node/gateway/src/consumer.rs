@@ -15,6 +15,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
 use futures_util::{FutureExt as _, future};
+use kontiki_broker::accounting;
 use kontiki_broker::queues::{
     Action, Attachment, Departure, MESSAGES_MAX, Message, Receive, Settle, SettlementResult,
 };
@@ -305,7 +306,7 @@ impl<Q: QueueOperations> Consumer<Q> {
             Ok(messages) => {
                 (self.lost_receives, self.throttled) = (0, false);
                 let count = u32::try_from(messages.len()).unwrap_or(u32::MAX);
-                self.credit = self.credit.saturating_sub(count);
+                self.credit = accounting::subtract(self.credit, count);
                 let receipt = |message: &Message| (message.receipt.clone(), message.lease_until_ms);
                 self.unsettled.extend(messages.iter().map(receipt));
                 return Ok(Some(messages).filter(|messages| !messages.is_empty()));

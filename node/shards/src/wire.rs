@@ -125,6 +125,9 @@ pub enum Request {
         #[n(1)]
         wait_ms: u32,
     },
+    /// Get the state of events, in the encoding of the event service. Earlier releases reject it.
+    #[n(30)]
+    EventVisibility(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     /// A lookup by key, in the encoding of the lookup service. Earlier releases reject it.
     #[n(16)]
     Lookup(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
@@ -168,6 +171,7 @@ impl Request {
             | Self::Group { .. }
             | Self::Transaction(_)
             | Self::AppendEvents(_)
+            | Self::EventVisibility(_)
             | Self::Lookup(_)
             | Self::Tracking(_)
             | Self::GatewayHeartbeat { .. }
@@ -196,6 +200,7 @@ impl Request {
             | Self::Group { .. }
             | Self::Transaction(_)
             | Self::AppendEvents(_)
+            | Self::EventVisibility(_)
             | Self::Lookup(_)
             | Self::Tracking(_)
             | Self::GatewayHeartbeat { .. }
@@ -347,7 +352,8 @@ pub enum Response {
     Group(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     #[n(13)]
     Transaction(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// The result of [`Request::AppendEvents`] and [`Request::ReadEvents`].
+    /// The result of [`Request::AppendEvents`], [`Request::ReadEvents`] and
+    /// [`Request::EventVisibility`].
     #[n(14)]
     Events(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     #[n(16)]

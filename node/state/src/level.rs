@@ -135,6 +135,21 @@ impl FeatureLevel {
     pub const RANGE_COPY: Self = Self(9);
     /// The feature level from which an event store records the events that its cleanup removes.
     pub const REMOVED_EVENTS: Self = Self(9);
+    /// The feature level from which a lookup searches all partitions of its topic.
+    pub const LOOKUPS_IN_ANY_PARTITION: Self = Self(9);
+    /// The feature level from which idle transactional ids make room for new ones, and the current
+    /// expiry applies to all of them.
+    pub const ID_EVICTION: Self = Self(9);
+    /// The feature level from which an SNS FIFO topic deduplicates by its own scope, whatever the
+    /// scope of a subscribed queue. Older nodes would not recognize a retry.
+    pub const SNS_TOPIC_SCOPE: Self = Self(9);
+    /// The feature level from which a store's leader tells whether copied events are still visible.
+    pub const EVENT_VISIBILITY: Self = Self(9);
+    /// The feature level from which the outputs of a unit of work follow those of the units that it
+    /// depends on.
+    pub const UNIT_ORDER: Self = Self(9);
+    /// The feature level from which retention stops at the last stable offset.
+    pub const STABLE_RETENTION: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }

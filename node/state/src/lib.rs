@@ -20,9 +20,11 @@
 //! * [`filter`]: the source text of content filters and patterns
 //! * [`rejection`]: committed rejections with stable codes
 //! * [`codec`]: the binary encoding of commands, replies and rows
+//! * [`accounting`]: subtraction from counts and byte totals
 //! * [`mutant`]: deliberate bugs, for the simulation
 //! * [`hash`]: a hash of a shard's whole state, to compare replicas
 
+pub mod accounting;
 mod apply;
 pub mod catalog;
 pub mod codec;

@@ -65,6 +65,7 @@ mod unit_sample;
 mod units;
 mod units_atomic;
 mod units_finish;
+mod units_in_order;
 mod unknown_resolved;
 mod views;
 mod watermark_monotonic;

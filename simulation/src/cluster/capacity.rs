@@ -8,7 +8,9 @@ use futures_util::future::BoxFuture;
 use kontiki_storage::Error;
 use kontiki_storage::id::{SegmentId, ShardId};
 use kontiki_storage::memory::MemoryPayloads;
-use kontiki_storage::payload::{PayloadLocation, PayloadStats, Payloads, SegmentInfo, SegmentPin};
+use kontiki_storage::payload::{
+    PayloadLocation, PayloadStats, Payloads, PinBarrier, SegmentInfo, SegmentPin,
+};
 
 pub(super) struct BoundedPayloads {
     pub(super) store: Arc<MemoryPayloads>,
@@ -36,6 +38,14 @@ impl Payloads for BoundedPayloads {
 
     fn pin(&self) -> SegmentPin {
         self.store.pin()
+    }
+
+    fn pin_barrier(&self) -> PinBarrier {
+        self.store.pin_barrier()
+    }
+
+    fn erase(&self, segment: SegmentId, end: u64, live: &[PayloadLocation]) -> Result<u64, Error> {
+        self.store.erase(segment, end, live)
     }
 
     fn segments(&self) -> Vec<SegmentInfo> {

@@ -54,6 +54,11 @@ impl SeedParams {
         if self.scenario.is_some() {
             return self;
         }
+        // The other seeds keep the default, because a short deadline also shortens the logs.
+        let mut erasure = SmallRng::seed_from_u64(derive_seed(self.seed, "erasure"));
+        if erasure.random_bool(0.5) {
+            self.raft.erasure_deadline_ms = erasure.random_range(2_000..30_000);
+        }
         let mixes = [Tiny, Mixed, Mixed, Medium, Large];
         self.message_sizes = *mixes.choose(&mut rng).expect("the list is not empty");
         if self.message_sizes >= Medium {

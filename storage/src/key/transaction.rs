@@ -103,6 +103,10 @@ pub fn expiry(space: Space, time_ms: i64, row_key: &[u8]) -> Bytes {
     build(space, EXPIRY, &[&time_ms.max(0).to_be_bytes(), strip_space(row_key)].concat())
 }
 
+/// From feature level 9, the time in the [`expiry`] entry of a transactional id is that of a use
+/// plus this offset, so that these entries follow all others.
+pub const ID_USE_OFFSET_MS: i64 = 1 << 62;
+
 /// Key range of the [`expiry`] entries from `time_ms` on.
 #[must_use]
 pub fn expiries_from(space: Space, time_ms: i64) -> KeyRange {

@@ -98,6 +98,11 @@ pub const BANNED: &[BannedCode] = &[
         allowed: &["tests/it"],
     },
     BannedCode {
+        code: "accounting::make_fatal",
+        reason: "a server must continue with totals that earlier releases have stored",
+        allowed: &["simulation", "tests/it", "testing.rs"],
+    },
+    BannedCode {
         code: "openraft",
         reason: "only kontiki-raft may use the consensus library",
         allowed: &["raft"],
@@ -121,6 +126,11 @@ pub fn banned(sources: &[Source]) -> Vec<Finding> {
                 let message = format!("`{}`: {}", rule.code, rule.reason);
                 findings.push(Finding::new(&source.path, number, message));
             }
+            if source.path.starts_with("node/state") && saturates_total(&line.code) {
+                let message = "a total must not saturate: use `-` or `accounting::subtract`; the \
+                               name of a remaining budget ends with `left` or `budget`";
+                findings.push(Finding::new(&source.path, number, message));
+            }
             if !is_allowed(&source.path, CLOCK_USERS) && imports_clock(&line.code) {
                 let message = "std clock imported: use tokio::time::Instant or the crate's clock";
                 findings.push(Finding::new(&source.path, number, message));
@@ -128,6 +138,14 @@ pub fn banned(sources: &[Source]) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Returns whether a line is `total = total.saturating_sub(..)`, except for a remaining budget.
+fn saturates_total(code: &str) -> bool {
+    let Some((target, value)) = code.trim().split_once(" = ") else { return false };
+    let target = target.trim_start_matches('*');
+    let is_budget = target.ends_with("left") || target.ends_with("budget");
+    !is_budget && value.strip_prefix(target).is_some_and(|it| it.starts_with(".saturating_sub("))
 }
 
 /// Returns whether a single-line `use std::time::{..}` imports `Instant` or `SystemTime`.
@@ -227,6 +245,13 @@ mod tests {
                 assert!(exempt.iter().all(|f| f.message != message), "{} in {path}", rule.code);
             }
         }
+    }
+
+    #[test]
+    fn a_state_machine_may_saturate_a_budget_but_not_a_total() {
+        let code = "//! x\n*left = left.saturating_sub(1);\na.bytes = a.bytes.saturating_sub(1);\n";
+        let found = banned(&source("node/state/src/a.rs", code));
+        assert_eq!(found.iter().map(|it| it.line).collect::<Vec<_>>(), [3]);
     }
 
     #[test]

@@ -26,6 +26,9 @@ Settings of compacted topics:
   delete_retention_ms    keep tombstones (null values) this long (default 86400000, 1 day)
   compaction_lag_ms_min  do not compact records newer than this (default 0)
   compaction_lag_ms_max  compact once an uncompacted record is this old; -1: unlimited (default)
+  compaction_spares_recent
+                         true: spare the newest records, like Kafka's active segment (default
+                         false, but true for topics that Kafka clients create)
   dirty_ratio_min        compact once this fraction of a partition is uncompacted (default 0.5)
   lookups                true: index keys for `topic get` and `topic list-keys` (default false)";
 

@@ -1,6 +1,7 @@
 //! Logging to standard error.
 
 use std::io::{IsTerminal as _, Write as _};
+use std::panic::Location;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use kontiki_broker::access::AUDIT_TARGET;
@@ -16,11 +17,17 @@ use crate::config::log_filter::{FilterError, filter};
 use crate::config::{LogFormat, TelemetryOptions};
 
 static PANICS: AtomicU64 = AtomicU64::new(0);
+static UNDERFLOWS: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the number of panics since the process started.
 #[must_use]
 pub fn panics() -> u64 {
     PANICS.load(Ordering::Relaxed)
+}
+
+/// Returns the number of accounting underflows since the process started.
+pub(super) fn underflows() -> u64 {
+    UNDERFLOWS.load(Ordering::Relaxed)
 }
 
 /// An error from setting up logging or tracing.
@@ -60,6 +67,7 @@ impl Telemetry {
         let (traces, warnings) = Traces::start(options, node, &|name| std::env::var_os(name));
         subscriber(lines, filter, traces.as_ref()).try_init()?;
         log_panics();
+        kontiki_broker::accounting::report_to(log_underflow);
         for warning in warnings {
             tracing::warn!("{warning}");
         }
@@ -124,6 +132,15 @@ pub fn install_for_commands() {
 fn command_filter(text: &str) -> Result<EnvFilter, FilterError> {
     let text = text.replace("kontiki_server::bench", "kontiki_bench");
     filter(&text.replace("kontiki_server", "kontiki_cli"))
+}
+
+/// Counts an accounting underflow. Logs ever fewer of them, because each message can cause one.
+fn log_underflow(at: &Location<'_>) {
+    let count = UNDERFLOWS.fetch_add(1, Ordering::Relaxed) + 1;
+    if count.is_power_of_two() {
+        tracing::error!(%at, count, "a count or byte total was too low and is now 0; this is a \
+             bug, so please report it");
+    }
 }
 
 /// Installs a panic hook that logs and counts panics.

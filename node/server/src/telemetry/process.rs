@@ -53,6 +53,9 @@ impl Collector for ProcessCollector {
         let seconds = time.tv_sec as f64 + time.tv_nsec as f64 / 1e9;
         let help = "CPU time of all threads, in seconds";
         encode_metric(encoder, "process_cpu_seconds", help, &ConstCounter::new(seconds))?;
+        let help = "Subtractions from a count or byte total that was too low; each indicates a bug";
+        let underflows = ConstCounter::new(super::log::underflows());
+        encode_metric(encoder, "process_accounting_underflows", help, &underflows)?;
         let help = "Task panics; each indicates a bug";
         encode_metric(encoder, "process_panics", help, &ConstCounter::new(super::panics()))
     }

@@ -7,6 +7,7 @@
 //! * `read`: pages and subscriptions; [`filter`]: selects events by stream and type
 //! * [`lookups`]: reads by key in compacted topics, such as read models
 //! * `cleanup`: removes hidden events
+//! * [`visibility`]: whether the events that were copied to a queue are hidden
 //! * [`skip`]: gives up a lost batch of an event store, a topic or a queue
 //! * [`trace`]: the trace context in an event's metadata; `correlation`: its correlation id
 //! * `metrics`
@@ -28,6 +29,7 @@ mod store;
 mod streams;
 pub mod trace;
 mod validate;
+pub mod visibility;
 
 use std::sync::Arc;
 

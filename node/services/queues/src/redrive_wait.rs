@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kontiki_raft::{DamagedBatch, Shard};
 use kontiki_shards::{Error, Kind};
+use kontiki_state::accounting;
 use kontiki_state::partition::BatchHeader;
 use kontiki_state::queue::{RedriveStatus, RedriveTask, Transfer, read as rows};
 use kontiki_state::rejection::{QueueBytesExceeded, QueueFull, Rejection};
@@ -31,7 +32,8 @@ pub(crate) fn tasks(
     for (_, task) in
         tasks.iter_mut().filter(|(_, it)| it.status != RedriveStatus::Failed && it.has_transfers())
     {
-        task.progress.moved = task.progress.moved.saturating_sub(task.in_transfer.unwrap_or(0));
+        task.progress.moved =
+            accounting::subtract(task.progress.moved, task.in_transfer.unwrap_or(0));
         if !task.status.is_active() {
             continue;
         }

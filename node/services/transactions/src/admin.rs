@@ -15,6 +15,9 @@ use crate::propose::{may_be_applied, outcome_unknown, rejection_error, with_grac
 use crate::query::{GetProducer, ListProducers, ListUnfinished, PAGE_ROWS, ProducerEntry};
 use crate::{Decision, ProducerIdentity, State, TransactionId, Transactions};
 
+/// Maximum number of transactional ids in a list, which Kafka's protocol cannot divide into pages.
+const LISTED_IDS_MAX: usize = 1_000_000;
+
 /// A transaction as operators see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionInfo {
@@ -200,14 +203,15 @@ impl Transactions {
         Ok(entry.map(|entry| self.producer_info(entry)))
     }
 
-    /// Lists the transactional ids that pass `visible`, in the shards that this node leads. Kafka
-    /// clients ask every node.
+    /// Lists the transactional ids that pass `visible` and `matches`, in the shards that this node
+    /// leads. Kafka clients ask every node.
     ///
     /// # Errors
-    /// One of those shards is unavailable.
+    /// One of those shards is unavailable, or too many ids match.
     pub async fn list_transactional_ids(
         &self,
         visible: &NameFilter,
+        matches: &(dyn Fn(&TransactionalIdInfo) -> bool + Sync),
     ) -> Result<Vec<TransactionalIdInfo>, Error> {
         self.hashed_shards()?;
         let mut found = Vec::new();
@@ -218,8 +222,12 @@ impl Transactions {
                 next = entries.get(PAGE_ROWS - 1).map(|last| last.name.clone());
                 for entry in entries {
                     if visible.allows(&entry.name) {
-                        found.push(self.producer_info(entry));
+                        found.extend(Some(self.producer_info(entry)).filter(matches));
                     }
+                }
+                if found.len() > LISTED_IDS_MAX {
+                    let expected = format!("at most {LISTED_IDS_MAX}: filter by state or pattern");
+                    return Err(Error::invalid("the number of listed ids", found.len(), &expected));
                 }
                 // Local reads never wait, so a long list would delay the other tasks.
                 tokio::task::yield_now().await;

@@ -14,7 +14,7 @@
 //! * [`admin`]: list, describe and decide; `query`: reads on shard leaders
 //! * [`inspection`]: the oldest transactions and their holdings, from the shards that respond
 //! * [`feeds`]: copies records to queues, with units of work
-//! * `recovery`: timeouts, abandoned transactions and expiry
+//! * `recovery`: timeouts, abandoned transactions and expiry; `timeouts`: their log lines
 //! * `propose`: proposals to shards; `tasks`: work that outlives its request; `metrics`
 
 #![recursion_limit = "256"]
@@ -36,6 +36,7 @@ mod query;
 mod recovery;
 mod submit;
 mod tasks;
+mod timeouts;
 pub mod unit;
 
 use std::collections::BTreeSet;

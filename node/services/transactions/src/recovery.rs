@@ -13,6 +13,7 @@ use std::time::Duration;
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::StorageResult;
 use kontiki_shards::{Node, Tasks, check_corruption};
+use kontiki_state::accounting;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::transaction::{Step, Totals, read};
 use kontiki_storage::id::ShardId;
@@ -86,7 +87,7 @@ impl Scheduler {
         let set = |gauge: &Gauge, value: fn(&Totals) -> u64| {
             gauge.set(i64::try_from(all.iter().map(value).sum::<u64>()).unwrap_or(i64::MAX));
         };
-        set(&metrics.open, |totals| totals.unfinished.saturating_sub(totals.prepared));
+        set(&metrics.open, |totals| accounting::subtract(totals.unfinished, totals.prepared));
         set(&metrics.prepared, |totals| totals.prepared);
         set(&metrics.keys, |totals| totals.keys);
         set(&metrics.ids, |totals| totals.transactional_ids);

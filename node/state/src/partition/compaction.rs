@@ -6,6 +6,7 @@
 use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
 
+use crate::accounting;
 use crate::partition::state::PartitionState;
 
 /// Maximum number of changes in one [`Rewrite`](crate::partition::Command::Rewrite).
@@ -131,7 +132,10 @@ impl PartitionState {
 
     /// Returns the total payload size of the batches from [`dirty_from`](Self::dirty_from) on.
     pub fn dirty_bytes(&self) -> u64 {
-        self.bytes.saturating_sub(self.compaction.as_ref().map_or(0, |state| state.clean_bytes))
+        accounting::subtract(
+            self.bytes,
+            self.compaction.as_ref().map_or(0, |state| state.clean_bytes),
+        )
     }
 
     /// Returns the offset below which tombstones may be removed, because a finished sweep passed
@@ -163,6 +167,7 @@ impl PartitionState {
         if let Some(state) = &mut self.compaction
             && base_offset < state.dirty_from
         {
+            // This total is an estimate from the leader, so it can be too low.
             state.clean_bytes = state.clean_bytes.saturating_add(new).saturating_sub(old);
         }
     }

@@ -9,6 +9,7 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::read::Batch;
 use super::state::PartitionState;
+use crate::accounting;
 use crate::overlay;
 use crate::partition::transaction::marker;
 use crate::settings::UNLIMITED;
@@ -37,7 +38,7 @@ pub(super) fn is_expired(state: &PartitionState, oldest: &Batch, now_ms: i64) ->
         return true;
     }
     let Ok(kept) = u64::try_from(settings.retention_bytes) else { return false };
-    let rest = state.bytes.saturating_sub(payload_len(row));
+    let rest = accounting::subtract(state.bytes, payload_len(row));
     rest >= kept
 }
 

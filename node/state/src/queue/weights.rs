@@ -29,7 +29,7 @@ pub(super) fn next(leads: &Leads, classes: impl Iterator<Item = u8>) -> Option<u
 pub(super) fn charge(leads: &mut Leads, class: u8) {
     let least = leads.get(&class).copied().unwrap_or(0);
     leads.retain(|_, lead| {
-        *lead = lead.saturating_sub(least);
+        *lead -= least.min(*lead);
         *lead > 0
     });
     leads.insert(class, STRIDE / (u32::from(LAST_CLASS - class) + 1));

@@ -5,10 +5,11 @@
 //! * `participant`: the part of a transaction on one shard
 //! * `write`, `key`: staging, committing and aborting one write of a unit of work
 //! * `order`: the lists that keep a unit of work from overtaking an earlier one
-//! * `expire`: the index that removes old rows
+//! * `expire`: the index that removes old rows; `ids`: the removal of transactional ids
 
 mod coordinator;
 mod expire;
+mod ids;
 mod key;
 mod order;
 mod participant;
@@ -23,6 +24,7 @@ use kontiki_storage::{Error, Family};
 use minicbor::{Decode, Encode};
 
 use self::producer::{Ending, Enlistment, Initialization};
+use crate::accounting;
 use crate::apply::{ApplyError, Context};
 use crate::level::FeatureLevel;
 use crate::overlay;
@@ -135,6 +137,9 @@ impl Machine<'_> {
                 StepReply::Done
             }
             Step::Expire(limit) => StepReply::Expired(self.expire(limit)?),
+            Step::ExpireIds { limit, expiry_ms, ids_max } => {
+                StepReply::Expired(self.expire_ids(limit, expiry_ms, ids_max)?)
+            }
             Step::Init { ref name, current, spare, timeout_ms, expiry_ms, ids_max } => {
                 self.init(name, Initialization { current, spare, timeout_ms, expiry_ms, ids_max })?
             }
@@ -185,9 +190,9 @@ impl Machine<'_> {
     }
 }
 
-/// Lowers a counter. It saturates, so that an inconsistent backup cannot stop the shard.
+#[track_caller]
 fn decrease(counter: &mut u64, amount: u64) {
-    *counter = counter.saturating_sub(amount);
+    *counter = accounting::subtract(*counter, amount);
 }
 
 fn check_name(field: &str, name: &str) -> Result<(), Rejection> {

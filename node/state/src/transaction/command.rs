@@ -172,10 +172,10 @@ pub enum Step {
         /// The timeout of the producer's transactions.
         #[n(3)]
         timeout_ms: i64,
-        /// How long the transactional id is kept while it is unused.
+        /// How long the transactional id is kept while it is unused. Ignored from feature level 9.
         #[n(4)]
         expiry_ms: i64,
-        /// Maximum number of transactional ids on the shard.
+        /// Maximum number of transactional ids on the shard. Ignored from feature level 9.
         #[n(5)]
         ids_max: u64,
     },
@@ -250,6 +250,20 @@ pub enum Step {
     /// never refused.
     #[n(14)]
     FinishEarlier(#[n(0)] Vec<UnitRef>),
+    /// Coordinator: removes idle transactional ids, least recently used first. Requires the feature
+    /// level [`ID_EVICTION`](crate::level::FeatureLevel::ID_EVICTION).
+    #[n(15)]
+    ExpireIds {
+        /// Approximate number of index entries to handle.
+        #[n(0)]
+        limit: u32,
+        /// How long an unused id is kept.
+        #[n(1)]
+        expiry_ms: i64,
+        /// The number of ids above which an unused one is kept only for its transaction timeout.
+        #[n(2)]
+        ids_max: u64,
+    },
 }
 
 /// The highest epoch that a producer is given. One more is reserved to fence it.

@@ -52,7 +52,7 @@ pub enum StepReply {
         #[n(1)]
         unfinished: Option<Box<Transaction>>,
     },
-    /// The reply to `Expire`: whether more rows are due.
+    /// The reply to `Expire` and `ExpireIds`: whether more rows are due.
     #[n(4)]
     Expired(#[n(0)] bool),
     /// The reply to `ListCommitted`: one list for each shard.

@@ -61,6 +61,9 @@ pub struct Totals {
     /// Number of times that these rows were restored from a backup.
     #[n(7)]
     pub(crate) restores: u32,
+    /// The time in the expiry index from which `ExpireIds` continues; `None` means its start.
+    #[n(8)]
+    pub(crate) next_id_ms: Option<i64>,
 }
 
 /// The coordinator's row of a transaction.

@@ -65,6 +65,7 @@ use super::subscription_complete::SUBSCRIPTION_COMPLETE;
 use super::subscription_in_order::SUBSCRIPTION_IN_ORDER;
 use super::units_atomic::UNITS_ATOMIC;
 use super::units_finish::UNITS_FINISH;
+use super::units_in_order::UNITS_IN_ORDER;
 use super::unknown_resolved::UNKNOWN_RESOLVED;
 use super::watermark_monotonic::WATERMARK_MONOTONIC;
 use super::{Check, Evidence, Violation};
@@ -134,6 +135,7 @@ pub const ALL: &[&Check] = &[
     &UNITS_ATOMIC,
     &ONE_COMMIT_PER_KEY,
     &PIPELINES_EXACT,
+    &UNITS_IN_ORDER,
     &EVENTS_STORED_ONCE,
     &EVENTS_REVISIONS_DENSE,
     &EVENTS_IN_REAL_TIME_ORDER,

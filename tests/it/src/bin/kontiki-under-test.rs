@@ -12,5 +12,6 @@ fn main() -> ExitCode {
     if let Ok(marker) = std::env::var(PANIC_ON) {
         kontiki_state::fault::panic_on(marker);
     }
+    kontiki_state::accounting::make_fatal();
     kontiki_cli::main()
 }

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::output::{Output, PAGE_EVENTS};
 use super::read::{Origin, Selection};
 use crate::error::{status, stream_deleted};
-use crate::event::position;
+use crate::event::{position, timestamp};
 use crate::wire::streams::read_response::Content;
 use crate::wire::streams::{CaughtUp, Checkpoint, Confirmation};
 
@@ -72,11 +72,6 @@ async fn poll(
         Some(stream) if polled.has_ended() => Err(stream_deleted(stream)),
         Some(_) | None => Ok(polled),
     }
-}
-
-fn timestamp(time_ms: i64) -> prost_types::Timestamp {
-    let nanos = i32::try_from(time_ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0);
-    prost_types::Timestamp { seconds: time_ms.div_euclid(1_000), nanos }
 }
 
 /// Decides when a subscription reports its progress.

@@ -1,6 +1,7 @@
 //! Decides whether a partition needs a sweep, from at most three row lookups.
 
 use kontiki_shards::Error;
+use kontiki_state::accounting;
 use kontiki_state::partition::{PartitionState, read};
 use kontiki_state::settings::{Ratio, UNLIMITED};
 use kontiki_storage::id::Offset;
@@ -65,7 +66,7 @@ async fn is_dirty(replica: &Replica, state: &PartitionState, now_ms: i64) -> Res
     }
     // Batches that cannot be swept yet do not count toward the ratio. Otherwise they could keep it
     // reached, and every check would start a sweep of the whole log for a few new batches.
-    let clean_bytes = state.bytes.saturating_sub(state.dirty_bytes());
+    let clean_bytes = accounting::subtract(state.bytes, state.dirty_bytes());
     let records = records_for_ratio(
         settings.dirty_ratio_min,
         clean_bytes,

@@ -2,6 +2,7 @@
 
 use kontiki_records::{Batch, TimestampType};
 use kontiki_shards::{Error, memory};
+use kontiki_state::accounting;
 use kontiki_state::partition::{BatchChange, CHANGES_MAX, Command, Replacement, read};
 use kontiki_storage::id::Offset;
 
@@ -94,7 +95,7 @@ impl PendingChanges {
             });
             let (base_offset, record_count) = (change.base_offset, change.record_count);
             let kept = replacement.as_ref().map_or(0, |it| it.record_count);
-            removed_records += u64::from(record_count.saturating_sub(kept));
+            removed_records += u64::from(accounting::subtract(record_count, kept));
             removed_bytes += change.bytes.saturating_sub(change.new_bytes()) as u64;
             changes.push(BatchChange { base_offset, record_count, replacement });
         }

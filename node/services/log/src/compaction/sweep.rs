@@ -7,6 +7,7 @@ use std::mem;
 use kontiki_records::{Batch, Decompressor, RecordRef, Retained};
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::{Code, Error};
+use kontiki_state::accounting;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Command, PartitionState, read};
 use kontiki_storage::id::{Offset, ProducerId};
@@ -300,7 +301,8 @@ impl Sweep<'_> {
             while let Some(page) = replica.page(from, state.log_end_offset, |_| false).await? {
                 for PageBatch { stored, .. } in &page.batches {
                     from = stored.next_offset();
-                    clean_bytes = clean_bytes.saturating_sub(stored.row.payload.len() as u64);
+                    clean_bytes =
+                        accounting::subtract(clean_bytes, stored.row.payload.len() as u64);
                 }
                 self.throttle.pause().await;
             }

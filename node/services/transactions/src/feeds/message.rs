@@ -15,6 +15,8 @@ const TOPIC: &str = SOURCE_TOPIC_HEADER;
 const PARTITION: &str = "kontiki.source.partition";
 const OFFSET: &str = "kontiki.source.offset";
 const TIMESTAMP: &str = "kontiki.source.timestamp";
+/// Marks a record with a null value, because a message cannot have a null body.
+const TOMBSTONE: &str = "kontiki.source.tombstone";
 /// Names a topic that an earlier feed copied the record from. A dead letter can be routed to a
 /// topic, and be copied again.
 const EARLIER_TOPIC: &str = "kontiki.source.earlier-topic";
@@ -79,7 +81,10 @@ impl Converter {
             Header::new(OFFSET, offset.to_string()),
             Header::new(TIMESTAMP, record.timestamp.to_string()),
         ]);
-        // A message cannot have a null body, so the queue could not recognize a tombstone.
+        if record.value.is_none() {
+            headers.push(Header::new(TOMBSTONE, "true"));
+        }
+        // The queue validates an empty body like any other.
         let is_exempt = |data: &[u8]| {
             let stream = record.key.as_deref().unwrap_or_default();
             is_schema_exempt(stream, type_of(record.headers.as_refs().iter()), data)
@@ -175,6 +180,7 @@ impl Origin {
             }
         }
         for (name, source) in [
+            ("kontiki-source-tombstone", TOMBSTONE),
             ("kontiki-source-topic", TOPIC),
             ("kontiki-source-partition", PARTITION),
             ("kontiki-source-offset", OFFSET),
@@ -198,6 +204,18 @@ mod tests {
         builder.push(1_234, key, Some(b"data"), headers).unwrap();
         let batch = builder.finish(Compression::None, None).unwrap();
         batch.records(&STORED_LIMITS).unwrap().next().unwrap().unwrap()
+    }
+
+    #[test]
+    fn a_tombstone_differs_from_an_empty_value() {
+        let marks = |value: Option<Bytes>| {
+            let original = Record { value, ..record(Some(b"k"), &[]) };
+            let message = Converter::new("t", 0).message(0, &original, &QueueSettings::default());
+            let origin = Origin::of(None, &message.headers).headers;
+            let is_exported = origin.contains(&("kontiki-source-tombstone", "true".to_owned()));
+            (header_text(&message.headers, TOMBSTONE) == Some("true"), is_exported)
+        };
+        assert_eq!([marks(None), marks(Some(Bytes::new()))], [(true, true), (false, false)]);
     }
 
     #[test]

@@ -74,6 +74,8 @@ pub struct FeedPartition {
     pub offset: u64,
     /// The partition's last stable offset; 0 if the leader did not respond.
     pub end_offset: u64,
+    /// The number of records between these offsets, whether they match or not.
+    pub lag: u64,
     /// The reason why copying is paused; empty if it is not.
     pub error: String,
 }

@@ -9,6 +9,7 @@ use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::{ApplyError, Context, append};
+use crate::accounting;
 use crate::merged::MergedView;
 use crate::partition::read::{self, Batch};
 use crate::partition::retention::{self, payload_len};
@@ -132,7 +133,7 @@ pub(super) fn perform(
     (old, new): ValidChange,
 ) {
     let (old_bytes, new_bytes) = (payload_len(&old.row), new.as_ref().map_or(0, payload_len));
-    state.bytes = (state.bytes + new_bytes).saturating_sub(old_bytes);
+    state.bytes = accounting::subtract(state.bytes + new_bytes, old_bytes);
     state.resize_clean(old.base_offset, old_bytes, new_bytes);
     let compaction = state.compaction.get_or_insert_default();
     compaction.compacted_to = compaction.compacted_to.max(old.next_offset());

@@ -8,6 +8,7 @@ use kontiki_storage::row::{BatchRow, RowProducer};
 use kontiki_storage::{Error, View, WriteBatch};
 
 use super::{Context, append, compact};
+use crate::accounting;
 use crate::effect::Effect;
 use crate::overlay;
 use crate::partition::read::Batch;
@@ -73,7 +74,7 @@ fn replace_payload(
     }
     let old_bytes = payload_len(&old.row);
     let row = BatchRow { payload: payload.clone(), ..old.row };
-    state.bytes = (state.bytes + payload_len(&row)).saturating_sub(old_bytes);
+    state.bytes = accounting::subtract(state.bytes + payload_len(&row), old_bytes);
     state.resize_clean(old.base_offset, old_bytes, payload_len(&row));
     append::put_row(batch, key::batch(space, id, old.base_offset), &row);
 }

@@ -19,6 +19,7 @@ use kontiki_storage::id::PartitionId;
 use super::QueueUpdate;
 use super::enqueue::{IncomingMessage, due_ms};
 use super::overflow::{EvictionFinder, exceeds};
+use crate::accounting;
 use crate::apply::{ApplyError, Context};
 use crate::level::FeatureLevel;
 use crate::mutant::{self, Mutant};
@@ -55,7 +56,7 @@ impl Usage {
             usage.messages -= state.leased;
         }
         if is_ready_scope {
-            usage.bytes = usage.bytes.saturating_sub(state.leased_bytes);
+            usage.bytes = accounting::subtract(usage.bytes, state.leased_bytes);
         }
         usage
     }
@@ -151,7 +152,7 @@ pub(super) fn check(
     } else if let Some((demand, available)) = demand(update) {
         credit = demand.messages.saturating_sub(available);
         usage.messages -= demand.messages.min(available);
-        usage.bytes = usage.bytes.saturating_sub(if available > 0 { demand.bytes } else { 0 });
+        usage.bytes -= if available > 0 { demand.bytes.min(usage.bytes) } else { 0 };
     }
     let checks_length = !evicts || settings.length_counted == LengthCounted::All;
     let fresh = arrivals.filter(|incoming| !incoming.is_duplicate);

@@ -6,6 +6,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, queue as keys};
 
 use super::{LIST_MAX, QueueUpdate, divert};
+use crate::accounting;
 use crate::apply::{ApplyError, Context};
 use crate::era::Era;
 use crate::level::FeatureLevel;
@@ -183,9 +184,9 @@ pub(super) fn end_transfers(
     let Some(number) = update.queue.active_redrive.filter(|_| count > 0) else { return Ok(()) };
     let mut task = read(update, number)?;
     let Some(in_transfer) = task.in_transfer else { return Ok(()) };
-    task.in_transfer = Some(in_transfer.saturating_sub(count));
+    task.in_transfer = Some(accounting::subtract(in_transfer, count));
     if is_returned {
-        task.progress.moved = task.progress.moved.saturating_sub(count);
+        task.progress.moved = accounting::subtract(task.progress.moved, count);
         if task.status == RedriveStatus::Running {
             task.progress.stranded += count;
         }

@@ -5,6 +5,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 
 use super::delivery_end::{DeliveryEnd, Failure};
 use super::{QueueUpdate, divert, limits};
+use crate::accounting;
 use crate::apply::{ApplyError, Context};
 use crate::level::FeatureLevel;
 use crate::mutant::{self, Mutant};
@@ -259,14 +260,14 @@ fn return_undelivered(
 ) -> Result<(), Error> {
     let mut next = update.detach_delivery(offset)?;
     if !mutant::is(Mutant::QueueReturnCounts) {
-        next.message.acquired = next.message.acquired.saturating_sub(1);
+        next.message.acquired = accounting::subtract(next.message.acquired, 1);
     }
     limits::restore_demand(update, &next)?;
     update.requeue_or_dispose(next, DeliveryEnd::Undelivered, delay_ms)?;
     // The message never reached a consumer, so do not count this lease as a delivery.
     let totals = &mut update.queue.state.totals;
-    totals.acquired = totals.acquired.saturating_sub(1);
-    totals.released = totals.released.saturating_sub(1);
+    totals.acquired = accounting::subtract(totals.acquired, 1);
+    totals.released = accounting::subtract(totals.released, 1);
     Ok(())
 }
 

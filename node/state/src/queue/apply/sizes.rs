@@ -8,6 +8,7 @@ use kontiki_storage::id::PartitionId;
 use kontiki_storage::row::Sizes;
 
 use super::QueueUpdate;
+use crate::accounting;
 use crate::apply::Context;
 use crate::level::FeatureLevel;
 use crate::queue::Enqueue;
@@ -59,7 +60,7 @@ impl QueueUpdate<'_> {
     /// Stops counting a message toward `bytes_max`.
     pub(super) fn release_bytes(&mut self, next: &Detached) -> Result<(), Error> {
         let size = self.size(next)?;
-        self.queue.state.bytes = self.queue.state.bytes.saturating_sub(size);
+        self.queue.state.bytes = accounting::subtract(self.queue.state.bytes, size);
         Ok(())
     }
 }

@@ -20,6 +20,7 @@ use kontiki_storage::payload::PayloadRef;
 
 use super::enqueue::{admit, append_of, check, enqueued_reply, find_duplicates, incoming_messages};
 use super::{QueueUpdate, limits, sizes};
+use crate::accounting;
 use crate::apply::{ApplyError, Context, outcome};
 use crate::partition::Partitions;
 use crate::partition::append::{self, ValidAppend};
@@ -100,8 +101,8 @@ impl Queues {
         let mut machine = Machine { partitions, queues: self };
         let Ok(update) = QueueUpdate::of(&mut machine, context, queue) else { return Ok(()) };
         let reserved = &mut update.queue.state.reserved;
-        reserved.messages = reserved.messages.saturating_sub(reservation.messages);
-        reserved.bytes = reserved.bytes.saturating_sub(reservation.bytes);
+        reserved.messages = accounting::subtract(reserved.messages, reservation.messages);
+        reserved.bytes = accounting::subtract(reserved.bytes, reservation.bytes);
         update.finish();
         Ok(())
     }

@@ -9,6 +9,7 @@ use kontiki_storage::key::queue as keys;
 use super::QueueUpdate;
 use super::delivery_end::{DeliveryEnd, Failure};
 use super::expiry::ExpiryCause;
+use crate::accounting;
 use crate::mutant::{self, Mutant};
 use crate::queue::delivery::{DeliveryRow, DeliveryState, Turn};
 use crate::queue::history::FailureHistory;
@@ -160,7 +161,7 @@ impl QueueUpdate<'_> {
                 let size = self.size(&next)?;
                 let state = &mut self.queue.state;
                 state.leased -= 1;
-                state.leased_bytes = state.leased_bytes.saturating_sub(size);
+                state.leased_bytes = accounting::subtract(state.leased_bytes, size);
             }
             DeliveryState::Returned { .. } => self.queue.state.returned -= 1,
         }

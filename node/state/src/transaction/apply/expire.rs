@@ -79,7 +79,7 @@ impl Machine<'_> {
                     decrease(&mut self.totals()?.transactional_ids, 1);
                 }
             }
-            Some(Row::Totals | Row::Unfinished | Row::Expiry) | None => {
+            Some(Row::Totals | Row::Order | Row::Unfinished | Row::Expiry) | None => {
                 return Err(rows::corrupt(self.space, "an expiry key names a permanent row"));
             }
         }

@@ -10,7 +10,8 @@ use crate::history::events::JobWrite;
 pub const EVENTS_UNITS_ATOMIC: Check = Check {
     name: "events_units_atomic",
     guarantee: "a job exists exactly if the events of its sender are stored, and is then either \
-                in its queue or acknowledged by one unit whose events are stored",
+                in its queue or acknowledged by one unit whose events are stored; queued jobs \
+                have the order of their events",
     run,
 };
 
@@ -49,6 +50,13 @@ fn check<'a>(log: &Log<'a>) -> Result<(), Finding<'a>> {
             return Err((sender.map_or(log.finish, |append| append.op), text));
         }
     }
+    let positions = log.last.jobs.iter().flatten().filter_map(|job| log.appends.get(job)?.first);
+    if !positions.is_sorted() {
+        return Err((
+            log.finish,
+            "the queued jobs are not in the order of their events".to_owned(),
+        ));
+    }
     Ok(())
 }
 
@@ -81,6 +89,12 @@ mod tests {
     fn a_lost_or_repeated_send_is_a_violation() {
         with_queue(&[]).fails(&CHECK, "has 0 copies");
         with_queue(&[2, 2]).fails(&CHECK, "has 2 copies");
+    }
+
+    #[test]
+    fn jobs_in_another_order_than_their_events_are_a_violation() {
+        with_queue(&[2, 6]).append(unit(6, JobWrite::Send)).passes(&CHECK);
+        with_queue(&[6, 2]).append(unit(6, JobWrite::Send)).fails(&CHECK, "order of their events");
     }
 
     #[test]
