@@ -192,7 +192,7 @@ impl<'t> Compiler<'t> {
             );
             return Err(self.error_at(at, problem));
         }
-        self.fold_depth += 1;
+        self.fold_depth = self.fold_depth.saturating_add(1);
         let result = self.scope.len();
         self.scope.push(None);
         let slot = self.scope.len();
@@ -201,7 +201,7 @@ impl<'t> Compiler<'t> {
         let mut bodies = self.nodes(arguments.into_iter().skip(1).collect())?;
         let body = bodies.pop().expect("the argument count was checked");
         self.scope.truncate(result);
-        self.fold_depth -= 1;
+        self.fold_depth = self.fold_depth.saturating_sub(1);
 
         let boolean = |value| Node::Constant(Constant::Bool(value));
         let number = |value| Node::Constant(Constant::Int(value));

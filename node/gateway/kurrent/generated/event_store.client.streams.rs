@@ -74,7 +74,7 @@ pub mod store_start {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadResponse {
-    #[prost(oneof = "read_response::Content", tags = "1, 2, 3, 4, 8")]
+    #[prost(oneof = "read_response::Content", tags = "1, 2, 3, 4, 8, 9")]
     pub content: ::core::option::Option<read_response::Content>,
 }
 /// Nested message and enum types in `ReadResponse`.
@@ -91,6 +91,10 @@ pub mod read_response {
         StreamNotFound(super::StreamReference),
         #[prost(message, tag = "8")]
         CaughtUp(super::CaughtUp),
+        /// The subscription is no longer live, and may have missed deleted events. It has the same
+        /// fields.
+        #[prost(message, tag = "9")]
+        FellBehind(super::CaughtUp),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

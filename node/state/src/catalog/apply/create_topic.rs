@@ -217,12 +217,13 @@ impl Catalog {
 
     /// Returns the number of topics and queues that count toward `topics_max`.
     pub fn counted_topics(&self) -> u32 {
-        u32::try_from(self.topics.len()).unwrap_or(u32::MAX) - exempt_queue_count(self)
+        let topics = u32::try_from(self.topics.len()).unwrap_or(u32::MAX);
+        crate::accounting::subtract(topics, exempt_queue_count(self))
     }
 
     /// Returns the number of partitions that count toward `partitions_max`.
     pub fn counted_partitions(&self) -> u32 {
-        self.partitions_count().saturating_sub(exempt_queue_count(self))
+        crate::accounting::subtract(self.partitions_count(), exempt_queue_count(self))
     }
 }
 

@@ -295,7 +295,7 @@ fn retention_stops_at_the_last_stable_offset() {
         assert_eq!(shard.log().log_start_offset, Offset(1), "{settings}");
         shard.write();
         let (rows, now_ms) = (&shard.rows, shard.stamp.time_ms);
-        assert!(!read::retention_due(rows, shard.space, ID, shard.log(), now_ms).unwrap());
+        assert!(!read::retention_due(rows, shard.space, ID, &shard.log(), now_ms).unwrap());
         close(&mut shard, 5, Decision::Commit);
         shard.line("retain 1");
         assert_eq!(shard.log().log_start_offset, Offset(3), "{settings}");
