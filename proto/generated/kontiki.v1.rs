@@ -15221,11 +15221,14 @@ pub struct FetchStableOffsetsResponse {
     /// One for each partition, in order.
     #[prost(message, repeated, tag = "1")]
     pub positions: ::prost::alloc::vec::Vec<fetch_stable_offsets_response::Position>,
+    /// For each position, the text that was committed with its offset. Older nodes omit it.
+    #[prost(string, repeated, tag = "2")]
+    pub metadata: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `FetchStableOffsetsResponse`.
 pub mod fetch_stable_offsets_response {
     #[non_exhaustive]
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Position {
         /// The committed offset. Absent if there is none.
         #[prost(uint64, optional, tag = "1")]
@@ -15234,9 +15237,6 @@ pub mod fetch_stable_offsets_response {
         /// about to change: repeat the call shortly.
         #[prost(bool, tag = "2")]
         pub pending: bool,
-        /// The text that was committed with `offset`.
-        #[prost(string, tag = "3")]
-        pub metadata: ::prost::alloc::string::String,
     }
 }
 #[non_exhaustive]

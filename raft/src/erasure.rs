@@ -83,6 +83,16 @@ impl Schedule {
         elapsed_ms >= deadline_ms / 2 || (has_changes && elapsed_ms >= self.interval_ms)
     }
 
+    /// Whether the running pass should hurry. A failure can last for months, so after a missed
+    /// deadline each retry first leaves the logs to absent followers for a while.
+    fn is_urgent(&self, now_ms: i64, deadline_ms: u64, is_retry: bool) -> bool {
+        let lag_ms = self.lag_ms(now_ms);
+        if is_retry && lag_ms > deadline_ms {
+            return now_ms.abs_diff(self.started_ms) >= deadline_ms / 4;
+        }
+        lag_ms >= deadline_ms / 4 * 3
+    }
+
     fn finish(&mut self, outcome: &Outcome, deadline_ms: u64) {
         self.interval_ms = INTERVAL_MS_MIN.max(outcome.cost_bytes / COST_BYTES_PER_SECOND * 1_000);
         match outcome.failure {
@@ -122,6 +132,8 @@ struct Passes {
     /// The replicas at the start of the last pass, if that was complete.
     covered: Option<Positions>,
     is_urgent: bool,
+    /// Whether the last pass failed.
+    is_retry: bool,
 }
 
 /// The erasure of one node.
@@ -176,7 +188,8 @@ impl Passes {
         let row = node.0.staging.engine.get(Family::State, &key::erasure(target as u8));
         let stored = row.ok().flatten().and_then(Schedule::decode);
         let schedule = stored.unwrap_or_else(|| Schedule::new(node.time_ms()));
-        let passes = Self { target, schedule, running: None, covered: None, is_urgent: false };
+        let (is_urgent, is_retry) = (false, false);
+        let passes = Self { target, schedule, running: None, covered: None, is_urgent, is_retry };
         if stored.is_none() {
             // A failed write poisons the engine, which another task reports.
             let _ = passes.save(node);
@@ -195,7 +208,7 @@ impl Passes {
         if self.running.is_none() {
             self.start_if_due(node, compactor, now_ms)?;
         }
-        let is_urgent = self.schedule.lag_ms(now_ms) >= options.erasure_deadline_ms / 4 * 3;
+        let is_urgent = self.schedule.is_urgent(now_ms, options.erasure_deadline_ms, self.is_retry);
         self.is_urgent = is_urgent;
         let Some(pass) = &mut self.running else { return Ok(()) };
         pass.is_purged = pass.is_purged || is_purged(node, &pass.positions);
@@ -253,6 +266,7 @@ impl Passes {
         }
         let pass = self.running.take().filter(|it| !it.is_resumed && outcome.failure.is_none());
         self.covered = pass.map(|pass| pass.positions);
+        self.is_retry = outcome.failure.is_some();
         self.schedule.finish(outcome, node.0.options.erasure_deadline_ms);
         self.save(node)
     }

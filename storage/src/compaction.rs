@@ -69,6 +69,8 @@ pub struct Compactor {
     options: Options,
     /// Segment files that held no payload in use at the end of the last compaction step.
     dead: Mutex<BTreeSet<SegmentId>>,
+    /// Segments that a read error keeps from being erased in place. They are compacted instead.
+    unreadable: Mutex<BTreeSet<SegmentId>>,
 }
 
 /// A payload that is still in use, in a segment that is being compacted.
@@ -96,7 +98,8 @@ impl Compactor {
         accounting: Arc<Accounting>,
         options: Options,
     ) -> Self {
-        Self { engine, payloads, accounting, options, dead: Mutex::default() }
+        let (dead, unreadable) = (Mutex::default(), Mutex::default());
+        Self { engine, payloads, accounting, options, dead, unreadable }
     }
 
     /// Does a bounded amount of compaction on those `candidates` that are closed for appends. Calls
@@ -139,6 +142,10 @@ impl Compactor {
         self.dead.lock().expect("lock is not poisoned")
     }
 
+    fn lock_unreadable(&self) -> MutexGuard<'_, BTreeSet<SegmentId>> {
+        self.unreadable.lock().expect("lock is not poisoned")
+    }
+
     fn is_dead(&self, segment: SegmentId) -> bool {
         self.accounting.live_bytes(segment) == 0
     }
@@ -167,6 +174,7 @@ impl Compactor {
             if self.is_dead(id) && self.try_remove(id) {
                 batch.delete_range(Family::State, key::payload_refs(id));
                 batch.delete(Family::State, key::segment_erased(id));
+                self.lock_unreadable().remove(&id);
                 removed += 1;
             }
         }
@@ -190,10 +198,11 @@ impl Compactor {
         let share = |segment: &SegmentInfo| {
             self.accounting.live_bytes(segment.id) as f64 / segment.bytes.max(1) as f64
         };
+        let (unreadable, share_min) = (self.lock_unreadable().clone(), self.options.live_share_min);
         let mut sparse: Vec<_> = sealed
             .iter()
             .map(|segment| (share(segment), segment.id))
-            .filter(|(share, _)| *share > 0.0 && *share < self.options.live_share_min)
+            .filter(|(share, id)| *share > 0.0 && (*share < share_min || unreadable.contains(id)))
             .collect();
         sparse.sort_by(|(a, _), (b, _)| a.total_cmp(b));
         sparse.into_iter().map(|(_, id)| id).collect()

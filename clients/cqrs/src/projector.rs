@@ -145,16 +145,16 @@ impl<P: Projection> Projector<P> {
         let inconsistent = |problem| Error::Inconsistent { name: model.name.clone(), problem };
         // This also creates the default store.
         let head = model.head().await?;
-        let mut checkpoint = model.stable_offset().await?;
-        if checkpoint.offset.is_none() {
+        let (mut checkpoint, mut metadata) = model.stable_offset().await?;
+        if checkpoint.is_none() {
             model.create().await?;
             if model.is_empty().await? {
                 return Ok((None, model.removals().await?));
             }
             // Another instance may have made its first commit meanwhile.
-            checkpoint = model.stable_offset().await?;
+            (checkpoint, metadata) = model.stable_offset().await?;
         }
-        let Some(position) = checkpoint.offset else {
+        let Some(position) = checkpoint else {
             return Err(inconsistent("has values but no checkpoint"));
         };
         if !model.exists().await? {
@@ -163,7 +163,7 @@ impl<P: Projection> Projector<P> {
         if position > head && position > model.head().await? {
             return Err(inconsistent("has a checkpoint after the store's last event"));
         }
-        let removals = checkpoint.metadata.strip_prefix(REMOVALS_PREFIX);
+        let removals = metadata.strip_prefix(REMOVALS_PREFIX);
         Ok((Some(position), removals.and_then(|number| number.parse().ok()).unwrap_or(0)))
     }
 

@@ -112,15 +112,15 @@ impl ReadModel {
     /// # Errors
     /// Returns the client's error.
     pub async fn checkpoint(&self) -> Result<Option<u64>, Error> {
-        Ok(self.stable_offset().await?.offset)
+        Ok(self.stable_offset().await?.0)
     }
 
     /// Like [`checkpoint`](Self::checkpoint), with the metadata.
-    pub(crate) async fn stable_offset(&self) -> Result<Position, Error> {
+    pub(crate) async fn stable_offset(&self) -> Result<(Option<u64>, String), Error> {
         loop {
-            let position = self.fetch_offset().await?;
+            let (position, metadata) = self.fetch_offset().await?;
             if !position.pending {
-                return Ok(position);
+                return Ok((position.offset, metadata));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -133,7 +133,7 @@ impl ReadModel {
     pub async fn wait_until_current(&self) -> Result<(), Error> {
         let head = self.head().await?;
         // A busy projector nearly always has a commit in progress, so do not wait for those.
-        while self.fetch_offset().await?.offset.unwrap_or(0) < head {
+        while self.fetch_offset().await?.0.offset.unwrap_or(0) < head {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
@@ -165,10 +165,11 @@ impl ReadModel {
         Ok(true)
     }
 
-    async fn fetch_offset(&self) -> Result<Position, Error> {
+    async fn fetch_offset(&self) -> Result<(Position, String), Error> {
         let partition = v1::TopicPartition { topic: self.store.name().to_owned(), partition: 0 };
-        let fetched = self.store.client().fetch_stable_offsets(&self.name, vec![partition]).await;
-        Ok(fetched?.pop().unwrap_or_default())
+        let (client, name) = (self.store.client(), &self.name);
+        let mut found = client.fetch_stable_offsets_with_metadata(name, vec![partition]).await?;
+        Ok((found.positions.pop().unwrap_or_default(), found.metadata.pop().unwrap_or_default()))
     }
 
     fn entries(&self, prefix: &str, start: &str, end: &str) -> Entries {

@@ -21,7 +21,7 @@
 //! * [`rejection`]: committed rejections with stable codes
 //! * [`codec`]: the binary encoding of commands, replies and rows
 //! * [`accounting`]: subtraction from counts and byte totals
-//! * [`mutant`]: deliberate bugs, for the simulation
+//! * [`mutant`], [`model_mutant`]: deliberate bugs, for the simulation and the model test
 //! * [`hash`]: a hash of a shard's whole state, to compare replicas
 
 pub mod accounting;
@@ -41,6 +41,7 @@ pub mod hash;
 mod header;
 mod level;
 mod merged;
+pub mod model_mutant;
 pub mod mutant;
 mod name;
 mod overlay;

@@ -121,6 +121,17 @@ fn an_expensive_pass_is_repeated_only_when_the_deadline_requires_it() {
 }
 
 #[test]
+fn a_lasting_failure_does_not_keep_the_logs_purged() {
+    let is_urgent = |started_ms, now_ms, is_retry| {
+        Schedule { started_ms, ..Schedule::new(0) }.is_urgent(now_ms, 100, is_retry)
+    };
+    assert!(is_urgent(79, 80, true), "the deadline can still be met");
+    assert!(is_urgent(199, 200, false));
+    assert!(!is_urgent(199, 200, true));
+    assert!(is_urgent(175, 200, true), "the other files must still be erased");
+}
+
+#[test]
 fn the_encoding_of_the_schedule_is_fixed() {
     let schedule =
         Schedule { erased_ms: 1, started_ms: 2, interval_ms: 3, upto: 4, is_running: true };

@@ -117,7 +117,12 @@ impl Compactor {
                     let live_bytes = total_bytes(&live);
                     ErasedRow { pass: pass.id, end, live_bytes }.put(segment, &mut batch);
                 }
-                Err(error) => pass.outcome.failure = Some(error.to_string()),
+                Err(error) => {
+                    if error.is_unreadable() {
+                        self.lock_unreadable().insert(segment);
+                    }
+                    pass.outcome.failure = Some(error.to_string());
+                }
             }
         }
         if !batch.is_empty() {

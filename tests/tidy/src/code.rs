@@ -93,6 +93,11 @@ pub const BANNED: &[BannedCode] = &[
         allowed: &["simulation"],
     },
     BannedCode {
+        code: "ModelMutant::from_name",
+        reason: "only the model test enables its deliberate bugs; development builds contain them",
+        allowed: &["tests/it"],
+    },
+    BannedCode {
         code: "fault::panic_on",
         reason: "only integration tests inject panics; development builds contain the check",
         allowed: &["tests/it"],

@@ -112,7 +112,8 @@ class TransactionCalls:
                 idempotent=True,
                 check=check,
             )
-            for number, position in zip(page, response.positions, strict=True):
+            texts = list(response.metadata) or [""] * len(page)  # Older nodes omit them.
+            for number, position, text in zip(page, response.positions, texts, strict=True):
                 offset = position.offset if position.HasField("offset") else None
-                offsets[number] = offset, position.metadata
+                offsets[number] = offset, text
         return offsets

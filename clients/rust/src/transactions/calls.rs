@@ -107,12 +107,24 @@ impl Client {
         group: &str,
         partitions: Vec<v1::TopicPartition>,
     ) -> Result<Vec<v1::fetch_stable_offsets_response::Position>, Error> {
+        Ok(self.fetch_stable_offsets_with_metadata(group, partitions).await?.positions)
+    }
+
+    /// Like [`Client::fetch_stable_offsets`], with the text that was committed with each offset.
+    ///
+    /// # Errors
+    /// Same as [`Client::fetch_stable_offsets`].
+    pub async fn fetch_stable_offsets_with_metadata(
+        &self,
+        group: &str,
+        partitions: Vec<v1::TopicPartition>,
+    ) -> Result<v1::FetchStableOffsetsResponse, Error> {
         let mut request = v1::FetchStableOffsetsRequest::default();
         (request.group, request.partitions) = (group.to_owned(), partitions);
         let send = |channel, request| async move {
             self.transactions(channel).fetch_offsets(request).await
         };
-        Ok(self.call(RetryPolicy::Always, request, send).await?.positions)
+        self.call(RetryPolicy::Always, request, send).await
     }
 
     async fn describe_subject(
@@ -153,3 +165,9 @@ impl Client {
             .max_encoding_message_size(bytes_max)
     }
 }
+
+// Released programs copy a position, so it must not get a field such as a string.
+const _: fn(&v1::FetchStableOffsetsResponse) -> bool = |response| {
+    let position = response.positions[0];
+    position.pending
+};

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use kontiki_state::partition::events::CLEANUP_ROWS_MAX;
+use kontiki_storage::memory::Device;
 
 use super::backups::back_up;
 use super::events_read::{
     STORE, alter, append, append_all, delete, empty_node, event, events, found, keep, of_type,
     pages, pass_seconds, sized, store_node, stream, tags,
 };
-use super::node::{TestNode, records};
+use super::node::{TestNode, eventually, records};
 use crate::events::event::NewEvent;
 use crate::events::request::{
     Append, AppendOutcome, EventFilter, LimitChanges, Read, StreamStatus,
@@ -175,6 +176,30 @@ async fn expired_events_are_removed_in_turn_and_the_last_record_after_the_next_a
     append(&node, "b").await;
     pass_seconds(120).await;
     assert_eq!(found(&node, Read::default()).await, "b0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_postpones_only_the_streams_that_need_a_rewrite() {
+    let node = store_node().await;
+    for batch in ["a kept", "b c b", "a", "c"] {
+        append(&node, batch).await;
+    }
+    // These two batches do not fit into one command.
+    for _ in 0..2 {
+        append_all(&node, vec![event("c"); 600]).await;
+    }
+    for name in ["a", "b", "c"] {
+        let limits = LimitChanges { age_ms_max: Some(90_000), ..LimitChanges::default() };
+        alter(&node, name, limits).await;
+    }
+    node.disk.faults().set_full(Device::Payloads, true);
+    eventually("the node notices the full disk", || node.broker.warning().is_some()).await;
+    pass_seconds(150).await;
+    assert_eq!(found(&node, Read::default()).await, "a0 kept0 a1");
+
+    node.disk.faults().set_full(Device::Payloads, false);
+    pass_seconds(60).await;
+    assert_eq!(found(&node, Read::default()).await, "kept0");
 }
 
 #[tokio::test(start_paused = true)]

@@ -43,7 +43,8 @@ async fn the_usage_of_a_limit_is_that_of_its_fullest_object() {
     node.create_queue("dropping", &dropping).await;
     node.create_queue("long", &[("length_max", "10")]).await;
     node.create_queue("short", &[("length_max", "2")]).await;
-    for queue in ["dropping", "long", "short"] {
+    node.create_queue("kurrent.g", &[("length_max", "1")]).await;
+    for queue in ["dropping", "kurrent.g", "long", "short"] {
         node.send_one(queue, b"m".to_vec()).await;
     }
     node.session.commit_unit(keyed("k")).await.unwrap();
@@ -53,8 +54,8 @@ async fn the_usage_of_a_limit_is_that_of_its_fullest_object() {
 
     tokio::time::sleep(Duration::from_secs(2)).await;
     for (limit, expected) in [
-        ("topics", 4.0 / 100_000.0),
-        ("partitions", 5.0 / 200_000.0),
+        ("topics", 5.0 / 100_000.0),
+        ("partitions", 6.0 / 200_000.0),
         ("queue_length", 0.5),
         ("queue_bytes", 0.0),
         ("idempotency_keys", 0.25),

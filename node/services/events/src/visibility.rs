@@ -5,6 +5,7 @@ use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult};
 use kontiki_shards::wire::{Request, Response, decode, encode};
 use kontiki_shards::{Error, Kind, peer_requests};
 use kontiki_state::catalog::{Catalog, FeatureLevel};
+use kontiki_state::model_mutant::ModelMutant;
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::events::{EventRow, StreamRow};
 use kontiki_state::partition::{PartitionState, read};
@@ -88,6 +89,9 @@ impl EventKey {
     }
 
     fn visibility(&self, stream: StreamRow, stored: Option<EventRow>, now_ms: i64) -> Visibility {
+        if ModelMutant::SubscriptionDeliversDeleted.is_enabled() {
+            return Visibility::Visible(None);
+        }
         let (revision, copy) = (self.revision, self.copy);
         if revision >= stream.count {
             return if copy.is_some() { Visibility::Deleted } else { Visibility::Visible(None) };

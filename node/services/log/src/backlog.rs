@@ -12,9 +12,12 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::StorageResult;
+use kontiki_state::model_mutant::ModelMutant;
 use kontiki_state::partition::PartitionState;
+use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::read::{self, Batch, BatchReadPlan, FetchLimit};
 use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::key::index::IndexKeys;
 use tokio::time::Instant;
 
 use crate::isolation::{BatchKind, Outcomes};
@@ -55,6 +58,8 @@ struct LogVersion {
     term: u64,
     /// The progress of compaction. A removal that leaves it unchanged makes a count too high.
     compaction: Option<(Offset, Offset, u64)>,
+    /// The removals of an event store, whose cleanup has no sweeps.
+    removals: u64,
 }
 
 /// Counted pages by their first offset. Outdated ones stay until the cache is full.
@@ -105,7 +110,9 @@ impl<'a> Counter<'a> {
         let dense_from = read::dense_from(state).min(to);
         let compaction =
             state.compaction.as_ref().map(|it| (it.compacted_to, it.dirty_from, it.clean_bytes));
-        let log = LogVersion { partition: id, term: self.replica.role().term, compaction };
+        let removals = if state.settings.event_store { self.removals(id)? } else { 0 };
+        let term = self.replica.role().term;
+        let log = LogVersion { partition: id, term, compaction, removals };
         self.rows_left = self.rows_left.max(COUNT_ROWS_MIN);
         let (mut total, mut started) = (Backlog::default(), Instant::now());
         while next < dense_from && self.rows_left > 0 {
@@ -130,6 +137,12 @@ impl<'a> Counter<'a> {
         }
         total.busy += started.elapsed();
         Ok(total)
+    }
+
+    fn removals(&self, partition: PartitionId) -> StorageResult<u64> {
+        let (view, space) = self.replica.view();
+        let index = EventIndex { view: view.as_ref(), keys: IndexKeys { space, partition } };
+        index.removals()
     }
 
     /// Returns a page that begins at `from` and ends by `to`, and its cost in rows.
@@ -158,6 +171,9 @@ impl<'a> Counter<'a> {
         for batch in batches.iter().filter(|batch| outcomes.kind(batch) == BatchKind::Data) {
             page.records += batch.records_between(from, end);
             page.oldest_ms = page.oldest_ms.or(Some(batch.row.append_time));
+        }
+        if ModelMutant::LagCountsMarkers.is_enabled() {
+            page.records += batches.iter().filter(|batch| batch.is_marker()).count() as u64;
         }
         // The records of an open transaction stop counting if it aborts.
         if last_of_full.is_some() && end <= state.last_stable_offset() {

@@ -10,6 +10,7 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 use super::read::Batch;
 use super::state::PartitionState;
 use crate::accounting;
+use crate::model_mutant::ModelMutant;
 use crate::overlay;
 use crate::partition::transaction::marker;
 use crate::settings::UNLIMITED;
@@ -20,7 +21,9 @@ const SCAN_ROWS: usize = 256;
 /// Whether the oldest batch of a partition may be removed at `now_ms`. Batches from the last stable
 /// offset on are kept, or an open transaction could commit with only some of its records.
 pub(super) fn is_removable(state: &PartitionState, oldest: &Batch, now_ms: i64) -> bool {
-    oldest.next_offset() <= state.last_stable_offset() && is_expired(state, oldest, now_ms)
+    let is_stable = oldest.next_offset() <= state.last_stable_offset()
+        || ModelMutant::RetentionIgnoresTransactions.is_enabled();
+    is_stable && is_expired(state, oldest, now_ms)
 }
 
 /// Whether the oldest batch of a partition is deleted, or beyond its retention at `now_ms`.

@@ -174,8 +174,9 @@ impl Job {
         let inputs = inputs(&files, &target);
         let bytes: u64 = inputs.iter().map(|file| file.size as u64).sum();
         require(bytes + COMPACTION_MARGIN_BYTES, spare_bytes)?;
+        let reach = reach(&files, &target);
         for (index, (of, slice)) in self.slices.iter().enumerate() {
-            let is_read = *of == family && inputs.iter().any(|file| slice.overlaps(file));
+            let is_read = *of == family && slice.first <= reach.last && slice.last >= reach.first;
             if is_read && slice.checked.get().is_none() {
                 self.unchecked.push(index);
             }
@@ -187,6 +188,23 @@ impl Job {
         }
         Ok(())
     }
+}
+
+/// Returns the keys that a compaction of `target` may read. RocksDB compacts level by level, and
+/// the file that it writes to one level may be as wide as all of its inputs.
+fn reach(files: &[LiveFile], target: &Slice) -> Slice {
+    let mut files: Vec<&LiveFile> = files.iter().collect();
+    files.sort_by_key(|file| file.level);
+    let (mut first, mut last) = (target.first.clone(), target.last.clone());
+    for level in files.chunk_by(|a, b| a.level == b.level) {
+        let above = Slice { first: first.clone(), last: last.clone(), ..Slice::default() };
+        let is_touched = level.iter().any(|file| above.overlaps(file));
+        for file in level.iter().filter(|it| above.overlaps(it) || (is_touched && it.level == 0)) {
+            first = Ord::min(first, Bytes::from(file.start_key.clone().unwrap_or_default()));
+            last = Ord::max(last, Bytes::from(file.end_key.clone().unwrap_or_default()));
+        }
+    }
+    Slice { first, last, ..Slice::default() }
 }
 
 fn require(bytes: u64, spare_bytes: u64) -> Result<(), EraseError> {

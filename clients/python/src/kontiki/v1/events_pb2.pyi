@@ -141,6 +141,7 @@ class Event(google.protobuf.message.Message):
     POSITION_FIELD_NUMBER: builtins.int
     TIME_MS_FIELD_NUMBER: builtins.int
     CONVERT_ERROR_FIELD_NUMBER: builtins.int
+    REMOVAL_FIELD_NUMBER: builtins.int
     stream: builtins.str
     """The stream that the event belongs to."""
     id: builtins.str
@@ -161,6 +162,11 @@ class Event(google.protobuf.message.Message):
     """Append time, in milliseconds since 1970. It never decreases with the position."""
     convert_error: builtins.str
     """The reason why `data` is unchanged, if the read asked for a conversion; see `Schemas`."""
+    removal: builtins.int
+    """0 for a stored event. Otherwise this is a placeholder for a removed event, which only a
+    `complete` selection returns, and the value is the number of the store's removal that included
+    it. A placeholder has only the stream, type, revision, position and time.
+    """
     @property
     def tags(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """The event's tags."""
@@ -179,8 +185,9 @@ class Event(google.protobuf.message.Message):
         position: builtins.int = ...,
         time_ms: builtins.int = ...,
         convert_error: builtins.str = ...,
+        removal: builtins.int = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["content_type", b"content_type", "convert_error", b"convert_error", "data", b"data", "id", b"id", "metadata", b"metadata", "position", b"position", "revision", b"revision", "stream", b"stream", "tags", b"tags", "time_ms", b"time_ms", "type", b"type"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["content_type", b"content_type", "convert_error", b"convert_error", "data", b"data", "id", b"id", "metadata", b"metadata", "position", b"position", "removal", b"removal", "revision", b"revision", "stream", b"stream", "tags", b"tags", "time_ms", b"time_ms", "type", b"type"]) -> None: ...
 
 global___Event = Event
 
@@ -549,10 +556,20 @@ class EventSelection(google.protobuf.message.Message):
     STREAM_FIELD_NUMBER: builtins.int
     TAGS_FIELD_NUMBER: builtins.int
     FILTER_FIELD_NUMBER: builtins.int
+    COMPLETE_FIELD_NUMBER: builtins.int
     store: builtins.str
     """Store name."""
     stream: builtins.str
     """One stream. Fails with CONFLICT (code 1132) if it is tombstoned."""
+    complete: builtins.bool
+    """Account for every selected event: also return the deleted, truncated and expired ones that are
+    still stored, and a placeholder (see `Event.removal`) for each that is removed. A read must be
+    forward, and not bounded by time.
+
+    24 hours after their removal, the events of one stream and type keep only the placeholder of
+    the last, which then matches any tags. If `stream` is set, one placeholder stands for all
+    removed revisions up to its own, matches any filter, and has no type, position or time.
+    """
     @property
     def tags(self) -> global___TagQuery:
         """The events with these tags."""
@@ -568,9 +585,10 @@ class EventSelection(google.protobuf.message.Message):
         stream: builtins.str = ...,
         tags: global___TagQuery | None = ...,
         filter: global___EventFilter | None = ...,
+        complete: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["filter", b"filter", "source", b"source", "stream", b"stream", "tags", b"tags"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["filter", b"filter", "source", b"source", "store", b"store", "stream", b"stream", "tags", b"tags"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["complete", b"complete", "filter", b"filter", "source", b"source", "store", b"store", "stream", b"stream", "tags", b"tags"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["source", b"source"]) -> typing.Literal["stream", "tags"] | None: ...
 
 global___EventSelection = EventSelection
@@ -640,10 +658,15 @@ class ReadEventsResponse(google.protobuf.message.Message):
     NEXT_FIELD_NUMBER: builtins.int
     HEAD_FIELD_NUMBER: builtins.int
     STREAM_FIELD_NUMBER: builtins.int
+    REMOVALS_FIELD_NUMBER: builtins.int
     next: builtins.int
     """The `start` of the next page. Absent if no events remain."""
     head: builtins.int
     """The position of the store's last event when the page was read; 0 if it has none."""
+    removals: builtins.int
+    """The number of removals so far, in a `complete` read of the whole store. An event that is
+    removed later gets a higher `Event.removal`.
+    """
     @property
     def events(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Event]:
         """The events, in the direction of the read."""
@@ -659,9 +682,10 @@ class ReadEventsResponse(google.protobuf.message.Message):
         next: builtins.int | None = ...,
         head: builtins.int = ...,
         stream: global___StreamDescription | None = ...,
+        removals: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_next", b"_next", "next", b"next", "stream", b"stream"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_next", b"_next", "events", b"events", "head", b"head", "next", b"next", "stream", b"stream"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_next", b"_next", "events", b"events", "head", b"head", "next", b"next", "removals", b"removals", "stream", b"stream"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_next", b"_next"]) -> typing.Literal["next"] | None: ...
 
 global___ReadEventsResponse = ReadEventsResponse
@@ -673,8 +697,11 @@ class SubscribeEventsRequest(google.protobuf.message.Message):
     SELECTION_FIELD_NUMBER: builtins.int
     START_FIELD_NUMBER: builtins.int
     CONVERSION_FIELD_NUMBER: builtins.int
+    LIVE_FROM_FIELD_NUMBER: builtins.int
     start: builtins.int
     """The first cursor to receive, inclusive; 0 starts at the oldest event. Absent: only new events."""
+    live_from: builtins.int
+    """To resume a subscription, the `live_from` of its last response."""
     @property
     def selection(self) -> global___EventSelection:
         """The events to receive."""
@@ -689,9 +716,13 @@ class SubscribeEventsRequest(google.protobuf.message.Message):
         selection: global___EventSelection | None = ...,
         start: builtins.int | None = ...,
         conversion: kontiki.v1.log_pb2.Conversion | None = ...,
+        live_from: builtins.int | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_start", b"_start", "conversion", b"conversion", "selection", b"selection", "start", b"start"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_start", b"_start", "conversion", b"conversion", "selection", b"selection", "start", b"start"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_live_from", b"_live_from", "_start", b"_start", "conversion", b"conversion", "live_from", b"live_from", "selection", b"selection", "start", b"start"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_live_from", b"_live_from", "_start", b"_start", "conversion", b"conversion", "live_from", b"live_from", "selection", b"selection", "start", b"start"]) -> None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_live_from", b"_live_from"]) -> typing.Literal["live_from"] | None: ...
+    @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_start", b"_start"]) -> typing.Literal["start"] | None: ...
 
 global___SubscribeEventsRequest = SubscribeEventsRequest
@@ -707,10 +738,20 @@ class SubscribeEventsResponse(google.protobuf.message.Message):
     EVENTS_FIELD_NUMBER: builtins.int
     NEXT_FIELD_NUMBER: builtins.int
     CAUGHT_UP_FIELD_NUMBER: builtins.int
+    LIVE_FROM_FIELD_NUMBER: builtins.int
+    MISSED_FIELD_NUMBER: builtins.int
     next: builtins.int
     """The `start` to resume from: all earlier events were sent or did not match."""
     caught_up: builtins.bool
     """Whether no later event existed when these were read."""
+    live_from: builtins.int
+    """The cursor of the first event that was appended after the subscription began. From there on,
+    it also gets the events that a limit or a deletion has hidden since their append.
+    """
+    missed: builtins.bool
+    """Whether such events before `next` were removed before they could be sent, because the
+    subscriber was more than 10 seconds behind. A `complete` selection gets placeholders instead.
+    """
     @property
     def events(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Event]:
         """The next events, in order. May be empty."""
@@ -721,8 +762,12 @@ class SubscribeEventsResponse(google.protobuf.message.Message):
         events: collections.abc.Iterable[global___Event] | None = ...,
         next: builtins.int = ...,
         caught_up: builtins.bool = ...,
+        live_from: builtins.int | None = ...,
+        missed: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["caught_up", b"caught_up", "events", b"events", "next", b"next"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_live_from", b"_live_from", "live_from", b"live_from"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_live_from", b"_live_from", "caught_up", b"caught_up", "events", b"events", "live_from", b"live_from", "missed", b"missed", "next", b"next"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_live_from", b"_live_from"]) -> typing.Literal["live_from"] | None: ...
 
 global___SubscribeEventsResponse = SubscribeEventsResponse
 
@@ -806,7 +851,8 @@ global___DescribeStreamResponse = DescribeStreamResponse
 @typing.final
 class AlterStreamRequest(google.protobuf.message.Message):
     """Absent limits are not changed. Events that exceed a limit are hidden from stream reads at once,
-    and removed in the background.
+    and removed in the background. Raising `count_max` or `age_ms_max` shows those that are not
+    removed yet again.
     """
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor

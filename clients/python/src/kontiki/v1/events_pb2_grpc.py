@@ -103,7 +103,7 @@ class EventsServicer(object):
 
     def Subscribe(self, request, context):
         """Returns stored events, then new ones as they are appended. A slow client is slowed down, never
-        dropped. After an error, subscribe again from the last `next`.
+        dropped. After an error, subscribe again with the last `next` and `live_from`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

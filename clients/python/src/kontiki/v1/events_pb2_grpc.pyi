@@ -59,7 +59,7 @@ class EventsStub:
         kontiki.v1.events_pb2.SubscribeEventsResponse,
     ]
     """Returns stored events, then new ones as they are appended. A slow client is slowed down, never
-    dropped. After an error, subscribe again from the last `next`.
+    dropped. After an error, subscribe again with the last `next` and `live_from`.
     """
 
     DescribeStream: grpc.UnaryUnaryMultiCallable[
@@ -121,7 +121,7 @@ class EventsAsyncStub:
         kontiki.v1.events_pb2.SubscribeEventsResponse,
     ]
     """Returns stored events, then new ones as they are appended. A slow client is slowed down, never
-    dropped. After an error, subscribe again from the last `next`.
+    dropped. After an error, subscribe again with the last `next` and `live_from`.
     """
 
     DescribeStream: grpc.aio.UnaryUnaryMultiCallable[
@@ -193,7 +193,7 @@ class EventsServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[collections.abc.Iterator[kontiki.v1.events_pb2.SubscribeEventsResponse], collections.abc.AsyncIterator[kontiki.v1.events_pb2.SubscribeEventsResponse]]:
         """Returns stored events, then new ones as they are appended. A slow client is slowed down, never
-        dropped. After an error, subscribe again from the last `next`.
+        dropped. After an error, subscribe again with the last `next` and `live_from`.
         """
 
     @abc.abstractmethod

@@ -113,6 +113,7 @@ class FeedPartition(google.protobuf.message.Message):
     OFFSET_FIELD_NUMBER: builtins.int
     END_OFFSET_FIELD_NUMBER: builtins.int
     ERROR_FIELD_NUMBER: builtins.int
+    LAG_FIELD_NUMBER: builtins.int
     topic: builtins.str
     """Topic name."""
     partition: builtins.int
@@ -123,6 +124,10 @@ class FeedPartition(google.protobuf.message.Message):
     """The partition's end offset."""
     error: builtins.str
     """The reason why copying is paused; empty if it is not."""
+    lag: builtins.int
+    """Number of records between the two offsets, without transaction markers and aborted records.
+    Older nodes omit it.
+    """
     def __init__(
         self,
         *,
@@ -131,7 +136,10 @@ class FeedPartition(google.protobuf.message.Message):
         offset: builtins.int = ...,
         end_offset: builtins.int = ...,
         error: builtins.str = ...,
+        lag: builtins.int | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["end_offset", b"end_offset", "error", b"error", "offset", b"offset", "partition", b"partition", "topic", b"topic"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_lag", b"_lag", "lag", b"lag"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_lag", b"_lag", "end_offset", b"end_offset", "error", b"error", "lag", b"lag", "offset", b"offset", "partition", b"partition", "topic", b"topic"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_lag", b"_lag"]) -> typing.Literal["lag"] | None: ...
 
 global___FeedPartition = FeedPartition

@@ -13,6 +13,7 @@ class FeedsStub(object):
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
     "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
     queue, the record's key determines the message group, so the events of a stream stay in order.
+    A tombstone becomes an empty body with the header "kontiki.source.tombstone".
     """
 
     def __init__(self, channel):
@@ -41,6 +42,7 @@ class FeedsServicer(object):
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
     "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
     queue, the record's key determines the message group, so the events of a stream stay in order.
+    A tombstone becomes an empty body with the header "kontiki.source.tombstone".
     """
 
     def CreateFeed(self, request, context):
@@ -85,6 +87,7 @@ class Feeds(object):
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
     "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
     queue, the record's key determines the message group, so the events of a stream stay in order.
+    A tombstone becomes an empty body with the header "kontiki.source.tombstone".
     """
 
     @staticmethod

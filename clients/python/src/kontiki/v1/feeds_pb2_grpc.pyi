@@ -25,6 +25,7 @@ class FeedsStub:
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
     "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
     queue, the record's key determines the message group, so the events of a stream stay in order.
+    A tombstone becomes an empty body with the header "kontiki.source.tombstone".
     """
 
     def __init__(self, channel: typing.Union[grpc.Channel, grpc.aio.Channel]) -> None: ...
@@ -48,6 +49,7 @@ class FeedsAsyncStub:
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
     "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
     queue, the record's key determines the message group, so the events of a stream stay in order.
+    A tombstone becomes an empty body with the header "kontiki.source.tombstone".
     """
 
     CreateFeed: grpc.aio.UnaryUnaryMultiCallable[
@@ -70,6 +72,7 @@ class FeedsServicer(metaclass=abc.ABCMeta):
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
     "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
     queue, the record's key determines the message group, so the events of a stream stay in order.
+    A tombstone becomes an empty body with the header "kontiki.source.tombstone".
     """
 
     @abc.abstractmethod

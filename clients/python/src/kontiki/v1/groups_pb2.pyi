@@ -514,8 +514,8 @@ class GroupLag(google.protobuf.message.Message):
     metadata: builtins.str
     committed_ms: builtins.int
     end_offset: builtins.int
-    """The partition's end offset, and the group's lag in records. Absent if the partition's leader
-    does not respond.
+    """The partition's end offset, and the group's lag in records, without transaction markers and
+    aborted records. Absent if the partition's leader does not respond.
     """
     records: builtins.int
     oldest_ms: builtins.int

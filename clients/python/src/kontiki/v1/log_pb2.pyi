@@ -693,6 +693,8 @@ class ListOffsetsRequest(google.protobuf.message.Message):
         EARLIEST_FIELD_NUMBER: builtins.int
         LATEST_FIELD_NUMBER: builtins.int
         TIMESTAMP_MS_FIELD_NUMBER: builtins.int
+        LAST_RECORDS_FIELD_NUMBER: builtins.int
+        BEFORE_OFFSET_FIELD_NUMBER: builtins.int
         topic: builtins.str
         partition: builtins.int
         earliest: builtins.bool
@@ -703,6 +705,12 @@ class ListOffsetsRequest(google.protobuf.message.Message):
         """The first record with this timestamp or a later one, in milliseconds since 1970. If there
         is none, `found` is false.
         """
+        last_records: builtins.int
+        """If not 0, replaces `at`: the offset from which a reader gets this many records below
+        `before_offset`, or the log start offset if there are fewer. Older nodes ignore both fields.
+        If only the partition's leader is older, the result is their difference.
+        """
+        before_offset: builtins.int
         def __init__(
             self,
             *,
@@ -711,9 +719,11 @@ class ListOffsetsRequest(google.protobuf.message.Message):
             earliest: builtins.bool = ...,
             latest: builtins.bool = ...,
             timestamp_ms: builtins.int = ...,
+            last_records: builtins.int = ...,
+            before_offset: builtins.int = ...,
         ) -> None: ...
         def HasField(self, field_name: typing.Literal["at", b"at", "earliest", b"earliest", "latest", b"latest", "timestamp_ms", b"timestamp_ms"]) -> builtins.bool: ...
-        def ClearField(self, field_name: typing.Literal["at", b"at", "earliest", b"earliest", "latest", b"latest", "partition", b"partition", "timestamp_ms", b"timestamp_ms", "topic", b"topic"]) -> None: ...
+        def ClearField(self, field_name: typing.Literal["at", b"at", "before_offset", b"before_offset", "earliest", b"earliest", "last_records", b"last_records", "latest", b"latest", "partition", b"partition", "timestamp_ms", b"timestamp_ms", "topic", b"topic"]) -> None: ...
         def WhichOneof(self, oneof_group: typing.Literal["at", b"at"]) -> typing.Literal["earliest", "latest", "timestamp_ms"] | None: ...
 
     QUERIES_FIELD_NUMBER: builtins.int

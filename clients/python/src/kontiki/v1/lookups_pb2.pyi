@@ -57,7 +57,9 @@ class GetRecordsRequest(google.protobuf.message.Message):
     topic: builtins.str
     """Topic name."""
     partition: builtins.int
-    """The partition to look in. Absent: the one that Kafka's default partitioner chooses for the key."""
+    """The partition to look in. Absent: all partitions, of which the one that was written last wins,
+    also with a tombstone; below feature level 9, the one that Java's partitioner chooses.
+    """
     @property
     def keys(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.bytes]:
         """1 to 1,000 keys."""

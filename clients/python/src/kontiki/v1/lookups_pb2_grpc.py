@@ -45,6 +45,7 @@ class LookupsServicer(object):
     def List(self, request, context):
         """Returns the newest records of a range of keys from all partitions, in byte order of the keys.
         Keys that agree in their first 1,024 bytes are in no particular order among themselves.
+        A key is listed once for each partition in which it has a value.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

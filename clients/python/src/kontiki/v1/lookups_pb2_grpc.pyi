@@ -36,6 +36,7 @@ class LookupsStub:
     ]
     """Returns the newest records of a range of keys from all partitions, in byte order of the keys.
     Keys that agree in their first 1,024 bytes are in no particular order among themselves.
+    A key is listed once for each partition in which it has a value.
     """
 
 class LookupsAsyncStub:
@@ -56,6 +57,7 @@ class LookupsAsyncStub:
     ]
     """Returns the newest records of a range of keys from all partitions, in byte order of the keys.
     Keys that agree in their first 1,024 bytes are in no particular order among themselves.
+    A key is listed once for each partition in which it has a value.
     """
 
 class LookupsServicer(metaclass=abc.ABCMeta):
@@ -80,6 +82,7 @@ class LookupsServicer(metaclass=abc.ABCMeta):
     ) -> typing.Union[kontiki.v1.lookups_pb2.ListRecordsResponse, collections.abc.Awaitable[kontiki.v1.lookups_pb2.ListRecordsResponse]]:
         """Returns the newest records of a range of keys from all partitions, in byte order of the keys.
         Keys that agree in their first 1,024 bytes are in no particular order among themselves.
+        A key is listed once for each partition in which it has a value.
         """
 
 def add_LookupsServicer_to_server(servicer: LookupsServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

@@ -411,7 +411,9 @@ class ListSubscriptionsResponse(google.protobuf.message.Message):
         high_watermark: builtins.int
         """The end of the readable records. While a Kafka transaction is open, this is its first offset."""
         lag: builtins.int
-        """Number of records between `position` and `high_watermark`, whether they match or not."""
+        """Number of records between `position` and `high_watermark`, whether they match or not.
+        Transaction markers and aborted records do not count.
+        """
         @property
         def error(self) -> kontiki.v1.errors_pb2.Error:
             """Set if the partition's lag could not be determined. The offsets and `lag` are then 0."""

@@ -37,6 +37,10 @@ class CreateTopicRequest(google.protobuf.message.Message):
       compaction_lag_ms_max
                           Compact once an uncompacted record was appended this long ago; at least
                           compaction_lag_ms_min, or -1: unlimited (the default).
+      compaction_spares_recent
+                          true: do not compact the newest 1 GiB of a partition for 7 days, like Kafka's
+                          active segment; compaction_lag_ms_max still applies. Needs feature level 9.
+                          Default false, but true for topics that Kafka clients create.
       dirty_ratio_min     Compact once this fraction of a partition's bytes is uncompacted, 0 to 1.
                           Default 0.5.
       lookups             true: index the newest record of each key for the `Lookups` service.
@@ -225,12 +229,17 @@ class PartitionDescription(google.protobuf.message.Message):
     HIGH_WATERMARK_FIELD_NUMBER: builtins.int
     BYTES_FIELD_NUMBER: builtins.int
     KNOWN_FIELD_NUMBER: builtins.int
+    LAST_STABLE_OFFSET_FIELD_NUMBER: builtins.int
     log_start_offset: builtins.int
     high_watermark: builtins.int
     bytes: builtins.int
     """Bytes of the stored batches."""
     known: builtins.bool
     """Whether the offsets and size are known. If the partition's leader did not respond, they are 0."""
+    last_stable_offset: builtins.int
+    """The first offset of the oldest open Kafka transaction, or else the high watermark. Absent if
+    it is unknown, or the node is older.
+    """
     @property
     def info(self) -> kontiki.v1.log_pb2.PartitionInfo: ...
     def __init__(
@@ -241,9 +250,11 @@ class PartitionDescription(google.protobuf.message.Message):
         high_watermark: builtins.int = ...,
         bytes: builtins.int = ...,
         known: builtins.bool = ...,
+        last_stable_offset: builtins.int | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["info", b"info"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bytes", b"bytes", "high_watermark", b"high_watermark", "info", b"info", "known", b"known", "log_start_offset", b"log_start_offset"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_last_stable_offset", b"_last_stable_offset", "info", b"info", "last_stable_offset", b"last_stable_offset"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_last_stable_offset", b"_last_stable_offset", "bytes", b"bytes", "high_watermark", b"high_watermark", "info", b"info", "known", b"known", "last_stable_offset", b"last_stable_offset", "log_start_offset", b"log_start_offset"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_last_stable_offset", b"_last_stable_offset"]) -> typing.Literal["last_stable_offset"] | None: ...
 
 global___PartitionDescription = PartitionDescription
 

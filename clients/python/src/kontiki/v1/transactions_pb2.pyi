@@ -758,15 +758,21 @@ class FetchStableOffsetsResponse(google.protobuf.message.Message):
         def WhichOneof(self, oneof_group: typing.Literal["_offset", b"_offset"]) -> typing.Literal["offset"] | None: ...
 
     POSITIONS_FIELD_NUMBER: builtins.int
+    METADATA_FIELD_NUMBER: builtins.int
     @property
     def positions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___FetchStableOffsetsResponse.Position]:
         """One for each partition, in order."""
+
+    @property
+    def metadata(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """For each position, the text that was committed with its offset. Older nodes omit it."""
 
     def __init__(
         self,
         *,
         positions: collections.abc.Iterable[global___FetchStableOffsetsResponse.Position] | None = ...,
+        metadata: collections.abc.Iterable[builtins.str] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["positions", b"positions"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["metadata", b"metadata", "positions", b"positions"]) -> None: ...
 
 global___FetchStableOffsetsResponse = FetchStableOffsetsResponse

@@ -63,6 +63,18 @@ async fn a_tombstone_stays_in_the_index_only_while_it_hides_a_value() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_tombstone_is_pruned_after_its_value_without_a_write_to_its_own_partition() {
+    let node = node(2, true).await;
+    write(&node, 0, "a=1").await;
+    write_later(&node, 1, "a").await;
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(row_count(&node, 1), 1);
+    write(&node, 0, "a").await;
+    sleep(Duration::from_secs(300)).await;
+    eventually("no row remains", || row_count(&node, 0) + row_count(&node, 1) == 0).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tombstone_stays_while_an_older_value_may_be_unindexed() {
     let node = node(2, true).await;
     let mut writer = Writer::new(&node, 1);

@@ -75,14 +75,12 @@ pub(super) async fn fetch_offsets(
     let found = service.session.fetch_stable_offsets(&group, wanted, Routing::Forward).await?;
     let position = |(position, is_pending): (Position, bool)| {
         let mut wire = v1::fetch_stable_offsets_response::Position::default();
-        if let Some(committed) = position.committed {
-            (wire.offset, wire.metadata) = (Some(committed.offset), committed.metadata);
-        }
+        wire.offset = position.committed.as_ref().map(|committed| committed.offset);
         wire.pending = is_pending;
-        wire
+        (wire, position.committed.map(|committed| committed.metadata).unwrap_or_default())
     };
     let mut response = v1::FetchStableOffsetsResponse::default();
-    response.positions = found.into_iter().map(position).collect();
+    (response.positions, response.metadata) = found.into_iter().map(position).unzip();
     Ok(response)
 }
 

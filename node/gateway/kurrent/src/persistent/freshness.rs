@@ -31,8 +31,9 @@ impl Freshness {
     ) -> Result<Vec<bool>, Error> {
         let (now_ms, mut keys, mut owners) = (session.time_ms(), Vec::new(), Vec::new());
         for (index, (event, message)) in received.iter().enumerate() {
+            // A time far in the future, from a wrong clock, does not make an event recent.
             let is_live = event.position > self.head
-                && now_ms < event.time_ms + LIVE_MS
+                && now_ms.abs_diff(event.time_ms) < LIVE_MS.unsigned_abs()
                 && is_first_delivery(message);
             // The buffer has had room since the append, so the event counts as sent at that time.
             if is_live && event.time_ms > self.full_ms {

@@ -69,10 +69,20 @@ struct DueStream {
     due_ms: Vec<u64>,
 }
 
+/// The changes to batches that a round makes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    All,
+    /// Only the deletion of whole batches, which a full disk accepts. A stream stops at its first
+    /// batch that would need a rewrite, and keeps its cleanup rows.
+    Deletions,
+}
+
 /// The removals of one round.
 pub(super) struct Plan<'a> {
     rows: &'a StoreRows<'a>,
     log_end: Offset,
+    scope: Scope,
     /// In ascending order of their names. The other fields refer to a stream by its index.
     streams: Vec<DueStream>,
     /// The offset of each stream's next hidden event.
@@ -108,6 +118,7 @@ impl<'a> Plan<'a> {
     pub(super) async fn new(
         rows: &'a StoreRows<'a>,
         due: Vec<(u64, String)>,
+        scope: Scope,
     ) -> Result<Self, Error> {
         let mut times: BTreeMap<String, Vec<u64>> = BTreeMap::new();
         for (time_ms, name) in due {
@@ -116,7 +127,8 @@ impl<'a> Plan<'a> {
         let state = rows.read(|it| read::partition(it.view, it.keys.space, it.keys.partition));
         let log_end = state.await?.ok_or_else(interrupted)?.log_end_offset;
         let (streams, hidden, finished) = (Vec::new(), BinaryHeap::new(), Vec::new());
-        let mut plan = Self { rows, log_end, streams, hidden, waiting: Vec::new(), finished };
+        let waiting = Vec::new();
+        let mut plan = Self { rows, log_end, scope, streams, hidden, waiting, finished };
         for (number, (name, due_ms)) in times.into_iter().enumerate() {
             let row = rows.read(|index| index.stream(&name)).await?;
             let next =
@@ -136,20 +148,49 @@ impl<'a> Plan<'a> {
 
     /// Looks up a stream's next event, and adds the stream to `hidden` or `finished`.
     async fn enqueue(&mut self, number: usize) -> Result<(), Error> {
-        let DueStream { name, row, next, .. } = &self.streams[number];
-        let event = self.rows.read(|index| index.event(name, *next)).await?;
-        // Recent events and the log's last record stay. Applying the command schedules their stream
-        // again. A time far in the future, from a wrong clock, must not prevent the removal.
-        let removable = event.filter(|event| {
-            row.hides(*next, event.time_ms, self.rows.now_ms)
-                && event.time_ms.abs_diff(self.rows.now_ms) >= GRACE_MS
-                && event.offset.0 + 1 < self.log_end.0
-        });
-        match removable {
-            Some(event) => self.hidden.push(Reverse((event.offset, number))),
+        let offset = self.removable(number, self.streams[number].next).await?;
+        match offset {
+            Some(offset) => self.hidden.push(Reverse((offset, number))),
             None => self.finished.push(number),
         }
         Ok(())
+    }
+
+    /// Returns the offset of a stream's event, if it may be removed now.
+    async fn removable(&self, number: usize, revision: u64) -> Result<Option<Offset>, Error> {
+        let DueStream { name, row, .. } = &self.streams[number];
+        let event = self.rows.read(|index| index.event(name, revision)).await?;
+        // Recent events and the log's last record stay. Applying the command schedules their stream
+        // again. A time far in the future, from a wrong clock, must not prevent the removal.
+        let removable = event.filter(|event| {
+            row.hides(revision, event.time_ms, self.rows.now_ms)
+                && event.time_ms.abs_diff(self.rows.now_ms) >= GRACE_MS
+                && event.offset.0 + 1 < self.log_end.0
+        });
+        Ok(removable.map(|event| event.offset))
+    }
+
+    /// Drops the streams that continue in the next batch, unless one command can delete that batch.
+    /// Returns whether it has dropped them.
+    async fn skip_unless_deletable(&mut self, stored: &read::Batch) -> Result<bool, Error> {
+        let (end, records) = (stored.next_offset(), stored.row.record_count as usize);
+        let (mut entries, mut count) = (Vec::new(), 0);
+        while let Some(&Reverse((offset, number))) = self.hidden.peek() {
+            if offset >= end {
+                break;
+            }
+            entries.extend(self.hidden.pop());
+            let mut revision = self.streams[number].next;
+            while count < CLEANUP_ROWS_MAX
+                && self.removable(number, revision).await?.is_some_and(|it| it < end)
+            {
+                (count, revision) = (count + 1, revision + 1);
+            }
+        }
+        if count == records {
+            self.hidden.extend(entries);
+        }
+        Ok(count != records)
     }
 
     /// Returns the next command and its payloads. The earlier ones must be applied.
@@ -163,10 +204,21 @@ impl<'a> Plan<'a> {
         while command.events < CLEANUP_ROWS_MAX && command.bytes < COMMAND_BYTES_MAX {
             let Some(&Reverse((offset, _))) = self.hidden.peek() else { break };
             let stored = self.rows.read(|index| index.batch(offset)).await?;
-            self.rewrite(stored.ok_or_else(interrupted)?, &mut command).await?;
+            let stored = stored.ok_or_else(interrupted)?;
+            if self.scope == Scope::All {
+                self.rewrite(stored, &mut command).await?;
+            } else if !Box::pin(self.skip_unless_deletable(&stored)).await? {
+                if command.events + stored.row.record_count as usize > CLEANUP_ROWS_MAX {
+                    break;
+                }
+                self.rewrite(stored, &mut command).await?;
+            }
             tokio::task::yield_now().await;
         }
-        self.end_turns(&command);
+        // The events of a waiting stream would keep its batches from being deleted whole.
+        if self.scope == Scope::All {
+            self.end_turns(&command);
+        }
         while command.streams.len() < CLEANUP_ROWS_MAX {
             let Some(number) = self.finished.pop() else { break };
             let stream = &mut self.streams[number];

@@ -5,14 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::{Error, ProposeOptions, Routing};
+use kontiki_shards::{Code, Error, ProposeOptions, Routing};
 use kontiki_state::partition::events::{CLEANUP_ROWS_MAX, CleanEvents, ExpiredId, IdDigest};
 use kontiki_state::partition::{Command, Reply};
 use kontiki_state::shard;
 use kontiki_storage::id::PartitionId;
 use tokio::time::{Instant, sleep};
 
-use super::plan::{Plan, StoreRows, interrupted};
+use super::plan::{Plan, Scope, StoreRows, interrupted};
 use crate::Events;
 
 /// Maximum number of cleanup rows in a round. A batch is rewritten once for all their streams.
@@ -29,6 +29,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Cursors {
     cleanups: (u64, String),
+    /// Passes the rows that wait for disk space, at which `cleanups` stays.
+    deletions: (u64, String),
     ids: (u64, IdDigest),
 }
 
@@ -51,7 +53,12 @@ impl Store<'_> {
             now_ms: replica.time_ms().min(node.time_ms()),
         };
         let end_ms = rows.now_ms.saturating_sub(DELAY_MS).max(0).cast_unsigned();
-        let has_events = self.remove_events(&rows, &mut cursors.cleanups, end_ms).await?;
+        let mut result = self.remove_events(&rows, &mut cursors.cleanups, end_ms, Scope::All).await;
+        if result.as_ref().is_err_and(|error| error.code == Code::DISK_FULL) {
+            let cursor = &mut cursors.deletions;
+            result = self.remove_events(&rows, cursor, end_ms, Scope::Deletions).await;
+        }
+        let has_events = result?;
         Ok(self.expire_ids(&rows, &mut cursors.ids, end_ms).await? || has_events)
     }
 
@@ -60,6 +67,7 @@ impl Store<'_> {
         rows: &StoreRows<'_>,
         cursor: &mut (u64, String),
         end_ms: u64,
+        scope: Scope,
     ) -> Result<bool, Error> {
         let due = rows.read(|index| index.cleanups(&*cursor, end_ms, DUE_ROWS_MAX)).await?;
         let (Some(first), Some(last)) = (due.first().cloned(), due.last().cloned()) else {
@@ -67,14 +75,18 @@ impl Store<'_> {
             return Ok(false);
         };
         *cursor = first;
+        // A skipped stream keeps its rows, so a scan from `last` could find that row forever.
+        let passes_all = scope == Scope::Deletions && due.len() < DUE_ROWS_MAX;
         let mut started = Instant::now();
-        let mut plan = Plan::new(rows, due).await?;
+        let mut plan = Plan::new(rows, due, scope).await?;
         for _ in 0..COMMANDS_MAX {
             let (command, payloads) = plan.next_command().await?;
-            self.propose(command, payloads, started).await?;
+            if !command.streams.is_empty() {
+                self.propose(command, payloads, started).await?;
+            }
             started = Instant::now();
             if plan.is_finished() {
-                *cursor = last;
+                *cursor = if passes_all { (end_ms, String::new()) } else { last };
                 break;
             }
         }

@@ -43,20 +43,22 @@ impl Lookups {
         let about_topic = |error: Error| error.about(format_args!("topic {topic:?}"));
         let has_level = self.node.feature_level() >= FeatureLevel::LOOKUPS_IN_ANY_PARTITION;
         if partition.is_none() && count > 1 && has_level {
-            Box::pin(self.choose_partitions(&partitions, &mut entries))
-                .await
-                .map_err(about_topic)?;
+            let found = Box::pin(self.search_entries(&partitions, &mut entries, bytes_max)).await;
+            return found.map_err(about_topic);
         }
         self.read_entries(&partitions, &entries, bytes_max).await.map_err(about_topic)
     }
 
-    /// Changes the partition of each entry to the one to which its key was written last, if any.
-    async fn choose_partitions(
+    /// Like [`read_entries`](Self::read_entries), from the partition to which each key was written
+    /// last. It stops searching when the response is full, because the client repeats the rest.
+    async fn search_entries(
         &self,
         partitions: &[PartitionPlacement],
         entries: &mut [Entry],
-    ) -> Result<(), Error> {
+        bytes_max: usize,
+    ) -> Result<Vec<KeyedRecord>, Error> {
         let deadline = self.node.default_deadline();
+        let (mut records, mut bytes) = (Vec::with_capacity(entries.len()), 0);
         for chunk in entries.chunks_mut(search::keys_max(partitions.len())) {
             let keys = chunk.iter().map(|(key, _)| key.clone()).collect();
             let result = search::all_shards(&self.node, partitions, keys, true, deadline).await?;
@@ -68,8 +70,18 @@ impl Lookups {
             for found in matches {
                 chunk[found.position].1 = found.partition;
             }
+            let expected = records.len() + chunk.len();
+            for found in self.read_entries(partitions, chunk, bytes_max).await? {
+                bytes += found.bytes();
+                if bytes <= bytes_max || records.is_empty() {
+                    records.push(found);
+                }
+            }
+            if records.len() < expected {
+                break;
+            }
         }
-        Ok(())
+        Ok(records)
     }
 
     /// Returns the records of the first entries, as many as fit into `bytes_max` and at least one.

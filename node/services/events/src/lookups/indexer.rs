@@ -37,6 +37,18 @@ const BACKOFF: Backoff = Backoff::from_millis(20, 5_000);
 /// Pruning scans the whole index, and retention moves the log start all the time. So each pass is
 /// followed by a pause of at least this long, and of a millisecond for each row that it kept.
 const PRUNE_PAUSE_MIN: Duration = Duration::from_secs(10);
+/// How often tombstones that hide a value are checked. Its partition does not report its removal.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Maximum time that an indexer waits for its turn to prune before it checks for new records.
+const PRUNE_WAIT: Duration = Duration::from_millis(100);
+
+/// Limits the indexers of a node that work at the same time. Pruning searches all partitions of a
+/// topic and can wait for other shards, so it must not use up the permits for indexing.
+pub(crate) struct Permits {
+    pub(crate) indexing: Semaphore,
+    pub(crate) pruning: Semaphore,
+}
 
 pub(crate) struct Indexer {
     node: Arc<Node>,
@@ -50,6 +62,8 @@ pub(crate) struct Indexer {
     prune_at: Instant,
     /// Whether the next pass has tombstones to check; `None` before the first step.
     has_tombstones: Option<bool>,
+    /// When to check the tombstones that hid a value in the last pass.
+    recheck_at: Option<Instant>,
 }
 
 /// An unfinished scan for obsolete rows.
@@ -103,13 +117,22 @@ impl Indexer {
         metrics: &Metrics,
     ) -> Self {
         let (node, shard, metrics) = (Arc::clone(node), shard.clone(), metrics.clone());
-        let (pruning, prune_at) = (None, Instant::now());
-        Self { node, shard, partition, metrics, lag: 0, pruning, prune_at, has_tombstones: None }
+        Self {
+            node,
+            shard,
+            partition,
+            metrics,
+            lag: 0,
+            pruning: None,
+            prune_at: Instant::now(),
+            has_tombstones: None,
+            recheck_at: None,
+        }
     }
 
     /// Runs until the index is disabled, or this node no longer leads the partition. Each step
     /// holds one of the node's `permits`.
-    pub(crate) async fn run(mut self, permits: Arc<Semaphore>) {
+    pub(crate) async fn run(mut self, permits: Arc<Permits>) {
         let watch = self.node.hub.watch(vec![self.partition]);
         let mut backoff = BACKOFF;
         while self.is_leader() {
@@ -143,7 +166,7 @@ impl Indexer {
         is_ready_leader(&self.shard) && !self.node.is_stopping()
     }
 
-    async fn step(&mut self, permits: &Semaphore) -> Result<Step, Error> {
+    async fn step(&mut self, permits: &Permits) -> Result<Step, Error> {
         let context = self.context();
         let found = context.read_rows(|view, space| self.state(view, space));
         let found = context.check_corruption(found).await?;
@@ -154,19 +177,24 @@ impl Indexer {
         let indexes_tombstones = tombstones::are_indexed(&self.node, state.topic);
         // An earlier leader may have left tombstones.
         let has_tombstones = *self.has_tombstones.get_or_insert(indexes_tombstones);
-        let has_obsolete = below > progress.pruned_to || has_tombstones;
+        let is_recheck_due = self.recheck_at.is_some_and(|at| Instant::now() >= at);
+        let has_obsolete = below > progress.pruned_to || has_tombstones || is_recheck_due;
         if self.pruning.is_none() && has_obsolete && Instant::now() >= self.prune_at {
             self.pruning = Some(PrunePass { below, last_key: None, kept: 0 });
-            self.has_tombstones = Some(false);
+            (self.has_tombstones, self.recheck_at) = (Some(false), None);
         }
         if lag == 0 && self.pruning.is_none() {
             return Ok(Step::Idle);
         }
-        let _permit = permits.acquire().await.expect("the semaphore is never closed");
         if lag > 0 {
+            let _permit = permits.indexing.acquire().await.expect("the semaphore is never closed");
             Box::pin(self.index_page(indexes_tombstones)).await?;
         }
-        if let Some(pass) = self.pruning.take() {
+        let wait = if lag > 0 { Duration::ZERO } else { PRUNE_WAIT };
+        if self.pruning.is_some()
+            && let Ok(_permit) = timeout(wait, permits.pruning.acquire()).await
+            && let Some(pass) = self.pruning.take()
+        {
             let pruned = Box::pin(self.prune_page(pass)).await;
             if pruned.is_err() && indexes_tombstones {
                 self.has_tombstones = Some(true);
@@ -243,9 +271,13 @@ impl Indexer {
         let mut command = IndexLookups::new(self.partition, progress);
         let Some(checked) = tombstones::check(&self.node, state.topic, &mut rows).await else {
             // Another shard's outage is no failure of this index, so only the pass starts again.
-            (self.has_tombstones, self.prune_at) = (Some(true), Instant::now() + PRUNE_PAUSE_MIN);
+            let pause = PRUNE_PAUSE_MIN.max(Duration::from_millis(pass.kept));
+            (self.has_tombstones, self.prune_at) = (Some(true), Instant::now() + pause);
             return Ok(());
         };
+        if checked.has_hiding {
+            self.recheck_at = Some(Instant::now() + RECHECK_INTERVAL);
+        }
         if checked.has_undecided {
             self.has_tombstones = Some(true);
         }

@@ -10,16 +10,18 @@ use kontiki_storage::id::PartitionId;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use crate::lookups::indexer::Indexer;
+use crate::lookups::indexer::{Indexer, Permits};
 use crate::lookups::metrics::Metrics;
 
 /// Maximum number of indexers that work at the same time. Each holds one page of a log.
 const ACTIVE_MAX: usize = 32;
+/// Maximum number of indexers that prune at the same time.
+const PRUNING_MAX: usize = 2;
 
 pub(crate) struct Indexers {
     node: Arc<Node>,
     metrics: Metrics,
-    permits: Arc<Semaphore>,
+    permits: Arc<Permits>,
     running: Mutex<Running>,
 }
 
@@ -34,7 +36,10 @@ impl Indexers {
         Self {
             node: Arc::clone(node),
             metrics: metrics.clone(),
-            permits: Arc::new(Semaphore::new(ACTIVE_MAX)),
+            permits: Arc::new(Permits {
+                indexing: Semaphore::new(ACTIVE_MAX),
+                pruning: Semaphore::new(PRUNING_MAX),
+            }),
             running: Mutex::default(),
         }
     }

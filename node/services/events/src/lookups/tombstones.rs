@@ -25,6 +25,8 @@ pub(crate) struct Checked {
     pub(crate) obsolete: Vec<Bytes>,
     /// Whether some tombstones must be checked again, because another index is behind.
     pub(crate) has_undecided: bool,
+    /// Whether some tombstones hide a value.
+    pub(crate) has_hiding: bool,
 }
 
 /// Returns a topic's partitions, if this copy of the catalog knows that their number is fixed.
@@ -71,7 +73,9 @@ pub(crate) async fn check(
     for ((at, deleted_ms), hides_value) in tombstones.into_iter().zip(hides_value) {
         if result.indexed_ms < deleted_ms {
             checked.has_undecided = true;
-        } else if !hides_value {
+        } else if hides_value {
+            checked.has_hiding = true;
+        } else {
             checked.obsolete.push(rows[at].0.clone());
         }
     }

@@ -13,6 +13,7 @@ use kontiki_shards::validation::Validation;
 use kontiki_shards::validator::EXEMPT_HEADER;
 use kontiki_shards::{Code, Error, Kind, batch};
 use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::model_mutant::ModelMutant;
 use kontiki_state::partition;
 use kontiki_state::rejection::{Rejection, StoreOperation};
 use kontiki_state::settings::{self, CompressionPolicy, Settings, UNLIMITED};
@@ -95,6 +96,12 @@ impl Log {
 
     /// Refuses a batch that is too large for its topic's codec, while shards accept no other codec.
     fn check_codec(&self, batch: &Batch, settings: &Settings) -> Result<(), Error> {
+        if ModelMutant::CompressionRefusesSmallRecords.is_enabled()
+            && matches!(settings.compression, CompressionPolicy::Only(_))
+            && batch.bytes().len() < 256
+        {
+            return Err(Error::invalid("the size of a batch", batch.bytes().len(), "256 or more"));
+        }
         if let CompressionPolicy::Only(required) = settings.compression
             && batch.header().compression != batch::codec(required)
             && !self.node.supports(FeatureLevel::KAFKA_TOPIC_SETTINGS)

@@ -21,6 +21,8 @@ use crate::feeds::{Feeds, LIVE_MS, PERSISTENT_PREFIX, event_of, is_copied_from, 
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum time between two examinations of a message, in milliseconds.
 const RESCAN_MS: i64 = 600_000;
+/// After this time, a queue's pass is continued in the next round.
+const TURN: Duration = Duration::from_secs(2);
 /// The number of messages to examine at a time.
 const PAGE_MESSAGES: u32 = 500;
 /// The pause after a page is this many times its duration, up to a maximum.
@@ -37,6 +39,8 @@ struct Progress {
     due_ms: i64,
     /// The offset after the last examined message.
     next: u64,
+    /// Whether the pass has yet to reach `head`. A busy store must not restart it before that.
+    is_paused: bool,
 }
 
 /// A queue of a persistent subscription.
@@ -108,8 +112,9 @@ async fn round(
         }
         let Some(head) = heads[&target.store] else { continue };
         let now_ms = service.node.time_ms();
-        let current = earlier.get(&id).copied().filter(|it| it.head == head && now_ms < it.due_ms);
-        let start = current.unwrap_or(Progress { head, due_ms: now_ms + RESCAN_MS, next: 0 });
+        let continues = |it: &Progress| it.is_paused || (it.head == head && now_ms < it.due_ms);
+        let fresh = Progress { head, due_ms: now_ms + RESCAN_MS, next: 0, is_paused: false };
+        let start = earlier.get(&id).copied().filter(continues).unwrap_or(fresh);
         let queue = &target.queue;
         match Box::pin(sweep(service, &target, start)).await {
             Ok(progress) => {
@@ -131,45 +136,54 @@ async fn round(
     swept
 }
 
-/// Examines the rest of a queue.
+/// Examines the rest of a queue, for one turn.
 async fn sweep(service: &Feeds, target: &Target, start: Progress) -> Result<Progress, Error> {
     let (mut progress, mut next) = (start, Some(start.next));
-    while let Some(from) = next {
+    let until = Instant::now() + TURN;
+    while let Some(from) = next.filter(|_| Instant::now() < until) {
         let started = Instant::now();
         let page = Box::pin(service.queues.peek(&target.queue, from, PAGE_MESSAGES)).await?;
         next = page.next;
         if let Some(last) = page.messages.last().and_then(|(it, _)| offset_of(&it.message_id)) {
             progress.next = last.0 + 1;
-            let due_ms = Box::pin(remove_hidden(service, target, page.messages)).await?;
+            let (due_ms, newest) = Box::pin(remove_hidden(service, target, page.messages)).await?;
             progress.due_ms = progress.due_ms.min(due_ms);
+            // The queue can grow faster than it is examined. The next pass covers the new events.
+            if newest > progress.head {
+                next = None;
+            }
         }
+        progress.next = next.unwrap_or(progress.next);
         sleep((started.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX)).await;
     }
-    Ok(progress)
+    Ok(Progress { is_paused: next.is_some(), ..progress })
 }
 
-/// Removes the copies of hidden events. Returns the time at which to examine the others again.
+/// Removes the copies of hidden events. Returns the time at which to examine the others again, and
+/// the highest position of a visible event.
 async fn remove_hidden(
     service: &Feeds,
     target: &Target,
     messages: Vec<(Message, DeliveryState)>,
-) -> Result<i64, Error> {
+) -> Result<(i64, u64), Error> {
     let (mut keys, mut copies) = (Vec::new(), Vec::new());
     for (message, state) in messages {
         if is_copied_from(&target.store, &message.headers) {
             let event = event_of(message.key.as_deref(), message.body, &message.headers);
             keys.push(EventKey::of(&event));
-            copies.push((message.message_id, state, event.time_ms));
+            copies.push((message.message_id, state, event.time_ms, event.position));
         }
     }
     let found = Box::pin(service.transactions.events.visibility(&target.store, &keys)).await?;
     let (now_ms, mut due_ms, mut ids) = (service.node.time_ms(), i64::MAX, Vec::new());
-    for ((id, state, time_ms), visibility) in copies.into_iter().zip(found.events) {
+    let mut newest = 0;
+    for ((id, state, time_ms, position), visibility) in copies.into_iter().zip(found.events) {
         // Removing a leased message would let the next one of its stream overtake it.
         let is_waiting = matches!(state, DeliveryState::Available | DeliveryState::Scheduled);
         if let Visibility::Visible(expiry_ms) = visibility {
             due_ms = due_ms.min(expiry_ms.unwrap_or(i64::MAX));
-        } else if is_waiting && now_ms >= time_ms + LIVE_MS {
+            newest = newest.max(position);
+        } else if is_waiting && now_ms.abs_diff(time_ms) >= LIVE_MS.unsigned_abs() {
             ids.push(id);
         } else {
             due_ms = due_ms.min(now_ms);
@@ -181,5 +195,5 @@ async fn remove_hidden(
             due_ms = due_ms.min(now_ms);
         }
     }
-    Ok(due_ms)
+    Ok((due_ms, newest))
 }

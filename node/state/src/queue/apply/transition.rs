@@ -10,6 +10,7 @@ use super::QueueUpdate;
 use super::delivery_end::{DeliveryEnd, Failure};
 use super::expiry::ExpiryCause;
 use crate::accounting;
+use crate::model_mutant::ModelMutant;
 use crate::mutant::{self, Mutant};
 use crate::queue::delivery::{DeliveryRow, DeliveryState, Turn};
 use crate::queue::history::FailureHistory;
@@ -57,6 +58,7 @@ impl QueueUpdate<'_> {
         let exhausted = matches!(transfer, Transfer::AttemptsExhausted);
         let moves = transfer.explicit_target().is_some()
             || self.settings.has_dead_letter()
+                && !(self.settings.fifo && ModelMutant::FifoDropsDeadLetters.is_enabled())
                 && !(exhausted && mutant::is(Mutant::QueueDropExhausted));
         if moves {
             self.release_bytes(&next)?;
