@@ -1,18 +1,29 @@
 """Three nodes of `$KONTIKI_BIN` on free loopback ports."""
 
+import contextlib
+import http.client
 import os
 import random
 import shutil
+import signal
 import socket
 import subprocess
+import threading
+import time
+from collections.abc import Iterator
 from pathlib import Path
 
-from checks import require
+from checks import equal, require
 
 NODES = (1, 2, 3)
 LISTENERS = ("client", "peer", "http", "kafka", "sqs", "amqp", "kurrentdb")
 # Below the ephemeral range, so that no connection takes the port of a stopped node.
-PORTS = range(21_000, 22_000)
+PORT_BLOCKS = range(21_000, 22_000, 25)
+# Each of these counts a bug.
+COUNTERS = (
+    "kontiki_process_accounting_underflows_total",
+    "kontiki_process_panics_total",
+)
 SETTINGS = (
     "cluster.founding_wait_ms=0",
     # Background work must happen within the few seconds that a seed takes.
@@ -33,6 +44,16 @@ def is_free(port: int) -> bool:
     return True
 
 
+def reserve_ports() -> tuple[socket.socket, range]:
+    """Returns free ports, and a socket that keeps other runs of the test off them."""
+    for first in random.sample(PORT_BLOCKS, len(PORT_BLOCKS)):
+        ports = range(first + 1, first + PORT_BLOCKS.step)
+        if all(map(is_free, ports)):
+            with contextlib.suppress(OSError):
+                return socket.create_server(("127.0.0.1", first)), ports
+    raise OSError(f"no free block of ports in {PORT_BLOCKS}")
+
+
 class Cluster:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -42,7 +63,8 @@ class Cluster:
             for name, value in os.environ.items()
             if not name.startswith("KONTIKI_")
         }
-        free = filter(is_free, random.sample(PORTS, len(PORTS)))
+        self.reservation, ports = reserve_ports()
+        free = iter(ports)
         self.ports = {(it, node): next(free) for it in LISTENERS for node in NODES}
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
@@ -109,6 +131,40 @@ class Cluster:
         for node in list(self.processes):
             self.stop(node)
         shutil.rmtree(self.directory / "data", ignore_errors=True)
+
+    @contextlib.contextmanager
+    def slowing(self, node: int) -> Iterator[None]:
+        """Pauses a node repeatedly, during the first 0.8 seconds of the block."""
+        process, ended = self.processes[node], threading.Event()
+
+        def pause() -> None:
+            for _ in range(20):
+                process.send_signal(signal.SIGSTOP)
+                has_ended = ended.wait(0.04)
+                process.send_signal(signal.SIGCONT)
+                if has_ended:
+                    return
+                time.sleep(0.001)
+
+        thread = threading.Thread(target=pause)
+        thread.start()
+        try:
+            yield
+        finally:
+            ended.set()
+            thread.join()
+        self.wait_until_healthy()
+
+    def check_counters(self) -> None:
+        """Call this before a node stops, because that resets its counters."""
+        for node in self.processes:
+            connection = http.client.HTTPConnection(self.address("http", node))
+            with contextlib.closing(connection):
+                connection.request("GET", "/metrics")
+                lines = connection.getresponse().read().decode().splitlines()
+            for name in COUNTERS:
+                counts = [it.split()[-1] for it in lines if it.startswith(name)]
+                equal("counter", f"{name} of node {node}", counts, ["0"])
 
     def check_running(self) -> None:
         for node, process in self.processes.items():

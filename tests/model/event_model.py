@@ -9,6 +9,10 @@ from values import Payload
 STORE = "_events"
 
 
+def event_type(payload: Payload) -> str:
+    return "Ordered" if (payload.value or b"").startswith(b"{") else "Noted"
+
+
 @dataclass(eq=False)
 class Event:
     # Its key is the name of the stream.

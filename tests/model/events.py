@@ -10,7 +10,8 @@ import kurrentdbclient
 import settings
 import values
 from checks import equal, refused, require
-from event_model import STORE, Event, Store, Stream
+from event_model import STORE, Event, Store, Stream, event_type
+from kontiki.cqrs import ReadModel
 from kontiki.v1 import topics_pb2
 from kurrentdbclient import StreamState
 from kurrentdbclient import exceptions as kurrent_errors
@@ -44,6 +45,10 @@ def get_store(world: World) -> Store:
     return world.store
 
 
+def read_model(world: World) -> ReadModel:
+    return ReadModel(world.clients.native, world.prefix + "model")
+
+
 @operation("events", 0.2, lambda draw: {})
 def delete_store(world: World) -> None:
     if world.store is None:
@@ -51,6 +56,9 @@ def delete_store(world: World) -> None:
     for name, stream in world.store.streams.items():
         if stream.subscribed is not None:
             world.clients.kurrentdb.delete_subscription(world.prefix, name)
+    if world.has_read_model:
+        read_model(world).delete()
+        world.has_read_model = False
     world.detach(STORE)
     world.clients.native.delete_topic(STORE)
     world.store = None
@@ -85,7 +93,7 @@ def new_events(payloads: list[Payload], tag: str | None) -> list[kontiki.NewEven
     return [
         kontiki.NewEvent(
             (it.key or b"").decode(),
-            "Noted",
+            event_type(it),
             it.value or b"",
             id=it.uuid,
             content_type="application/octet-stream",
@@ -108,7 +116,7 @@ def append_kurrentdb(
 ) -> int:
     events = [
         kurrentdbclient.NewEvent(
-            "Noted",
+            event_type(it),
             it.value or b"",
             content_type="application/octet-stream",
             id=uuid.UUID(it.uuid),
@@ -173,8 +181,6 @@ def append(
             if it[1] >= store.head:
                 break
     appended = store.events[-len(payloads) :] if watch else []
-    if not world.has_rule("live-subscribers-see-every-append"):
-        appended = without_missed(appended, seen)
     compare("live", f"a subscriber of {stream} over {watch}", seen, appended)
 
 
@@ -375,14 +381,12 @@ def read_persistent(world: World, stream: str, last: Item, strategy: Any) -> Non
             if event.id.int == last[0]:
                 break
         world.eventually(lambda: check_acknowledged(world, stream))
-    unread = model.events[model.subscribed :]
+    unread = [it for it in model.events[model.subscribed :] if not it.is_hidden]
     model.subscribed = len(model.events)
-    if world.has_rule("persistent-subscriptions-skip-deleted-events"):
-        unread = [it for it in unread if not it.is_hidden]
     delivered = {position for _, position, _ in seen}
     unread = [it for it in unread if not it.is_revealed or it.position in delivered]
     subject = f"the persistent subscription of {stream}"
-    compare("persistent", subject, seen, without_missed(unread, seen))
+    compare("persistent", subject, seen, unread)
 
 
 def check_acknowledged(world: World, stream: str) -> None:

@@ -138,7 +138,9 @@ def publish(world: World, exchange: str, item: Item, key: str, via: str) -> None
             world, model.name, key, message, in_transaction=via != "amqp"
         )
     elif via == "units":
-        world.clients.native.unit().publish(model.name, key, sent).commit()
+        world.clients.native.unit(timeout=TIMEOUT_S).publish(
+            model.name, key, sent
+        ).commit()
     else:
         done = connection.call("Exchanges/Publish", request, response, idempotent=False)
         equal("refused", "the error", done.results[0].error.message, "")
@@ -150,4 +152,3 @@ def publish(world: World, exchange: str, item: Item, key: str, via: str) -> None
         first = topic.partitions[0]
         first.last_write = first.end
         topic.append(0, Record(first.end, message.payload))
-        topic.is_hashed &= len(topic.partitions) == 1

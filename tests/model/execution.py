@@ -6,10 +6,14 @@ import traceback
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+import consumers  # noqa: F401 (registers operations)
 import events
 import exchanges  # noqa: F401 (registers operations)
 import feeds
+import offsets
+import projector
 import queue_readers
+import schemas  # noqa: F401 (registers operations)
 import topic_readers
 import topic_writers
 import units  # noqa: F401 (registers operations)
@@ -32,7 +36,7 @@ class Failed:
 
 def allow_cleanup(world: World) -> None:
     for topic in world.topics.values():
-        topic.allow_cleanup(world.has_rule("retention-spares-transactions"))
+        topic.allow_cleanup()
 
 
 def is_fault(step: Step) -> bool:
@@ -45,6 +49,7 @@ def settle(world: World) -> None:
     allow_cleanup(world)
     for topic in world.topics.values():
         topic_readers.check_offsets(world, topic)
+        offsets.check_lag(world, topic)
     for feed in world.feeds.values():
         feeds.await_feed(world, feed)
     for queue in world.queues.values():
@@ -52,14 +57,15 @@ def settle(world: World) -> None:
 
 
 def check_everything(world: World) -> None:
-    for name, topic in world.topics.items():
+    for name in world.topics:
         topic_readers.consume(world, name)
         topic_readers.look_up(world, name)
-        topic_readers.check_lag(world, topic)
     if world.store:
         events.read_store(world)
         for stream in list(world.store.streams):
             events.read_stream(world, stream)
+    if world.has_read_model:
+        projector.project(world)
 
 
 def delete_everything(world: World) -> None:
@@ -82,23 +88,16 @@ def delete_everything(world: World) -> None:
 
 
 class Executor:
-    def __init__(
-        self,
-        cluster: Cluster,
-        without: frozenset[str],
-        patience_s: float,
-        verbose: bool,
-    ) -> None:
+    def __init__(self, cluster: Cluster, patience_s: float, verbose: bool) -> None:
         self.patience_s = patience_s
         self.cluster = cluster
-        self.without = without
         self.verbose = verbose
         self.numbers = itertools.count()
 
     def run(self, steps: list[Step], patience_s: float = 0) -> Failed | None:
         patience_s = patience_s or self.patience_s
         prefix = f"r{next(self.numbers)}-"
-        world = World(self.cluster, prefix, self.without, patience_s, settle)
+        world = World(self.cluster, prefix, patience_s, settle)
         done: list[Step] = []
         failed = None
         try:
@@ -115,6 +114,7 @@ class Executor:
                     print(f"  {time.monotonic() - started:5.2f} s  {step}")
             check_everything(world)
             delete_everything(world)
+            self.cluster.check_counters()
         except Failure as failure:
             failed = Failed(done, failure.check, str(failure))
         except Exception as error:
@@ -134,6 +134,7 @@ class Executor:
                     self.cluster.check_running()
                     self.cluster.start()
                     delete_everything(world)
+                    self.cluster.check_counters()
         except Exception:
             self.cluster.destroy()
             self.cluster.start()

@@ -39,6 +39,7 @@ def move_leaders(world: World, node: int) -> None:
 )
 def restart(world: World, nodes: list[int], graceful: bool) -> None:
     world.clients.close()
+    world.cluster.check_counters()
     for node in nodes:
         world.cluster.stop(node, graceful and len(nodes) == 1)
     world.cluster.start()
@@ -54,6 +55,7 @@ def back_up_and_restore(world: World) -> None:
     shutil.rmtree(backups, ignore_errors=True)
     world.cluster.command("backup", "create", str(backups))
     world.clients.close()
+    world.cluster.check_counters()
     world.cluster.destroy()
     world.cluster.start()
     world.cluster.command("backup", "restore", str(backups))

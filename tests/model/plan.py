@@ -16,6 +16,8 @@ import values
 T = TypeVar("T")
 Arguments = dict[str, Any]
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
+# The number of operations in a plan, after the initial ones.
+STEPS = 60
 
 
 class Omitted(Exception):

@@ -7,6 +7,8 @@ from settings import Settings
 from values import Payload
 
 State = Literal["available", "leased", "scheduled"]
+# An upper bound for the batch header, and for the key and headers of a message.
+OVERHEAD_BYTES = 1024
 
 
 @dataclass(eq=False)
@@ -51,17 +53,33 @@ class Queue:
 
     @property
     def is_limited(self) -> bool:
-        return self.settings["length_max"] != "-1"
+        return {self.settings["length_max"], self.settings["bytes_max"]} != {"-1"}
 
-    @property
-    def is_full(self) -> bool:
-        limit = int(self.settings["length_max"])
-        return self.is_limited and len(self.messages) >= limit
+    def fits(self, messages: list[Message], overhead: int) -> bool:
+        size = sum(len(it.payload.value or b"") + overhead for it in messages)
+        return not (
+            0 <= int(self.settings["length_max"]) < len(messages)
+            or 0 <= int(self.settings["bytes_max"]) < size
+        )
 
-    @property
-    def refuses(self) -> bool:
-        drops = self.settings["overflow"].endswith("-head") and self.having("available")
-        return self.is_full and not drops
+    def displaced_by(self, new: Message, overhead: int = 0) -> list[Message] | None:
+        """Returns the messages that make room for a new one; None if it is refused."""
+        drops = self.settings["overflow"].endswith("-head")
+        heads = self.having("available") if drops else []
+        for count in range(len(heads) + 1):
+            kept = [it for it in self.messages if it not in heads[:count]]
+            if self.fits([*kept, new], overhead):
+                return heads[:count]
+        return None
+
+    def is_clear(self, new: Message, identity: tuple[object, ...] | None) -> bool:
+        """Whether the docs define the outcome of a send, whatever its overhead."""
+        displaced = self.displaced_by(new)
+        return (
+            displaced == self.displaced_by(new, OVERHEAD_BYTES)
+            and self.fits([new], OVERHEAD_BYTES)
+            and (displaced == [] or identity not in self.deduplicated)
+        )
 
     def priority(self, requested: int) -> int:
         capped = min(requested, int(self.settings["priority_max"]))
@@ -84,12 +102,11 @@ class Queue:
         if identity in self.deduplicated:
             return False
         overflow = self.settings["overflow"]
-        if self.refuses:
+        if (displaced := self.displaced_by(message)) is None:
             if overflow == "reject-dead-letter":
                 self.dead_letter(message, "maxlen")
             return False
-        if self.is_full:
-            head = self.having("available")[0]
+        for head in displaced:
             self.messages.remove(head)
             if overflow == "dead-letter-head":
                 self.dead_letter(head, "maxlen")
@@ -167,7 +184,7 @@ def is_predictable(queue: Queue) -> bool:
     if any(map(queue.is_exhausted, queue.having("available"))):
         return False
     return not queue.is_limited or (
-        len(queue.messages) <= int(settings["length_max"])
+        queue.fits(queue.messages, OVERHEAD_BYTES)
         and settings["priority_max"] == "0"
         and settings["limit_scope"] == "stored"
         and (settings["length_counted"] == "all" or not queue.having("leased"))

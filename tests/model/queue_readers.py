@@ -3,9 +3,12 @@
 import base64
 import contextlib
 import dataclasses
+import functools
 from collections.abc import Callable, Iterator
+from queue import SimpleQueue
 from typing import Any, NamedTuple
 
+import grpc
 import kontiki
 import queue_model
 import values
@@ -155,9 +158,18 @@ def receive_grpc(world: World, name: str) -> Iterator[Delivery | None]:
 
 
 @contextlib.contextmanager
-def receive_amqp(world: World, name: str) -> Iterator[Delivery | None]:
+def receive_amqp(
+    world: World, name: str, is_pushed: bool = False
+) -> Iterator[Delivery | None]:
     with world.clients.amqp.channel() as channel:
-        method, properties, body = channel.basic_get(name)
+        if is_pushed:
+            channel.basic_qos(prefetch_count=1)
+            pushed = channel.consume(name, inactivity_timeout=world.patience_s)
+            method, properties, body = next(pushed)
+            # The message stays leased, and its settlement brings no further one.
+            channel.cancel()
+        else:
+            method, properties, body = channel.basic_get(name)
 
         def settle(action: str) -> None:
             if action == "acknowledge":
@@ -202,20 +214,69 @@ def receive_sqs(world: World, name: str) -> Iterator[Delivery | None]:
     yield Delivery(values.id_in(attributes.items()), body, settle)
 
 
+class Stream:
+    """A streaming receive with credit for one message."""
+
+    def __init__(self, world: World, name: str) -> None:
+        self.requests: SimpleQueue[bytes | None] = SimpleQueue()
+        self.send(queue=name, lease_ms=LONG_S * 1000, credit=1)
+        address = world.cluster.address("client", world.clients.node)
+        options = [("grpc.max_receive_message_length", -1)]
+        self.channel = grpc.insecure_channel(address, options)
+        call = self.channel.stream_stream("/kontiki.v1.Queue/StreamingReceive")
+        responses = call(iter(self.requests.get, None), timeout=4 * world.patience_s)
+        self.responses = map(queue_pb2.StreamingReceiveResponse.FromString, responses)
+
+    def send(self, **fields: Any) -> None:
+        request = queue_pb2.StreamingReceiveRequest(**fields)
+        self.requests.put(request.SerializeToString())
+
+    def receive(self) -> Delivery:
+        (it,) = next(
+            response.messages for response in self.responses if response.messages
+        )
+
+        def settle(action: str) -> None:
+            fields = {"release": {"failed": True}} if action == "fail" else {action: {}}
+            self.send(settlements=[{"receipt": it.receipt, **fields}])
+            (result,) = next(self.responses).results
+            equal("refused", "the error of a settlement", result.error.message, "")
+
+        return Delivery(payload_of(it).id, it.body, settle)
+
+    def close(self) -> None:
+        self.requests.put(None)
+        self.channel.close()
+
+
+@contextlib.contextmanager
+def receive_stream(world: World, name: str) -> Iterator[Delivery]:
+    with contextlib.closing(Stream(world, name)) as stream:
+        yield stream.receive()
+
+
 RECEIVERS: dict[str, Any] = {
     "grpc": receive_grpc,
     "amqp": receive_amqp,
     "sqs": receive_sqs,
+    "grpc-stream": receive_stream,
+    "amqp-consume": functools.partial(receive_amqp, is_pushed=True),
 }
+# They cannot report that there is no message.
+PUSHED = ("grpc-stream", "amqp-consume")
+
+
+def can_hold(model: Queue) -> bool:
+    held = dataclasses.replace(model.messages[0], state="leased")
+    return queue_model.is_predictable(dataclasses.replace(model, messages=[held]))
 
 
 def possible_action(model: Queue, via: str, action: str) -> str:
     """Replaces an action that the protocol lacks, or whose outcome is not defined."""
-    if via == "grpc":
-        held = dataclasses.replace(model.messages[0], state="leased")
-        holding = dataclasses.replace(model, messages=[held])
-        can_hold = queue_model.is_predictable(holding)
-        return "release" if action == "hold" and not can_hold else action
+    if via.startswith("grpc"):
+        is_held = via == "grpc" and can_hold(model)
+        return "release" if action == "hold" and not is_held else action
+    via = via.removesuffix("-consume")
     if action == "acknowledge" or (via, action) == ("amqp", "reject"):
         return action
     # SQS dead-letters only at the next receive.
@@ -240,24 +301,33 @@ def receive(world: World, queue: str, via: str, actions: list[str]) -> None:
         if index:
             world.settle()
         allowed = model.deliverable()
+        if via in PUSHED and not allowed:
+            return
         with RECEIVERS[via](world, model.name) as delivery:
-            subject = f"{model.name} over {via}"
             if delivery is None:
-                require(not allowed, "starved", f"{subject} delivers nothing")
+                require(not allowed, "starved", f"{model.name} delivers nothing")
                 return
-            message = leased_message(world, model, delivery)
-            expected = [it.payload.id for it in allowed]
-            detail = f"{subject} delivers #{delivery.id}, expected one of {expected}"
-            require(message in allowed, "delivery", detail)
-            received = Payload(delivery.id, message.payload.key, delivery.body)
-            equal("content", f"a message of {subject}", received, message.payload)
-            message.state, message.lease = "leased", delivery.native
-            message.deliveries += 1
+            message = record_delivery(world, model, delivery, allowed)
             if (action := possible_action(model, via, action)) != "hold":
                 delivery.settle(action)
                 model.settle(message, action)
-                if via != "grpc":
+                if not via.startswith("grpc"):
                     message.failures = None
+
+
+def record_delivery(
+    world: World, model: Queue, delivery: Delivery, allowed: list[Message]
+) -> Message:
+    """Checks that one of the `allowed` messages was delivered, and returns it."""
+    message = leased_message(world, model, delivery)
+    expected = [it.payload.id for it in allowed]
+    detail = f"{model.name} delivers #{delivery.id}, expected one of {expected}"
+    require(message in allowed, "delivery", detail)
+    received = Payload(delivery.id, message.payload.key, delivery.body)
+    equal("content", f"a message of {model.name}", received, message.payload)
+    message.state, message.lease = "leased", delivery.native
+    message.deliveries += 1
+    return message
 
 
 def leased_message(world: World, model: Queue, delivery: Delivery) -> Message:

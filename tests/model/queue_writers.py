@@ -14,7 +14,7 @@ from checks import equal, refused
 from kontiki.messages import encode_message
 from kontiki.v1 import inspection_pb2, queue_pb2
 from plan import Arguments, Draw, operation
-from queue_model import Message, Queue
+from queue_model import OVERHEAD_BYTES, Message, Queue
 from settings import Settings
 from values import Item, Payload
 from world import World
@@ -22,8 +22,6 @@ from world import World
 from clients import TIMEOUT_S
 
 DEAD_LETTERS = "dlq"
-# The batch header, and the headers that the nodes and gateways add.
-OVERHEAD_BYTES = 1024
 AWS_BYTES_MAX = {"sqs": 1 << 20, "sns": 256 << 10}
 # Longer than any run, and shorter than any time to live that is drawn.
 LONG_S = 1800
@@ -53,9 +51,9 @@ def applicable(world: World, queue: str, changes: Settings) -> Settings:
     """Omits the settings that would make transfers into the queue wait, or cycle."""
     omitted = set()
     if queue == DEAD_LETTERS:
-        omitted |= {"length_max", "dead_letter", "dead_letter_exchange"}
+        omitted |= {"length_max", "bytes_max", "dead_letter", "dead_letter_exchange"}
     if any(feed.queue == queue for feed in world.feeds.values()):
-        omitted |= {"length_max", "message_bytes_max"}
+        omitted |= {"length_max", "bytes_max", "message_bytes_max"}
     return {
         name: value.replace("PREFIX-", world.prefix)
         for name, value in changes.items()
@@ -246,16 +244,16 @@ def send(
             explicit = (explicit or f"unique-{item[0]}") if model.has("fifo") else ""
         identity = model.identity(message, explicit)
         if via == "sns" and explicit and identity:
-            scope = None if world.has_rule("sns-topic-scope") else identity[0]
-            identity = model.sns_topic, scope, explicit
-        if model.is_full and identity in model.deduplicated:
-            continue  # The docs do not say which of the two checks comes first.
+            identity = model.sns_topic, explicit
+        if not model.is_clear(message, identity):
+            continue
+        is_refused = model.displaced_by(message) is None
         with contextlib.ExitStack() as expecting:
-            if model.refuses:
+            if is_refused:
                 expecting.enter_context(refused("a full queue", *REFUSALS))
             if via == "grpc":
                 sent = outgoing(message, deduplication_id=explicit, **options)
-                send_grpc(world, model, sent)
+                send_grpc(world, model, sent, is_refused)
             elif via == "amqp":
                 publish_amqp(world, "", model.name, message, priority, explicit)
             else:
@@ -269,8 +267,10 @@ def send(
             world.settle()
 
 
-def send_grpc(world: World, model: Queue, message: kontiki.OutgoingMessage) -> None:
-    if not model.refuses:
+def send_grpc(
+    world: World, model: Queue, message: kontiki.OutgoingMessage, is_refused: bool
+) -> None:
+    if not is_refused:
         world.clients.native.send(model.name, message)
         return
     # The client would retry until the queue has room.

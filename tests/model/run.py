@@ -10,19 +10,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import kontiki
+import mutants
 import settings
 from checks import Failure
 from cluster import Cluster
 from execution import Executor
-from plan import Draw, Step, draw_plan
-from world import RULES
-
-STEPS = 60
+from plan import STEPS, Draw, Step, draw_plan
 
 
 def all_features() -> list[str]:
     """Returns the names that enough plans consider, so that no list can be outdated."""
-    features = set(RULES)
+    features: set[str] = set()
     for seed in range(200):
         draw = Draw(seed, frozenset())
         draw_plan(draw, STEPS)
@@ -45,7 +43,7 @@ def parse_options() -> argparse.Namespace:
         default=[],
         choices=features,
         metavar="FEATURE",
-        help="omit an area, operation, protocol, setting, value or rule (repeatable)",
+        help="omit an area, operation, protocol, setting or value (repeatable)",
     )
     add(
         "--shorten-seconds",
@@ -59,6 +57,7 @@ def parse_options() -> argparse.Namespace:
         default=30,
         help="time that background work may take (default: 30)",
     )
+    add("--mutants", action="store_true", help="detect each deliberate bug")
     add("--replay", type=Path, metavar="FILE", help="run the operations of a failure")
     add("--verbose", action="store_true", help="print each operation and its duration")
     return parser.parse_args()
@@ -81,9 +80,7 @@ def results(cluster: Cluster, options: argparse.Namespace) -> Iterator[bool]:
     cluster.start()
     with kontiki.Client(cluster.addresses("client")) as client:
         settings.check_declared(cluster, client)
-    executor = Executor(
-        cluster, frozenset(options.without), options.patience_seconds, options.verbose
-    )
+    executor = Executor(cluster, options.patience_seconds, options.verbose)
     for name, steps in plans(options):
         started = time.monotonic()
         if (failed := executor.run(steps)) is None:
@@ -104,7 +101,12 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="kontiki-model.") as directory:
         cluster = Cluster(Path(directory))
         try:
-            for outcome in results(cluster, options):
+            run = (
+                mutants.results(cluster)
+                if options.mutants
+                else results(cluster, options)
+            )
+            for outcome in run:
                 outcomes.append(outcome)
         except (Failure, OSError, KeyboardInterrupt) as error:
             print(f"FAILED run: {str(error) or 'interrupted'}")

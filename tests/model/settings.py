@@ -25,7 +25,7 @@ Table = dict[str, tuple[str, ...] | Excluded]
 Settings = dict[str, str]
 
 HOUR = "3600000"
-NO_SCHEMAS = Excluded("the model has no schemas")
+IN_SCHEMAS = Excluded("the operations of schemas.py set it")
 MESSAGE_BYTES_MAX = ("1048588", "524288", "2097152")
 DURABILITY = ("quorum-fsync", "quorum-memory", "leader")
 
@@ -33,7 +33,7 @@ TOPIC: Table = {
     "cleanup_policy": ("delete", "compact", "compact,delete", "none"),
     "compaction_lag_ms_max": ("-1", "100", HOUR),
     "compaction_lag_ms_min": ("0", HOUR),
-    "compaction_spares_recent": Excluded("creating a topic through Kafka sets it"),
+    "compaction_spares_recent": ("false", "true"),
     "compression": ("producer", *CODECS),
     "delete_retention_ms": ("86400000", "0"),
     "dirty_ratio_min": ("0.5", "0", "1"),
@@ -45,7 +45,7 @@ TOPIC: Table = {
     "producers_max": ("5000", "100"),
     "retention_bytes": ("-1", "1", "1073741824"),
     "retention_ms": ("604800000", "-1", HOUR),
-    "schema_subject": NO_SCHEMAS,
+    "schema_subject": IN_SCHEMAS,
     "timestamp_ahead_ms_max": (HOUR, "-1", "60000"),
     "timestamp_behind_ms_max": ("-1", HOUR),
     "timestamp_type": ("create-time", "log-append-time"),
@@ -62,11 +62,11 @@ TOPIC_PROFILES: list[Settings] = [
 # Where a short time would make the outcome depend on the speed of the machine, the
 # value is an hour: the setting is then in use, and must change nothing. The names of
 # other objects get the prefix of the run.
-ONE_CONSUMER = Excluded("the model does not track which consumers are attached")
+IN_CONSUMERS = Excluded("the operations of consumers.py set it")
 QUEUE: Table = {
     "attempts_counted": ("deliveries", "failures"),
     "attempts_max": ("0", "1", "2"),
-    "auto_delete": ONE_CONSUMER,
+    "auto_delete": IN_CONSUMERS,
     "backoff.class.NAME": ("base=10,factor=1,max=10",),
     "backoff_base_ms": ("100", "0", "10"),
     "backoff_factor": ("2", "1"),
@@ -78,7 +78,7 @@ QUEUE: Table = {
     "breaker_min_attempts": ("20", "1000"),
     "breaker_open_ms": ("30000", "1000"),
     "breaker_window_ms": ("60000", "10000"),
-    "bytes_max": ("-1", "1073741824"),
+    "bytes_max": ("-1", "9000", "80000"),
     "consumer_timeout_ms": ("30000", "60000"),
     "dead_letter": ("", "PREFIX-dlq"),
     "dead_letter_exchange": ("", "PREFIX-dlx"),
@@ -89,7 +89,7 @@ QUEUE: Table = {
     "deduplication_window_ms": ("300000", HOUR),
     "delay_ms": ("0", "50"),
     "durability": DURABILITY,
-    "exclusive": ONE_CONSUMER,
+    "exclusive": IN_CONSUMERS,
     "expires_ms": ("-1", HOUR),
     "fair_groups": ("false", "true"),
     "fifo": ("false", "true"),
@@ -109,10 +109,10 @@ QUEUE: Table = {
     "rejected_may_return": ("false", "true"),
     "retention_ms": ("-1", HOUR),
     "retroactive_delay": ("false", "true"),
-    "schema_subject": NO_SCHEMAS,
+    "schema_subject": IN_SCHEMAS,
     "send_rate_max": ("0", "100000"),
     "send_rate_scope": ("queue", "group"),
-    "single_active_consumer": ONE_CONSUMER,
+    "single_active_consumer": IN_CONSUMERS,
     "time_to_live_ms": ("-1", HOUR),
     "track_ms": ("0", HOUR),
 }
@@ -125,6 +125,8 @@ QUEUE_PROFILES: list[Settings] = [
     {"dead_letter": "PREFIX-dlq", "fifo": "true"},
     {"fifo": "true", "deduplication_scope": "group"},
     {"length_max": "2", "purge_scope": "all"},
+    {"bytes_max": "9000"},
+    {"dead_letter": "PREFIX-dlq", "bytes_max": "9000", "overflow": "dead-letter-head"},
     {"priority_max": "5"},
 ]
 

@@ -4,10 +4,14 @@ Compaction and retention run in the background, so the model tracks what they ma
 removed by now, and separately what they must remove eventually.
 """
 
+import time
 from dataclasses import dataclass, field
 
 from settings import HOUR, Settings
 from values import Payload
+
+# An upper bound for the difference between the clocks of two shards.
+CLOCK_DIFFERENCE_S = 0.1
 
 
 @dataclass
@@ -22,12 +26,17 @@ class Record:
     transaction: str | None = None
     is_aborted: bool = False
     may_be_removed: bool = False
+    # The bounds of its append time, by the clock of the test.
+    earliest_s: float = 0
+    latest_s: float = 0
+
+    def precedes(self, other: "Record") -> bool:
+        return self.latest_s + CLOCK_DIFFERENCE_S < other.earliest_s
 
 
 @dataclass
 class Partition:
     records: list[Record] = field(default_factory=list)
-    markers: list[int] = field(default_factory=list)
     end: int = 0
     # The bounds of the log start offset.
     start_min: int = 0
@@ -35,6 +44,8 @@ class Partition:
     # The first offset of the last write, which has one batch or more.
     last_write: int = 0
     committed: int | None = None
+    # The producer whose open transaction commits an offset, and that offset.
+    pending: tuple[str, int] | None = None
 
     @property
     def stable_end(self) -> int:
@@ -64,12 +75,14 @@ class Partition:
         ]
 
     def end_transaction(self, producer: str, commit: bool) -> None:
+        if self.pending and self.pending[0] == producer:
+            self.committed = self.pending[1] if commit else self.committed
+            self.pending = None
         written = [it for it in self.records if it.transaction == producer]
         for record in written:
             record.transaction, record.is_aborted = None, not commit
         if written:
-            self.markers.append(self.end)
-            self.end += 1
+            self.end += 1  # The marker.
 
 
 @dataclass
@@ -77,11 +90,8 @@ class Topic:
     name: str
     settings: Settings
     partitions: list[Partition]
-    # Kafka does not compact the active segment, and its applications rely on that.
-    has_active_segment: bool = False
-    # Whether each key is in the partition that its producer's partitioner chooses now.
-    is_hashed: bool = True
-    was_compacted: bool = False
+    # The end of the previous operation, by the clock of the test.
+    settled_s: float = 0
 
     def has_policy(self, policy: str) -> bool:
         return policy in self.settings["cleanup_policy"].split(",")
@@ -89,7 +99,7 @@ class Topic:
     @property
     def spares_recent(self) -> bool:
         lag_max = self.settings["compaction_lag_ms_max"]
-        return self.has_active_segment and lag_max != "100"
+        return self.settings["compaction_spares_recent"] == "true" and lag_max != "100"
 
     @property
     def compacts(self) -> bool:
@@ -108,6 +118,7 @@ class Topic:
 
     def append(self, number: int, record: Record) -> None:
         partition = self.partitions[number]
+        record.earliest_s, record.latest_s = self.settled_s, time.monotonic()
         partition.records.append(record)
         partition.end += 1
 
@@ -122,9 +133,9 @@ class Topic:
             due = max(due, partition.last_write)
         return min(due, partition.stable_end)
 
-    def allow_cleanup(self, spare_transactions: bool) -> None:
+    def allow_cleanup(self) -> None:
         """Notes what the current settings allow the nodes to remove from now on."""
-        self.was_compacted |= self.compacts
+        self.settled_s = time.monotonic()
         for partition in self.partitions:
             if self.compacts:
                 for record in partition.obsolete():
@@ -134,9 +145,7 @@ class Topic:
                     is_last = record.offset == partition.stable_end - 1
                     if record.payload.value is None and not is_last:
                         record.may_be_removed = True
-            bound = self.retention_bound(partition)
-            if spare_transactions:
-                bound = min(bound, partition.stable_end)
+            bound = min(self.retention_bound(partition), partition.stable_end)
             partition.start_max = max(partition.start_max, bound)
 
     def retention_bound(self, partition: Partition) -> int:

@@ -11,7 +11,7 @@ import grpc
 import kontiki
 import values
 from checks import equal, require
-from kontiki.v1 import groups_pb2, log_pb2, pubsub_pb2
+from kontiki.v1 import log_pb2, pubsub_pb2
 from plan import operation
 from topic_model import Partition, Record, Topic
 from topic_writers import any_topic, get_topic
@@ -264,19 +264,32 @@ def await_cleanup(world: World, topic: str) -> None:
     consume(world, topic)
 
 
-def lookup_results(partition: Partition, key: bytes) -> list[Payload | None]:
-    """Returns the results that a lookup of a key may have."""
+def indexed(partition: Partition, key: bytes) -> list[Record | None]:
+    """Returns each record that the index may have for a key, and None for no record."""
     newest = partition.newest().get(key)
     # A lookup may or may not include the records behind an open transaction.
-    records = [newest] if newest else []
+    records: list[Record | None] = [newest] if newest else []
     records += (
         it
         for it in partition.records
         if it.payload.key == key and it.offset >= partition.stable_end
         if not it.transaction and not it.is_aborted
     )
-    results = [None if it.payload.value is None else it.payload for it in records]
-    if newest is None or newest.offset < partition.start_max:
+    if newest is None or not partition.is_certain(newest):
+        records.append(None)
+    return records
+
+
+def lookup_results(partitions: list[Partition], key: bytes) -> list[Payload | None]:
+    """Returns the results that a lookup may have: the last write to any partition."""
+    indexes = [indexed(it, key) for it in partitions]
+    results = [
+        None if record.payload.value is None else record.payload
+        for index in indexes
+        for record in filter(None, index)
+        if not any(all(it and record.precedes(it) for it in other) for other in indexes)
+    ]
+    if all(None in index for index in indexes):
         results.append(None)
     return results
 
@@ -293,80 +306,17 @@ def look_up(world: World, topic: str) -> None:
     equal("lookup", "the order of keys", keys, sorted(keys))
     written = (it.payload.key for part in model.partitions for it in part.records)
     for key in sorted({*keys, *filter(None, written), b"absent"}):
-        homes = [
-            number
-            for number, partition in enumerate(model.partitions)
-            if any(it.payload.key == key for it in partition.records)
-        ]
+        found = [("get", lookups.get(key), model.partitions)]
         for number, partition in enumerate(model.partitions):
-            found = {"list": listed.get((number, key))}
-            if number in homes:
-                found["get from a partition"] = lookups.get(key, partition=number)
-            if homes in ([], [number]) and model.is_hashed:
-                found["get"] = lookups.get(key)
-            allowed = lookup_results(partition, key)
-            for how, record in found.items():
-                result = None if record is None else from_native(record).payload
-                detail = f"{how}: {key!r} of {model.name}/{number} is {result}"
-                require(result in allowed, "lookup", f"{detail}, expected {allowed}")
-
-
-@operation(
-    "topics",
-    2,
-    lambda draw: {
-        "topic": any_topic(draw),
-        "unread": draw.one(0, 0, 1, 3),
-        "via": draw.feature("grpc", "kafka"),
-    },
-)
-def commit_offsets(world: World, topic: str, unread: int, via: str) -> None:
-    """Commits like a consumer that has processed all but `unread` records."""
-    model = get_topic(world, topic)
-    offsets = {}
-    for number, partition in enumerate(model.partitions):
-        if len(records := partition.visible()) > unread:
-            offsets[number] = partition.committed = records[-1 - unread].offset + 1
-    if not offsets:
-        return
-    if via == "grpc":
-        request = groups_pb2.ResetOffsetsRequest(group=model.name)
-        for number, offset in offsets.items():
-            request.offsets.add(topic=model.name, partition=number, offset=offset)
-        response = groups_pb2.ResetOffsetsResponse
-        done = world.clients.call("Groups/ResetOffsets", request, response)
-        equal("refused", "failures", list(done.failures), [])
-    else:
-        position = confluent_kafka.TopicPartition
-        positions = [position(model.name, *it) for it in offsets.items()]
-        with world.clients.kafka_consumer(model.name) as consumer:
-            consumer.commit(offsets=positions, asynchronous=False)
-    check_lag(world, model)
-
-
-def check_lag(world: World, model: Topic) -> None:
-    if all(partition.committed is None for partition in model.partitions):
-        return
-    request = groups_pb2.DescribeGroupRequest(group=model.name)
-    response = groups_pb2.DescribeGroupResponse
-    group = world.clients.call("Groups/DescribeGroup", request, response)
-    lags = {it.partition: it for it in group.offsets}
-    for number, partition in enumerate(model.partitions):
-        if (offset := partition.committed) is None:
-            continue
-        subject = f"{model.name}/{number}"
-        require(number in lags, "commit", f"the group has no offset for {subject}")
-        equal("commit", subject, lags[number].offset, offset)
-        ahead = [it for it in partition.records if it.offset >= offset]
-        least = sum(partition.is_certain(it) and not it.is_aborted for it in ahead)
-        most = partition.end - offset
-        # Compaction leaves gaps that count as lag, also in place of markers.
-        is_exact = not model.was_compacted or not ahead
-        if world.has_rule("markers-are-not-lag") and is_exact:
-            most = len(ahead)
-        lag = lags[number].records
-        detail = f"{subject} has a lag of {lag}, expected {least} to {most}"
-        require(least <= lag <= most, "lag", detail)
+            found.append((f"list of {number}", listed.get((number, key)), [partition]))
+            if any(it.payload.key == key for it in partition.records):
+                record = lookups.get(key, partition=number)
+                found.append((f"get from {number}", record, [partition]))
+        for how, record, partitions in found:
+            allowed = lookup_results(partitions, key)
+            result = None if record is None else from_native(record).payload
+            detail = f"{how}: {key!r} of {model.name} is {result}, expected {allowed}"
+            require(result in allowed, "lookup", detail)
 
 
 @operation("topics", 1, lambda draw: {"topic": any_topic(draw)})

@@ -77,7 +77,11 @@ def create_topic(
 ) -> None:
     """Creates a topic, after deleting an existing one of that name."""
     name, changes = world.prefix + topic, changes or {}
-    merged = settings.defaults(settings.TOPIC) | changes
+    merged = settings.defaults(settings.TOPIC)
+    if via == "kafka":
+        # Kafka does not compact the active segment, and its applications rely on that.
+        merged["compaction_spares_recent"] = "true"
+    merged |= changes
     if not topic_model.is_valid(merged):
         return
     if topic in world.topics:
@@ -99,7 +103,6 @@ def create_topic(
     if rest := {it: value for it, value in changes.items() if it not in KAFKA_NAMES}:
         request = topics_pb2.AlterTopicRequest(topic=name, set=rest)
         world.clients.call("Topics/AlterTopic", request, topics_pb2.AlterTopicResponse)
-    model.has_active_segment = world.has_rule("kafka-topics-spare-recent-records")
 
 
 @operation(
@@ -133,7 +136,6 @@ def add_partition(world: World, topic: str) -> None:
     )
     world.clients.native.connection.forget_topic(model.name)
     model.partitions.append(Partition())
-    model.is_hashed = False
 
 
 @operation(
@@ -206,9 +208,8 @@ def produce(
     if via == "grpc":
         written = write_grpc(world, model, payloads, codec, timestamp_ms)
     else:
-        options = {"compression.type": codec, "partitioner": partitioner}
-        options["enable.idempotence"] = via != "kafka"
-        producer = kafka_producer(world, options, transaction)
+        is_idempotent = via != "kafka"
+        producer = kafka_producer(world, transaction, codec, partitioner, is_idempotent)
         written = write_kafka(producer, model, payloads, timestamp_ms)
     record_written(
         model,
@@ -219,14 +220,16 @@ def produce(
     )
 
 
-def draw_transaction(draw: Draw) -> Arguments:
+def draw_producer(draw: Draw) -> Arguments:
     number = draw.one(0, 0, 1)
     draw.producers.append(f"p{number}")
-    return {
+    return {"producer": f"p{number}", "codec": draw.codecs[number]}
+
+
+def draw_transaction(draw: Draw) -> Arguments:
+    return draw_producer(draw) | {
         "topic": any_topic(draw),
         "items": draw.items(),
-        "producer": f"p{number}",
-        "codec": draw.codecs[number],
         "is_old": draw.chance(0.1, "old-timestamps"),
     }
 
@@ -292,7 +295,12 @@ def produce_invalid(world: World, topic: str, flaw: str, via: str) -> None:
         if via == "grpc":
             write_grpc(world, model, [payload], "none", timestamp_ms)
         else:
-            write_kafka(kafka_producer(world, {}, None), model, [payload], timestamp_ms)
+            write_kafka(
+                kafka_producer(world, is_idempotent=False),
+                model,
+                [payload],
+                timestamp_ms,
+            )
 
 
 def write_grpc(
@@ -343,10 +351,16 @@ def write_kafka(
 
 
 def kafka_producer(
-    world: World, options: dict[str, Any], transaction: str | None
+    world: World,
+    transaction: str | None = None,
+    codec: str = "none",
+    partitioner: str = "murmur2_random",
+    is_idempotent: bool = True,
 ) -> confluent_kafka.Producer:
     if transaction in world.transactions:
         return world.transactions[transaction]
+    options: dict[str, Any] = {"compression.type": codec, "partitioner": partitioner}
+    options["enable.idempotence"] = is_idempotent
     if transaction:
         options["transactional.id"] = world.prefix + transaction
         options["transaction.timeout.ms"] = 900_000

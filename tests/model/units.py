@@ -1,17 +1,22 @@
 """Units of work, which write to a topic, a queue and a stream together."""
 
+import contextlib
 from concurrent.futures import ThreadPoolExecutor
 
 import events
 import faults
 import kontiki
+import offsets
 import queue_writers
+import topic_readers
 import topic_writers
-from checks import equal, refused, require
+from checks import refused, require
 from cluster import NODES
 from plan import Arguments, Draw, operation
 from values import Item
 from world import World
+
+from clients import TIMEOUT_S, Clients
 
 # Gives the copies of an item in different targets different ids.
 MESSAGE_IDS, EVENT_IDS = 100_000, 200_000
@@ -27,6 +32,8 @@ def draw_unit(draw: Draw) -> Arguments:
     ):
         if area in draw.areas and draw.chance(0.75):
             arguments[name] = target
+    if "topic" in arguments and draw.chance(0.4, "unit-offsets"):
+        arguments["unread"] = draw.one(0, 1)
     arguments["mode"] = draw.weighted(
         {"commit": 4, "repeat": 1, "conflict": 1, "prepare": 1, "prepare-abort": 0.5}
     )
@@ -44,10 +51,11 @@ def unit(
     queue: str | None = None,
     acknowledge: str | None = None,
     stream: str | None = None,
+    unread: int | None = None,
     between: str | None = None,
 ) -> None:
     """Commits a unit. `between` is a fault between its preparation and its decision."""
-    work, is_prepared = world.clients.native.unit(), "prepare" in mode
+    work, is_prepared = world.clients.native.unit(timeout=TIMEOUT_S), "prepare" in mode
     records, messages, payloads, held = [], [], [], []
     if topic:
         log = topic_writers.get_topic(world, topic)
@@ -59,6 +67,10 @@ def unit(
                 log.name, it.value, key=it.key, headers=it.headers, partition=chosen
             )
             records.append((it, number))
+        consumed = {} if unread is None else offsets.consumed(log, unread)
+        for number, offset in consumed.items():
+            expected = log.partitions[number].committed
+            work.commit_offset(log.name, log.name, number, offset, expected=expected)
     if queue and not (target := queue_writers.get_queue(world, queue)).is_limited:
         size = int(target.settings["message_bytes_max"])
         for number, kind, key in items:
@@ -98,11 +110,12 @@ def unit(
         for it, number in records:
             earlier = sum(other == number for _, other, _ in written)
             written.append((it, number, log.partitions[number].end + earlier))
-            log.is_hashed &= len(log.partitions) == 1
     else:
         return
     if topic:
         topic_writers.record_written(log, written)
+        for number, offset in consumed.items():
+            log.partitions[number].committed = offset
     for message in messages:
         target.send(message, target.identity(message, ""))
     for message in held:
@@ -132,44 +145,57 @@ def decide(world: World, work: kontiki.Unit, commit: bool, between: str | None) 
         "first": draw.item(),
         "second": draw.item(),
         "node": draw.one(*NODES),
+        "is_slow": draw.chance(0.7, "slow-node"),
     },
 )
 def dependent_units(
-    world: World, topic: str, stream: str, first: Item, second: Item, node: int
+    world: World,
+    topic: str,
+    stream: str,
+    first: Item,
+    second: Item,
+    node: int,
+    is_slow: bool,
 ) -> None:
-    """Commits a unit as soon as another's event is visible, so its record follows."""
+    """Commits a unit as soon as another's event is visible, so its record follows.
+
+    The first unit goes through `node`, which may be slow.
+    """
     log, store = topic_writers.get_topic(world, topic), events.get_store(world)
     model = store.streams[stream]
     if model.is_tombstoned:
         return
     records = topic_writers.payloads_for(log, [first, second])
-    log.is_hashed &= len(log.partitions) == 1
     with (
-        kontiki.Client(world.cluster.addresses("client", node)) as other,
+        contextlib.closing(Clients(world.cluster, node)) as one,
+        contextlib.closing(Clients(world.cluster, node % len(NODES) + 1)) as other,
         ThreadPoolExecutor(1) as pool,
     ):
         works = []
-        for client, it in zip((other, world.clients.native), records, strict=True):
+        for client, it in zip((one.native, other.native), records, strict=True):
             item = it.id + EVENT_IDS, "tiny", None
             payloads = events.payloads_for(store, stream, [item])
             condition = {stream: events.condition(model, "current")}
-            work = client.unit().append(
+            work = client.unit(timeout=TIMEOUT_S).append(
                 events.new_events(payloads, None), expect=condition
             )
             work.produce(
                 log.name, it.value, key=it.key, headers=it.headers, partition=0
             )
             works.append(work)
+            client.events().head()  # Connects before the node is slow.
             store.append(stream, payloads, None)
-        pending = pool.submit(works[0].commit)
-        reader = world.clients.native.events()
-        while not pending.done() and reader.head() < store.head - 1:
-            pass  # Any pause would let the first unit finish.
-        try:
-            last = works[1].commit()
-        finally:
-            earlier = pending.result()
-    offsets = [earlier.records[0].offset, last.records[0].offset]
-    equal("unit order", "the offsets of dependent units", offsets, sorted(offsets))
-    written = [(it, 0, offset) for it, offset in zip(records, offsets, strict=True)]
+        with world.cluster.slowing(node) if is_slow else contextlib.nullcontext():
+            pending = pool.submit(works[0].commit)
+            reader = other.native.events()
+            while not pending.done() and reader.head() < store.head - 1:
+                pass  # Any pause would let the first unit finish.
+            try:
+                works[1].commit()
+            finally:
+                pending.result()
+    end = log.partitions[0].end
+    written = [(it, 0, end + index) for index, it in enumerate(records)]
     topic_writers.record_written(log, written)
+    world.settle()
+    topic_readers.consume(world, topic, uncommitted=True)

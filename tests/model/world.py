@@ -15,15 +15,6 @@ from topic_model import Topic
 from clients import Clients
 
 T = TypeVar("T")
-# Rules of the model that `--without` can switch off, to look past a known fault.
-RULES = (
-    "markers-are-not-lag",
-    "kafka-topics-spare-recent-records",
-    "retention-spares-transactions",
-    "sns-topic-scope",
-    "live-subscribers-see-every-append",
-    "persistent-subscriptions-skip-deleted-events",
-)
 
 
 @dataclass
@@ -40,14 +31,12 @@ class World:
         self,
         cluster: Cluster,
         prefix: str,
-        without: frozenset[str],
         patience_s: float,
         settle: Callable[["World"], None],
     ) -> None:
         self.cluster = cluster
         # Runs share the cluster, so their objects have different names.
         self.prefix = prefix
-        self.without = without
         self.patience_s = patience_s
         self.clients = Clients(cluster, 1)
         # Kafka's producers reconnect by themselves, so they outlive `clients`.
@@ -61,6 +50,7 @@ class World:
         self.feeds: dict[str, Feed] = {}
         self.store: Store | None = None
         self.sns_topics: list[str] = []
+        self.has_read_model = False
 
     def detach(self, name: str) -> None:
         """Prepares the deletion of an object, which takes its bindings with it."""
@@ -72,10 +62,6 @@ class World:
                 feed.offsets.clear()
             elif name in (feed.source, feed.queue):
                 self.clients.native.delete_feed(self.feeds.pop(key).name)
-
-    def has_rule(self, rule: str) -> bool:
-        assert rule in RULES
-        return rule not in self.without
 
     def eventually(self, check: Callable[[], T]) -> T:
         return checks.eventually(check, self.patience_s)
