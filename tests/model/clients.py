@@ -69,6 +69,14 @@ class Clients:
 
     @cached_property
     def amqp(self) -> Any:
+        return self.connect_amqp()
+
+    @cached_property
+    def amqp_publisher(self) -> Any:
+        """pika would raise a refused publish again in a consumer's event loop."""
+        return self.connect_amqp()
+
+    def connect_amqp(self) -> Any:
         url = f"amqp://{self.cluster.address('amqp', self.node)}?heartbeat=0"
         connection = pika.BlockingConnection(pika.URLParameters(url))
         self.closing.callback(

@@ -160,7 +160,7 @@ def publish_amqp(
         priority=priority or None,
         headers={name: value for name, value in headers.items() if value},
     )
-    with world.clients.amqp.channel() as channel:
+    with world.clients.amqp_publisher.channel() as channel:
         if in_transaction:
             channel.tx_select()
         else:
