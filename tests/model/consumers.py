@@ -84,8 +84,6 @@ def use_temporary_queue(
             world.clients.native.describe_queue(model.name)
 
     world.eventually(is_deleted)
-    # The name is free only once the catalog has the deletion too.
-    world.clients.native.delete_queue(model.name, missing_ok=True)
     # Its dead letter can be redriven to a queue of that name.
     del world.queues[queue]
     create_queue(world, queue, {})

@@ -35,7 +35,7 @@ fn add_file(store: &Store) -> Result<(), String> {
 
 #[expect(unsafe_code, reason = "the `rocksdb` crate cannot change database-wide options")]
 fn set_limits(db: &DB, values: [&CStr; 2]) -> Result<(), String> {
-    // From `rocksdb/c.h`.
+    // SAFETY: the signatures are those in `rocksdb/c.h`.
     unsafe extern "C" {
         fn rocksdb_set_db_options(
             db: *mut c_void,

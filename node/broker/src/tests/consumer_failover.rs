@@ -195,6 +195,18 @@ async fn declaring_a_closed_queue_creates_a_new_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_name_of_a_queue_that_is_reported_as_deleted_is_free() {
+    let node = node().await;
+    node.declare("q", &[AUTO_DELETE]).await;
+    let queues = &node.broker.services.queues;
+    let topic = queues.queue("q").unwrap().0.topic;
+    queues.close_if(topic, DeleteIf { unused: true, empty: false }).await.unwrap();
+    assert_eq!(node.session.describe_queue("q").await.unwrap_err().code, Code::UNKNOWN_QUEUE);
+    node.create_queue("q", &[]).await;
+    assert_ne!(node.describe("q").await.queue_id, topic.0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn consumers_keep_their_roles_when_the_feature_level_is_raised() {
     let (disk, old) =
         (Disk::new(), FeatureRange { newest: FeatureLevel(8), ..FeatureRange::THIS_RELEASE });

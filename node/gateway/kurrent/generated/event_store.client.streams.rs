@@ -91,8 +91,6 @@ pub mod read_response {
         StreamNotFound(super::StreamReference),
         #[prost(message, tag = "8")]
         CaughtUp(super::CaughtUp),
-        /// The subscription is no longer live, and may have missed deleted events. It has the same
-        /// fields.
         #[prost(message, tag = "9")]
         FellBehind(super::CaughtUp),
     }

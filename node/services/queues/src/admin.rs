@@ -143,11 +143,17 @@ impl Queues {
             if_not_exists: create.if_not_exists,
             queue: Some(queue),
         };
-        if create.if_not_exists && !create.validate_only {
+        if !create.validate_only && (create.if_not_exists || self.is_closed(&name).await) {
             self.redeclare(&name).await;
         }
         let (id, _) = self.topics.create_located(create, locator).await?;
         Ok((id, name))
+    }
+
+    /// Whether a transient queue is in the catalog, although its leader reports it as deleted.
+    async fn is_closed(self: &Arc<Self>, name: &str) -> bool {
+        self.queue(name).is_ok_and(|(_, settings)| settings.is_transient())
+            && Box::pin(self.describe_queue(name)).await.is_err_and(|it| it.kind == Kind::NotFound)
     }
 
     /// Changes a queue's settings and returns all its settings. If a name is in both `set` and
