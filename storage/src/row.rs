@@ -52,6 +52,8 @@ pub struct BatchRow {
     pub producer: Option<RowProducer>,
     /// Size of each message, as counted toward its queue's byte limit.
     pub sizes: Sizes,
+    /// Number of offsets whose records were deleted, and are empty in the payload.
+    pub erased: u32,
 }
 
 /// The size of each record in a batch; empty if sizes are not recorded. If all sizes are equal,
@@ -84,7 +86,7 @@ impl Sizes {
     }
 
     fn read(row: &mut Bytes) -> Option<Self> {
-        if row.is_empty() {
+        if row.is_empty() || row.first() == Some(&ERASED) {
             return Some(Self::default());
         }
         let (tag, count) = (row.try_get_u8().ok()?, row.try_get_u32().ok()? as usize);
@@ -96,6 +98,7 @@ impl Sizes {
 const INLINE: u8 = 0;
 const STORED: u8 = 1;
 const SIZES: u8 = 1;
+const ERASED: u8 = 2;
 
 impl BatchRow {
     /// Encodes the row.
@@ -138,6 +141,10 @@ impl BatchRow {
             }
         }
         self.sizes.write(&mut out);
+        if self.erased > 0 {
+            out.put_u8(ERASED);
+            out.put_u32(self.erased);
+        }
         out.freeze()
     }
 
@@ -186,6 +193,11 @@ impl BatchRow {
                 _ => return None,
             },
             sizes: Sizes::read(row)?,
+            erased: match row.try_get_u8().ok() {
+                None => 0,
+                Some(ERASED) => row.try_get_u32().ok().filter(|count| *count > 0)?,
+                Some(_) => return None,
+            },
         };
         row.is_empty().then_some(read)
     }

@@ -28,6 +28,7 @@ mod damage;
 mod draining;
 mod durability;
 mod eras;
+mod erasure;
 mod event_store_refusals;
 mod events_append;
 mod events_read;

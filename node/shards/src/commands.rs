@@ -287,6 +287,7 @@ fn retry_safety(command: &partition::Command) -> Retries {
         | Command::Rewrite { .. }
         | Command::CleanEvents(_)
         | Command::SkipBatch { .. }
+        | Command::EraseRecords(_)
         | Command::FinishSweep { .. }
         | Command::RaiseLevel { .. } => Retries::Safe,
         // Committing an offset is idempotent, because offsets only increase. Resetting one is

@@ -18,7 +18,7 @@
 //! * [`headers`]: reserved headers, and the properties that all protocols share
 //! * [`validation`]: checking values against schemas; [`validator`]: the registry's side of it
 //! * [`dead_letter_targets`]: the queues that a queue's dead letters can reach
-//! * `refusal_log`: warnings about schema violations
+//! * `refusal_log`: warnings about schema violations; `erasure`: deleted records in live batches
 //! * [`trace`]: the trace contexts of messages, and the spans that link to them
 //! * [`NameFilter`]: the names that a client may see; [`error`]: errors returned to callers
 
@@ -34,6 +34,7 @@ mod catalog_sync;
 mod claim;
 mod commands;
 pub mod dead_letter_targets;
+mod erasure;
 pub mod error;
 pub mod filters;
 pub mod headers;

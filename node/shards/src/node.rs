@@ -102,6 +102,8 @@ pub struct Node {
     validator: OnceLock<Weak<dyn Validator>>,
     pub(crate) schema_refusals: Counter,
     pub(crate) refusal_log: RefusalLog,
+    /// The setting `raft.erasure_deadline_ms`.
+    pub(crate) erasure_deadline_ms: u64,
     reads_waiting: Gauge,
     raft_metrics: kontiki_raft::Metrics,
     stopping: watch::Sender<bool>,
@@ -136,6 +138,7 @@ impl Node {
             hub: Arc::clone(&hub),
             queues: Arc::clone(&start.queues),
         };
+        let erasure_deadline_ms = start.raft.erasure_deadline_ms;
         let raft_metrics = kontiki_raft::Metrics::default();
         let (raft, committer) = RaftNode::start(kontiki_raft::RaftNodeConfig {
             node,
@@ -177,6 +180,7 @@ impl Node {
             validator: OnceLock::new(),
             schema_refusals: Counter::default(),
             refusal_log: RefusalLog::default(),
+            erasure_deadline_ms,
             reads_waiting,
             raft_metrics,
             stopping: watch::channel(false).0,
@@ -210,8 +214,8 @@ impl Node {
         self.validator.get().and_then(Weak::upgrade)
     }
 
-    /// Starts the tasks that track shard leaders and quorum losses, and renew the lease that
-    /// guarantees that this node's catalog copy is current.
+    /// Starts the tasks that track shard leaders and quorum losses, renew the lease that guarantees
+    /// that this node's catalog copy is current, and erase deleted records.
     pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
         tasks.spawn_with("leader polling", self, |it| {
             Box::pin(it.router.watch_leaders(Duration::from_secs(1)))
@@ -219,6 +223,7 @@ impl Node {
         tasks.spawn_with("quorum checks", self, |it| Box::pin(it.router.watch_quorums()));
         tasks.spawn_with("catalog lease renewal", self, |it| Box::pin(it.renew_catalog_lease()));
         tasks.spawn_with("catalog lease expiry", self, |it| Box::pin(it.catalog.watch_lease()));
+        tasks.spawn_with("record erasure", self, |it| Box::pin(crate::erasure::run(it)));
     }
 
     /// Shuts down gracefully; call it after transferring leaderships. Streams release their

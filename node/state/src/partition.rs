@@ -10,6 +10,7 @@
 mod apply;
 mod command;
 mod compaction;
+pub mod erasure;
 pub mod events;
 mod hooks;
 mod kind;
@@ -25,7 +26,9 @@ mod state;
 pub mod transaction;
 
 pub use self::apply::append::{self, AppendCheck, AppendSource};
-pub use self::command::{Append, Command, CommitPosition, OriginRow, POSITIONS_MAX, PositionKey};
+pub use self::command::{
+    Append, Command, CommitPosition, EraseRecords, OriginRow, POSITIONS_MAX, PositionKey,
+};
 pub use self::compaction::{
     BatchChange, CHANGES_MAX, CompactionState, Replacement, SWEEPS_KEPT, SweepEnd,
 };

@@ -1,12 +1,13 @@
 //! Removes records from a batch, for log compaction. The other records are copied as encoded, so
-//! they keep their offsets and timestamps, and the batch may become sparse.
+//! they keep their offsets and timestamps, and the batch may become sparse. Erasure empties
+//! records instead, so the batch keeps its offsets.
 
 use bytes::{BufMut, BytesMut};
 
 use crate::compression::Compressor;
 use crate::limits::at_most;
 use crate::{
-    Batch, BatchHeader, Compression, Decompressor, Error, HEADER_BYTES, Limits, RecordRef,
+    Batch, BatchHeader, Compression, Decompressor, Error, HEADER_BYTES, Limits, RecordRef, varint,
 };
 
 /// The result of [`Batch::retain`].
@@ -64,6 +65,42 @@ impl Batch {
         }
         kept.extend_from_slice(plain.get(run).unwrap_or_default());
         encode(header, kept, limits).map(Retained::Some)
+    }
+
+    /// Returns this batch with no key, no headers and an empty value in the records that `selects`
+    /// accepts. All offsets and timestamps stay, as do the codec and the producer.
+    ///
+    /// # Errors
+    /// Same as [`Batch::retain`].
+    pub fn erase(
+        &self,
+        limits: &Limits,
+        decompressor: &mut Decompressor,
+        mut selects: impl FnMut(&RecordRef<'_>) -> bool,
+    ) -> Result<Self, Error> {
+        let (plain, header) = (self.decompressed(limits, decompressor)?, *self.header());
+        let mut records = self.record_refs(&plain, limits);
+        let (mut out, mut empty, mut start) = (BytesMut::new(), BytesMut::new(), 0);
+        while let Some(record) = records.next() {
+            let record = record?;
+            let end = plain.len().saturating_sub(records.bytes_left());
+            if selects(&record) {
+                let time = record.timestamp.saturating_sub(header.base_timestamp);
+                let offset = record.offset.saturating_sub(header.base_offset);
+                empty.clear();
+                // Attributes, deltas, key length, value length and header count. A null value would
+                // be a tombstone.
+                for field in [0, time, offset, -1, 0, 0] {
+                    varint::write(&mut empty, field);
+                }
+                varint::write(&mut out, i64::try_from(empty.len()).unwrap_or(i64::MAX));
+                out.put_slice(&empty);
+            } else {
+                out.put_slice(plain.get(start..end).unwrap_or_default());
+            }
+            start = end;
+        }
+        encode(header, out.into(), limits)
     }
 }
 

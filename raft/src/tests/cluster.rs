@@ -64,6 +64,7 @@ impl Machine for BatchMachine {
             append_time: 0,
             producer: None,
             sizes: Sizes::default(),
+            erased: 0,
         };
         batch.put(Family::State, row_key, row.encode());
         Ok(Bytes::new())

@@ -144,6 +144,7 @@ fn owner(space: Space, n: u64) -> Bytes {
 fn row(at: PayloadLocation) -> BatchRow {
     BatchRow {
         sizes: crate::row::Sizes::new(&[3, 4]),
+        erased: 0,
         payload: PayloadRef::Stored(at),
         last_offset_delta: 0,
         record_count: 1,

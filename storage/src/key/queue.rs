@@ -223,6 +223,12 @@ pub fn settled(space: Space, queue: PartitionId, base_offset: Offset) -> Bytes {
     with_u64(space, SETTLED, queue, base_offset.0)
 }
 
+/// Key range of the [`settled`] rows of a queue's batches with base offsets in `from..to`.
+#[must_use]
+pub fn settled_range(space: Space, queue: PartitionId, from: Offset, to: Offset) -> KeyRange {
+    KeyRange { start: settled(space, queue, from), end: settled(space, queue, to) }
+}
+
 /// Key of a stored deduplication id.
 #[must_use]
 pub fn deduplication(space: Space, queue: PartitionId, id: [u8; 16]) -> Bytes {

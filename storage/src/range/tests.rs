@@ -43,6 +43,7 @@ impl Replica {
                 append_time: 0,
                 producer: None,
                 sizes: Sizes::default(),
+                erased: 0,
             };
             let full_key = key::batch(replica.space, PartitionId(1), Offset(*offset));
             let row_key = Bytes::copy_from_slice(key::strip_space(&full_key));

@@ -6,6 +6,7 @@ mod cleanup;
 pub(crate) mod compact;
 mod create;
 mod delete;
+mod erase;
 mod expire;
 mod feature_level;
 mod position;
@@ -80,8 +81,7 @@ impl Partitions {
                 delete::drain(self, queues, context, *partition, *limit)
             }
             Command::UpdateSettings { partition, settings, settings_version, queue } => {
-                let version = *settings_version;
-                let queue = queue.as_ref();
+                let (version, queue) = (*settings_version, queue.as_ref());
                 settings::apply(self, queues, context, *partition, settings, version, queue)
             }
             Command::Retain { partition, limit } => trim::retain(self, context, *partition, *limit),
@@ -106,6 +106,7 @@ impl Partitions {
             &Command::SkipBatch { partition, base_offset, record_count } => {
                 Ok(skip::apply(self, queues, context, partition, base_offset, record_count)?)
             }
+            Command::EraseRecords(command) => Ok(erase::apply(self, queues, context, command)?),
             Command::CleanEvents(command) => events::clean(self, context, command),
             Command::AppendEvents(command) => {
                 let valid = events::check(self, &mut context, command)?;

@@ -240,6 +240,29 @@ pub enum Command {
         #[n(2)]
         record_count: u32,
     },
+    /// Replaces a batch with the entry's first payload, in which its deleted records are empty.
+    /// Changes nothing unless exactly those records are deleted. Replies like [`Command::Rewrite`].
+    /// Requires the feature level [`ERASED_RECORDS`](FeatureLevel::ERASED_RECORDS).
+    #[n(21)]
+    EraseRecords(#[n(0)] EraseRecords),
+}
+
+/// The arguments of [`Command::EraseRecords`].
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct EraseRecords {
+    /// The batch's partition.
+    #[cbor(n(0), with = "crate::codec::id")]
+    pub partition: PartitionId,
+    /// The batch's base offset.
+    #[cbor(n(1), with = "crate::codec::id")]
+    pub base_offset: Offset,
+    /// Number of records in the batch, which compaction may have lowered since.
+    #[n(2)]
+    pub record_count: u32,
+    /// The records that are empty in the payload: ascending ranges of offset deltas, each without
+    /// its end.
+    #[n(3)]
+    pub deleted: Vec<(u32, u32)>,
 }
 
 /// Identifies the row with which a queue deduplicates the messages moved to it from one source

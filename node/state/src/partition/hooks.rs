@@ -8,6 +8,7 @@ use kontiki_storage::{Error, View, WriteBatch};
 use crate::apply::Context;
 use crate::level::FeatureLevel;
 use crate::partition::Partitions;
+use crate::partition::read::Batch;
 
 /// Keeps the delivery state of queues consistent with their partitions. All errors are storage
 /// errors.
@@ -54,6 +55,14 @@ pub trait QueueHooks {
         id: PartitionId,
         end: Offset,
     ) -> Result<bool, Error>;
+
+    /// Returns a batch's settled messages as ascending ranges of offset deltas.
+    fn settled(
+        &self,
+        view: &dyn View,
+        queue: PartitionId,
+        batch: &Batch,
+    ) -> Result<Vec<(u32, u32)>, Error>;
 
     /// Deletes the rows in a range. Uses a range tombstone only if there are many.
     fn clear(

@@ -1,13 +1,13 @@
 //! Finds the record batch of a queue message, and removes batches once all their messages are
 //! settled.
 
-use bytes::{Buf, Bytes};
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
 use kontiki_storage::key::{self, queue as keys};
 use kontiki_storage::payload::PayloadRef;
 
 use super::machine::QueueContext;
+use crate::partition::erasure::Deletions;
 use crate::partition::read::Batch;
 use crate::partition::{PartitionState, decode_batch};
 
@@ -40,13 +40,14 @@ pub(super) fn settle(
         _ => ctx.get(&row_key)?,
     };
     let before = match &known {
-        None => 0,
-        Some(row) => decode_count(ctx, row)?,
+        None => Deletions::default(),
+        Some(row) => Deletions::decode(ctx.space, row)?,
     };
-    let settled = before + messages;
+    let settled = before.count + messages;
     assert!(settled <= batch.row.record_count, "a message of batch {base} was settled twice");
     if settled < batch.row.record_count {
-        ctx.put(row_key, encode_count(settled));
+        let row = before.raised_to(settled, ctx.stamp.time_ms).encode(ctx.level);
+        ctx.put(row_key, row);
         return Ok(());
     }
     if known.is_some() {
@@ -58,15 +59,7 @@ pub(super) fn settle(
 /// Returns the number of settled messages in a stored batch.
 pub(super) fn settled_count(ctx: &mut QueueContext<'_>, base: Offset) -> Result<u32, Error> {
     let row = ctx.get(&keys::settled(ctx.space, ctx.id, base))?;
-    row.map_or(Ok(0), |row| decode_count(ctx, &row))
-}
-
-fn encode_count(settled: u32) -> Bytes {
-    Bytes::copy_from_slice(&settled.to_be_bytes())
-}
-
-fn decode_count(ctx: &QueueContext<'_>, mut row: &[u8]) -> Result<u32, Error> {
-    if row.len() == 4 { Ok(row.get_u32()) } else { Err(ctx.corrupt("settled", "invalid length")) }
+    row.map_or(Ok(0), |row| Deletions::decode(ctx.space, &row).map(|settled| settled.count))
 }
 
 fn remove(

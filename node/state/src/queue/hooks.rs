@@ -8,6 +8,7 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use crate::apply::Context;
 use crate::level::FeatureLevel;
+use crate::partition::read::Batch;
 use crate::partition::{Partitions, QueueHooks};
 use crate::queue::consumers::ConsumerSummary;
 use crate::queue::machine::{Machine, Queue, Queues};
@@ -112,6 +113,15 @@ impl QueueHooks for Queues {
             keys::rows_of(space, id).try_for_each(|range| self.clear(view, batch, range))?;
         }
         Ok(true)
+    }
+
+    fn settled(
+        &self,
+        view: &dyn View,
+        queue: PartitionId,
+        batch: &Batch,
+    ) -> Result<Vec<(u32, u32)>, Error> {
+        super::read::settled(view, self.space, queue, batch)
     }
 
     fn clear(

@@ -253,6 +253,31 @@ pub fn message_state(
     Ok(is_queued.then(|| (MessageState::Available, super::Message::plain())))
 }
 
+/// Returns a batch's settled messages as ascending ranges of offset deltas, each without its end.
+/// The result can be wrong if `view` changes during the call.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn settled(
+    view: &dyn View,
+    space: Space,
+    id: PartitionId,
+    batch: &Batch,
+) -> Result<Vec<(u32, u32)>, Error> {
+    let mut ranges: Vec<(u32, u32)> = Vec::new();
+    let Some(state) = queue(view, space, id)? else { return Ok(ranges) };
+    for delta in 0..=batch.row.last_offset_delta {
+        let offset = Offset(batch.base_offset.0 + u64::from(delta));
+        if message_state(view, space, id, &state, offset)?.is_none() {
+            match ranges.last_mut() {
+                Some((_, end)) if *end == delta => *end += 1,
+                Some(_) | None => ranges.push((delta, delta + 1)),
+            }
+        }
+    }
+    Ok(ranges)
+}
+
 /// Returns one of a queue's redrives (moves of its messages to other queues).
 ///
 /// # Errors

@@ -9,6 +9,7 @@ mod costs;
 mod delays;
 mod deletion;
 mod draining;
+mod erasure;
 mod failures;
 mod fairness;
 mod frozen;

@@ -1,7 +1,9 @@
 //! Searches the data directories of real nodes for deleted keys and values.
 
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
+use kontiki_client::{Client, Options};
 use kontiki_it::{Cluster, LaunchConfig, files, http, wait};
 use kontiki_proto::v1;
 
@@ -29,6 +31,27 @@ async fn produce(cluster: &Cluster, topic: &str, text: &str) {
     }
 }
 
+fn run(cluster: &Cluster, line: &str) {
+    let mut command = kontiki(cluster, &line.split(' ').collect::<Vec<_>>());
+    let input = File::open(cluster.directory().join("input")).unwrap();
+    expect_success(&command.stdin(input).output().unwrap());
+}
+
+/// Acknowledges one message of a batch whose other message stays, and appends to an event stream.
+async fn send_and_append(cluster: &Cluster) {
+    fs::write(cluster.directory().join("input"), format!("\"{DELETED}\"\n")).unwrap();
+    run(cluster, "queue create jobs");
+    let address = cluster.addresses()[0].to_string();
+    let admin = Client::new(Options::bootstrap(&[&address])).unwrap().admin();
+    let message =
+        |body: &'static str| v1::OutgoingMessage { body: body.into(), ..Default::default() };
+    let (queue, messages) = ("jobs".to_owned(), vec![message(DELETED), message(KEPT)]);
+    admin.send(v1::SendRequest { queue, messages, ..Default::default() }).await.unwrap();
+    run(cluster, "queue receive jobs --wait-ms 20s --ack");
+    run(cluster, "event create-store orders");
+    run(cluster, "event append order-1 --type Created --store orders");
+}
+
 fn holders(directory: &Path, text: &str) -> Vec<PathBuf> {
     let mut paths = files::list_recursive(directory);
     // Only the disk reserve is larger. Files may be removed during the search.
@@ -52,14 +75,15 @@ async fn wait_until_stored(cluster: &Cluster, text: &str) {
 async fn small_and_large_deleted_values_leave_the_files_of_every_node() {
     let launch = LaunchConfig { config: Some(CONFIG.to_owned()), ..LaunchConfig::default() };
     let mut cluster = Cluster::launch("erasure", 3, launch).await;
+    send_and_append(&cluster).await;
     for (topic, text) in [("deleted", DELETED), ("kept", KEPT), ("trimmed", DELETED)] {
         produce(&cluster, topic, text).await;
     }
     wait_until_stored(&cluster, DELETED).await;
-    let trim = ["topic", "delete-records", "trimmed", "--partition", "0", "--all"];
-    for arguments in [&trim[..], &["topic", "delete", "deleted"][..]] {
-        expect_success(&kontiki(&cluster, arguments).output().unwrap());
-    }
+    run(&cluster, "topic delete-records trimmed --partition 0 --all");
+    run(&cluster, "topic delete deleted");
+    // Deleting only the stream would wait up to 16 seconds for the store's cleanup.
+    run(&cluster, "topic delete orders");
     cluster.node(3).kill();
     cluster.node(3).start();
     cluster.wait_ready().await;
@@ -74,4 +98,6 @@ async fn small_and_large_deleted_values_leave_the_files_of_every_node() {
         assert_eq!(http::metric(&metrics, "kontiki_raft_erasure_deadline_seconds"), Some(4.0));
     }
     wait_until_stored(&cluster, KEPT).await;
+    let receive = ["queue", "receive", "jobs", "--wait-ms", "20s"];
+    assert!(expect_success(&kontiki(&cluster, &receive).output().unwrap()).contains(KEPT));
 }

@@ -86,6 +86,7 @@ mod tests {
             append_time: 5,
             producer: None,
             sizes: Sizes::default(),
+            erased: 0,
         };
         let event = NewEvent { stream: "order".to_owned(), ..NewEvent::default() };
         let events = BTreeMap::from([(11, (event.clone(), 7)), (13, (event, 8))]);

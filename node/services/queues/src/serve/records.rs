@@ -1,5 +1,6 @@
 //! Reads the records of queue messages on the leader.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use bytes::Bytes;
 use kontiki_raft::Shard;
 use kontiki_records::BatchBuilder;
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::leader_read::ReadContext;
+use kontiki_shards::leader_read::{ReadContext, StorageResult};
 use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Error, Node};
 use kontiki_state::partition::read::Batch;
@@ -147,15 +148,16 @@ async fn find(
                 batches.extend(rows::batch_of(view, space, queue, Offset(*offset))?);
             }
         }
-        Ok(batches)
+        let erased = erased_among(view, space, queue, &batches, &offsets)?;
+        Ok((batches, erased))
     };
-    let mut batches = reading.check_corruption(reading.read_rows(find)).await?;
+    let (mut batches, erased) = reading.check_corruption(reading.read_rows(find)).await?;
     batches.sort_by_key(|batch| batch.base_offset);
     batches.dedup_by_key(|batch| batch.base_offset);
     let wanted = |batch: Batch| {
         let (base, next) = (batch.base_offset.0, batch.next_offset().0);
         let mut wanted: Vec<(u32, usize)> = (offsets.iter().enumerate())
-            .filter(|(_, offset)| (base..next).contains(offset))
+            .filter(|(_, offset)| (base..next).contains(offset) && !erased.contains(*offset))
             .map(|(at, offset)| {
                 (u32::try_from(offset - base).expect("the offset is within the batch"), at)
             })
@@ -164,6 +166,7 @@ async fn find(
         (batch, wanted)
     };
     let mut parts: Vec<BatchSelection> = batches.into_iter().map(wanted).collect();
+    parts.retain(|(_, wanted)| !wanted.is_empty());
     // For a FIFO queue, keep offset order. A response that is cut at its size limit then never has
     // a group's later message without the earlier ones.
     let settings = settings_of(&reading.node.catalog, queue);
@@ -171,6 +174,32 @@ async fn find(
         parts.sort_by_key(|(_, wanted)| wanted.iter().map(|(_, at)| *at).min());
     }
     Ok(parts)
+}
+
+/// Returns the `offsets` whose records may be empty in `batches`, because their messages were
+/// settled after the caller chose them.
+fn erased_among(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    batches: &[Batch],
+    offsets: &[u64],
+) -> StorageResult<BTreeSet<u64>> {
+    let mut erased = BTreeSet::new();
+    for batch in batches.iter().filter(|batch| batch.row.erased > 0) {
+        let (state, range) =
+            (rows::queue(view, space, queue)?, batch.base_offset.0..batch.next_offset().0);
+        for &offset in offsets.iter().filter(|offset| range.contains(*offset)) {
+            let message = match &state {
+                Some(state) => rows::message_state(view, space, queue, state, Offset(offset))?,
+                None => None,
+            };
+            if message.is_none() {
+                erased.insert(offset);
+            }
+        }
+    }
+    Ok(erased)
 }
 
 /// Copies as many `wanted` records as fit in `budget` bytes into a new batch, and returns their

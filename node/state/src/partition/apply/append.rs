@@ -373,6 +373,7 @@ pub(crate) fn store(
             base_sequence: producer.base_sequence.0,
         }),
         sizes,
+        erased: 0,
     };
     let reply = BatchAppendReply {
         base_offset,

@@ -121,6 +121,8 @@ fn check_change(
         record_count: new.record_count,
         // The search by timestamp requires that no batch exceeds its running maximum.
         max_timestamp: new.max_timestamp.min(old.row.max_timestamp).max(-1),
+        // The leader may have read the records before they were erased.
+        erased: 0,
         ..old.row.clone()
     };
     is_valid.then_some((old, Some(row)))

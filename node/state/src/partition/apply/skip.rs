@@ -62,7 +62,7 @@ pub(super) fn apply(
     Ok(Reply::Compacted { applied: true })
 }
 
-fn replace_payload(
+pub(super) fn replace_payload(
     batch: &mut WriteBatch,
     (space, id): (Space, PartitionId),
     state: &mut PartitionState,

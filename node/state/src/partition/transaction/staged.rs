@@ -36,6 +36,7 @@ pub fn stage_payload(
         append_time: context.stamp.time_ms,
         producer: None,
         sizes: Sizes::default(),
+        erased: 0,
     };
     append::put_row(context.batch, key::batch(space, STAGED, Offset(slot)), &row);
 }
