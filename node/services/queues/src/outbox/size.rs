@@ -43,7 +43,8 @@ impl StoredSize {
         Self {
             offsets: batch.base_offset..batch.next_offset(),
             bytes: batch.row.payload.len(),
-            records: batch.row.record_count.max(1) as usize,
+            // Erased records take almost no space, so they would lower the average size.
+            records: batch.row.record_count.saturating_sub(batch.row.erased).max(1) as usize,
         }
     }
 }

@@ -100,7 +100,7 @@ fn check_change(
     change: &BatchChange,
     payloads: &[PayloadRef],
 ) -> Option<ValidChange> {
-    // Every replacement lowers the record count, so the count identifies the batch's version.
+    // Every compaction lowers the record count, so the count identifies the remaining records.
     if old.row.record_count != change.record_count {
         return None;
     }
