@@ -65,7 +65,7 @@ class Queue:
     def displaced_by(self, new: Message, overhead: int = 0) -> list[Message] | None:
         """Returns the messages that make room for a new one; None if it is refused."""
         drops = self.settings["overflow"].endswith("-head")
-        heads = self.having("available") if drops else []
+        heads = self.having("available") + self.having("scheduled") if drops else []
         for count in range(len(heads) + 1):
             kept = [it for it in self.messages if it not in heads[:count]]
             if self.fits([*kept, new], overhead):
