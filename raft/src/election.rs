@@ -9,6 +9,8 @@
 //!   silent replica, such as the failed leader, delays nothing.
 //! - A replica neither asks for nor grants one while it stores another replica's vote, and for
 //!   twice as long afterwards, because the other disks may be as slow as its own.
+//! - Of two replicas that ask at the same time, the one with the higher id yields, once per term.
+//!   Their timers keep their phases, so they would split the vote again after every sync.
 //!
 //! On fast disks, these pauses last a few milliseconds. They only delay votes, so leases stay safe.
 
@@ -41,6 +43,8 @@ struct State {
     /// Number of received requests that may be waiting for the sync of a vote.
     storing: usize,
     paused_until: Option<Instant>,
+    /// The latest term for which a replica with a lower id got a pre-vote, and when it first did.
+    rival: Option<(u64, Instant)>,
 }
 
 impl Election {
@@ -66,6 +70,21 @@ impl Election {
         let is_same_term = std::mem::replace(&mut state.supported_term, term) == term;
         state.supporters.retain(|supporter| is_same_term && *supporter != voter);
         state.supporters.push(voter);
+    }
+
+    /// Records that this replica has granted the pre-vote `request` of one with a lower id.
+    pub(crate) fn record_rival(&self, request: &VoteRequest) {
+        let (term, rival) = (request.vote.leader_id.term, &mut self.lock().rival);
+        if rival.is_none_or(|(known, _)| known != term) {
+            *rival = Some((term, Instant::now()));
+        }
+    }
+
+    /// Whether a rival has asked for the same term since this replica sent the pre-vote `request`.
+    pub(crate) fn has_rival(&self, request: &VoteRequest, sent_at: Instant) -> bool {
+        self.lock()
+            .rival
+            .is_some_and(|(term, at)| term == request.vote.leader_id.term && at >= sent_at)
     }
 
     /// Returns a guard to hold while `request` is in flight, if `voter` is expected to respond.

@@ -65,7 +65,7 @@ pub(crate) async fn run(node: &Arc<Node>) {
 struct Pass {
     /// The age of a deletion at which its batch must be replaced.
     delay_ms: i64,
-    /// What the previous pass found.
+    /// The deletions that the previous pass found.
     known: Trimmed,
     trimmed: Trimmed,
     /// Number of rows read.

@@ -165,8 +165,12 @@ impl Network {
         if self.factory.progress.election.may_start() {
             return Ok(());
         }
-        let reason = "pre-vote withheld: an election is waiting for a disk".to_owned();
-        Err(rpc_error(&super::client::Unreachable { node: self.target.node(), reason }))
+        Err(self.withheld("an election is waiting for a disk"))
+    }
+
+    fn withheld(&self, reason: &str) -> RpcError {
+        let reason = format!("pre-vote withheld: {reason}");
+        rpc_error(&super::client::Unreachable { node: self.target.node(), reason })
     }
 
     fn reverted(&self, missing: LogId) -> RpcError {
@@ -481,10 +485,14 @@ impl RaftNetworkV2<Types> for Network {
     ) -> Result<VoteResponse, RpcError> {
         self.check_election()?;
         let frame = self.frame(FrameKind::PreVote, codec::encode_vote_request(&rpc), Vec::new());
+        let (election, sent_at) = (&self.factory.progress.election, Instant::now());
         let body = self.call(frame, option.hard_ttl()).await?.body;
         let response = codec::decode_vote_response(body).map_err(|error| decode_error(&error))?;
         if response.vote_granted {
-            self.factory.progress.election.record_support(self.target, &rpc);
+            if election.has_rival(&rpc, sent_at) {
+                return Err(self.withheld("another replica is starting an election"));
+            }
+            election.record_support(self.target, &rpc);
             // openraft may have started this request just before those for the actual votes.
             self.check_election()?;
         }

@@ -45,7 +45,11 @@ impl Shard {
             let _sync = election.store_vote();
             raft.vote(request).await
         } else if election.may_support() {
-            raft.pre_vote(request).await
+            let response = raft.pre_vote(request.clone()).await?;
+            if response.vote_granted && request.vote.leader_id.voted_for < self.replica().0 {
+                election.record_rival(&request);
+            }
+            Ok(response)
         } else {
             Ok(VoteResponse::new(Vote::new(0, self.replica().0), None, false))
         }

@@ -286,6 +286,21 @@ async fn elections_finish_on_slow_disks_and_the_leader_stays() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn simultaneous_pre_votes_do_not_split_the_vote() {
+    let nodes = cluster(3).await;
+    let term = nodes[0].shard.role().term;
+    for node in &nodes[1..] {
+        node.shard.0.raft.runtime_config().elect(false);
+        node.delay_syncs(Duration::from_secs(2));
+    }
+    stop_first(&nodes, false).await;
+    sleep(SOON).await;
+    tokio::join!(nodes[1].shard.campaign(), nodes[2].shard.campaign());
+    let leader = timeout(SOON * 2, ready_leader(&nodes[1..])).await.expect("one election suffices");
+    assert_eq!(leader.shard.role().term, term + 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn leadership_is_transferred_on_slow_disks() {
     let nodes = cluster(3).await;
     let term = nodes[0].shard.role().term;
