@@ -40,7 +40,9 @@ def kafka(name: str, sent: list[bytes]) -> None:
     native.create_topic(name, partitions=1, settings={"message_bytes_max": "64MiB"})
     servers = {"bootstrap.servers": addresses("kafka")[0]}
     limits = {"message.max.bytes": 64 * MIB, "batch.size": 64 * MIB}
-    producer = confluent_kafka.Producer({**servers, **limits, "linger.ms": 100})
+    # On a busy machine such a batch can time out. Its retry must not duplicate it.
+    options = {"linger.ms": 100, "enable.idempotence": True}
+    producer = confluent_kafka.Producer({**servers, **limits, **options})
     producer.list_topics(name, TIMEOUT_S)
     errors: list[Any] = []
     for body in sent:
