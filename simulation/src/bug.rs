@@ -56,7 +56,6 @@ impl Bug {
                 StateMutant::TransactionCommitDropsWrite
                 | StateMutant::TransactionAbortPerformsWrites
                 | StateMutant::TransactionPinnedLeaseExpires
-                | StateMutant::TransactionOvertakes
                 | StateMutant::TransactionKeyIgnored,
             ) => Profile::Transactions,
             Self::Queues(

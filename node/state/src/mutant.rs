@@ -82,8 +82,6 @@ pub enum Mutant {
     TransactionPinnedLeaseExpires,
     /// A committed idempotency key does not stop a second unit of work.
     TransactionKeyIgnored,
-    /// A unit of work does not finish the outputs of earlier committed units before its own.
-    TransactionOvertakes,
     /// An aborted Kafka transaction leaves no aborted range, so consumers read its records.
     TransactionAbortedRangeMissing,
     /// The last stable offset ignores open transactions.

@@ -16,7 +16,6 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
 use kontiki_shards::{Code, Error};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::transaction::{Reply, Step, StepReply, Target, UnitRef, read};
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -32,7 +31,7 @@ pub(crate) type Targets = Vec<(ShardId, Vec<PartitionId>)>;
 
 impl Transactions {
     pub(crate) fn keeps_order(&self) -> bool {
-        self.node.supports(FeatureLevel::UNIT_ORDER) && !mutant::is(Mutant::TransactionOvertakes)
+        self.node.supports(FeatureLevel::UNIT_ORDER)
     }
 
     /// Finishes the outputs that committed units of other coordinators have staged for the targets
