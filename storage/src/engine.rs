@@ -164,6 +164,8 @@ pub struct EngineStats {
     pub compaction_bytes: u64,
     /// Number of completed syncs.
     pub syncs: u64,
+    /// Number of damaged pages of SST files that were repaired.
+    pub repaired_pages: u64,
     /// Free disk space in bytes; `u64::MAX` if there is no disk.
     pub free_bytes: u64,
 }

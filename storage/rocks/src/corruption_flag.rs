@@ -70,7 +70,9 @@ mod tests {
     #[test]
     fn corruption_found_by_compaction_fails_every_open_until_it_is_repaired() {
         let dir = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+        let mut engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+        // Without this thread, the file gets no parity.
+        std::sync::Arc::get_mut(&mut engine).unwrap().reclaimer = None;
         let (db, log) = (&engine.store.db, engine.store.handle(Family::Log));
         (0..500).for_each(|n| put(&engine, n));
         db.flush_cf(log).unwrap();

@@ -23,6 +23,7 @@ use crate::inventory::Inventory;
 use crate::low_space;
 use crate::mark::DurabilityMark;
 use crate::options::Options;
+use crate::parity::ParityFiles;
 use crate::range_delete::SmallRanges;
 use crate::reclaim::{self, DeletedBytes, Reclaimer};
 use crate::recovery::{self, BackgroundSync};
@@ -74,6 +75,7 @@ pub struct Store {
     syncs: AtomicU64,
     pub deleted: DeletedBytes,
     pub erasure: reclaim::erase::Requests,
+    pub parity: ParityFiles,
 }
 
 /// The use that a store is opened for.
@@ -102,11 +104,12 @@ impl Store {
         check_space_for_open(dir, &reserve, &options)?;
         let cache = tuning::cache(&options);
         let db_options = tuning::database(&options);
-        continuity::enforce(dir, &db_options)?;
+        let parity = ParityFiles::new(dir);
+        parity.with_repair(|| continuity::enforce(dir, &db_options))?;
         let is_low = low_space::is_low(&options, reserve.free()?, false);
-        let families = tuning::families(&options, &cache, purpose == Purpose::Node, is_low);
-        let db =
-            DB::open_cf_descriptors(&db_options, dir, families).map_err(|e| convert(&op, &e))?;
+        let families = || tuning::families(&options, &cache, purpose == Purpose::Node, is_low);
+        let db = parity.with_repair(|| DB::open_cf_descriptors(&db_options, dir, families()));
+        let db = db.map_err(|e| convert(&op, &e))?;
         let lost = lost_writes(dir, db.latest_sequence_number(), mark.sequence());
         if let Some(error) = lost.filter(|_| purpose == Purpose::Node) {
             return Err(error);
@@ -147,6 +150,7 @@ impl Store {
             syncs: AtomicU64::new(0),
             deleted: DeletedBytes::default(),
             erasure: reclaim::erase::Requests::default(),
+            parity,
         };
         corruption_flag::verify(dir, &store)?;
         Ok(store)
@@ -248,7 +252,11 @@ impl Store {
         }
     }
 
-    fn poison_with(&self, error: Error) -> Error {
+    fn poison_with(&self, mut error: Error) -> Error {
+        // RocksDB cannot resume after a compaction has read a damaged file, but it can be reopened.
+        if error.is_corrupt() && self.parity.repair(&error) {
+            error = Error::Poisoned(format!("{error}; the file is now repaired"));
+        }
         if error.is_corrupt() {
             self.corruption.get_or_init(|| {
                 corruption_flag::set(&self.dir, &error);
@@ -379,6 +387,7 @@ impl Store {
             wal_bytes: self.wal_bytes.load(Ordering::Relaxed),
             compaction_bytes: ticker(Ticker::FlushWriteBytes) + ticker(Ticker::CompactWriteBytes),
             syncs: self.syncs.load(Ordering::Relaxed),
+            repaired_pages: self.parity.repaired_pages(),
             // If the free space is unknown, report it as unlimited, so that the disk does not
             // appear full.
             free_bytes: self.reserve.free().unwrap_or(u64::MAX),
@@ -418,7 +427,7 @@ impl View for RocksEngine {
         order: Order,
         limit: ScanLimit,
     ) -> Result<Vec<Row>, Error> {
-        view::scan(&self.store, family, &range, order, limit, ReadOptions::default())
+        view::scan(&self.store, family, &range, order, limit, ReadOptions::default)
     }
 }
 

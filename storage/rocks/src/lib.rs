@@ -15,6 +15,9 @@
 //! A small sync copies the new WAL bytes to a [journal](Options::journal_bytes) and syncs that file
 //! instead of the WAL. The journal is written back into the WAL before RocksDB opens it.
 //!
+//! # Damaged SST files
+//! Each SST file gets a parity file, from which a failed read repairs it in place.
+//!
 //! # Full disk
 //! The engine never rejects a write because of low disk space. Callers do that before anything is
 //! committed, and committed writes may use the [reserve](Options::free_bytes_min). When the reserve
@@ -36,6 +39,7 @@ mod low_space;
 mod manifest;
 mod options;
 mod overlay;
+mod parity;
 mod range_delete;
 mod reclaim;
 mod recovery;

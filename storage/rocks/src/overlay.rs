@@ -3,7 +3,7 @@
 //! RocksDB's read-only mode would not do: the journal must first be written back into the
 //! write-ahead log (WAL), and the caller applies further entries. The overlay is a store in another
 //! directory, with symbolic links to the SST files, which RocksDB never modifies, and copies of the
-//! files that it does modify.
+//! files that it does modify. A damaged SST file is replaced by a repaired copy.
 
 use std::fs::{self, File};
 use std::io;
@@ -17,6 +17,7 @@ use crate::inventory::Inventory;
 use crate::journal;
 use crate::mark::{self, DurabilityMark};
 use crate::options::Options;
+use crate::parity;
 
 /// A writable store that starts with the rows of another one.
 pub struct Overlay {
@@ -65,7 +66,9 @@ fn populate(source: &Path, dir: &Path) -> io::Result<()> {
             || name.starts_with("MANIFEST-")
             || ["CURRENT", "IDENTITY", mark::FILE, journal::FILE].contains(&name.as_str());
         if name.ends_with(".sst") {
-            std::os::unix::fs::symlink(entry.path(), dir.join(name))?;
+            if !parity::copy_repaired(&entry.path(), &dir.join(&name))? {
+                std::os::unix::fs::symlink(entry.path(), dir.join(name))?;
+            }
         } else if is_copied {
             // `fs::copy` would also copy the permissions of a read-only file.
             io::copy(&mut File::open(entry.path())?, &mut File::create(dir.join(name))?)?;

@@ -5,7 +5,8 @@
 //! deleted, it compacts the key ranges ("slices") that contain much deleted data. It first checks
 //! for free space and corrupt blocks, because a failed compaction stops all writes.
 //!
-//! The same thread runs [`erase`], so that two compactions never count on the same free space.
+//! The same thread runs [`erase`], so that two compactions never count on the same free space. It
+//! also maintains the [parity files](crate::parity).
 
 pub mod erase;
 
@@ -109,7 +110,10 @@ impl Reclaimer {
         let (stop, stopped) = mpsc::sync_channel(1);
         let in_pass = Arc::new(AtomicBool::new(false));
         let (shared, flag) = (Arc::clone(&store), Arc::clone(&in_pass));
-        let work = move || run(&shared, &stopped, &flag);
+        let work = move || {
+            run(&shared, &stopped, &flag);
+            shared.update_parity();
+        };
         let thread = thread::Builder::new().name("reclaim".to_owned()).spawn(work)?;
         Ok(Self { store, stop, in_pass, thread: Some(thread) })
     }
@@ -149,6 +153,7 @@ fn is_busy(written_bytes: u64, time: Duration) -> bool {
 fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
     // Sleeps for `time`, and returns whether RocksDB's write rate was high meanwhile.
     let wait = |time: Duration| {
+        store.update_parity();
         let before = store.written_bytes();
         if stopped.recv_timeout(time) != Err(RecvTimeoutError::Timeout) {
             return Err(ReclaimError::Closing);
@@ -366,7 +371,8 @@ impl Slice {
         self.live_bytes = store.file_bytes(family, &self.range());
         // Compact this range only if it saves at least a third of its size, plus a fixed minimum.
         let enough = (self.live_bytes / 3 * 2).saturating_sub(SLACK_BYTES / 16);
-        match self.read(store, family, ReadOptions::default(), enough) {
+        let read = || self.read(store, family, ReadOptions::default(), enough);
+        match store.parity.with_repair(read) {
             Ok(live) if live < enough => (self.is_sparse, self.live_bytes) = (true, live),
             Ok(_) => {}
             Err(error) => self.checked = OnceCell::from(Err(error)),
@@ -377,9 +383,11 @@ impl Slice {
     /// because compaction reads them too and they may be corrupt.
     #[expect(deprecated, reason = "no other option reads the blocks of deleted ranges")]
     fn check(&self, store: &Store, family: Family) -> Result<(), rocksdb::Error> {
-        let mut read = ReadOptions::default();
-        read.set_ignore_range_deletions(true);
-        self.read(store, family, read, u64::MAX).map(|_| ())
+        store.parity.with_repair(|| {
+            let mut read = ReadOptions::default();
+            read.set_ignore_range_deletions(true);
+            self.read(store, family, read, u64::MAX).map(|_| ())
+        })
     }
 
     /// Sums the sizes of the rows in this key range, stopping once the sum reaches `enough`.

@@ -46,9 +46,11 @@ impl View for Snapshot {
         limit: ScanLimit,
     ) -> Result<Vec<Row>, Error> {
         self.0.with_dependent(|store, snapshot| {
-            let mut read = ReadOptions::default();
-            read.set_snapshot(snapshot);
-            scan(store, family, &range, order, limit, read)
+            scan(store, family, &range, order, limit, || {
+                let mut read = ReadOptions::default();
+                read.set_snapshot(snapshot);
+                read
+            })
         })
     }
 }
@@ -59,12 +61,24 @@ pub fn get(
     key: &[u8],
     read: &ReadOptions,
 ) -> Result<Option<Bytes>, Error> {
-    let found = store.db.get_pinned_cf_opt(store.handle(family), key, read);
+    let handle = store.handle(family);
+    let found = store.parity.with_repair(|| store.db.get_pinned_cf_opt(handle, key, read));
     let value = found.map_err(|e| read_error("read", family, &e))?;
     Ok(value.map(|v| Bytes::copy_from_slice(&v)))
 }
 
 pub fn scan(
+    store: &Store,
+    family: Family,
+    range: &KeyRange,
+    order: Order,
+    limit: ScanLimit,
+    read: impl Fn() -> ReadOptions,
+) -> Result<Vec<Row>, Error> {
+    store.parity.with_repair(|| scan_once(store, family, range, order, limit, read()))
+}
+
+fn scan_once(
     store: &Store,
     family: Family,
     range: &KeyRange,

@@ -66,6 +66,11 @@ impl Collector for StorageCollector {
                 "Bytes written by flushes and compactions of the key-value store",
                 rows.compaction_bytes,
             ),
+            (
+                "storage_rows_repaired_pages",
+                "Damaged pages of the key-value store that were repaired from parity files",
+                rows.repaired_pages,
+            ),
             ("storage_rows_syncs", "Disk syncs of the key-value store", rows.syncs),
             (
                 "storage_segments_appended_bytes",

@@ -60,6 +60,8 @@ enum EraseError {
     UnknownFormat,
     #[error("failed to replace the MANIFEST: {0}")]
     Manifest(String),
+    #[error("failed to remove parity files: {0}")]
+    Parity(#[from] std::io::Error),
     #[error(transparent)]
     Storage(#[from] kontiki_storage::Error),
     #[error(transparent)]
@@ -132,6 +134,7 @@ impl Job {
             }
         }
         manifest::replace(store).map_err(EraseError::Manifest)?;
+        store.parity.remove_obsolete(&store.live_tables()?)?;
         Ok(true)
     }
 

@@ -50,7 +50,9 @@ pub fn crash_image(dir: &Path, to: &Path) -> PathBuf {
     // at least that write.
     names.sort_by_key(|name| name != crate::mark::FILE);
     for name in names {
-        fs::copy(dir.join(&name), to.join(name)).unwrap();
+        let (from, is_parity) = (dir.join(&name), name.to_string_lossy().ends_with(".parity"));
+        // The background thread may have removed an obsolete parity file.
+        assert!(fs::copy(&from, to.join(name)).is_ok() || is_parity, "{}", from.display());
     }
     to.to_owned()
 }
@@ -161,6 +163,7 @@ fn corruption_of_synced_data_is_detected() {
     for entry in fs::read_dir(open("rows")).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_some_and(|x| x == "sst") {
+            fs::remove_file(path.with_extension("parity")).unwrap();
             flip(&path);
         }
     }

@@ -78,7 +78,8 @@ fn with_secrets(dir: &Path) -> Arc<RocksEngine> {
     // The first sync after a flush does not use the journal.
     put_secrets();
     put_secrets();
-    for kind in [".sst", ".log", "wal.journal", "MANIFEST"] {
+    engine.store.update_parity();
+    for kind in [".sst", ".parity", ".log", "wal.journal", "MANIFEST"] {
         assert!(holders(dir).iter().any(|name| name.contains(kind)), "{kind}");
     }
     engine
