@@ -128,8 +128,7 @@ class Queue:
 
     def deliverable(self) -> list[Message]:
         """Returns the messages of which the next receive must return one."""
-        free = int(self.settings["in_flight_max"]) - len(self.having("leased"))
-        if free <= 0:
+        if len(self.having("leased")) >= int(self.settings["in_flight_max"]):
             return []
         available = self.having("available")
         if self.has("fifo"):
@@ -137,10 +136,7 @@ class Queue:
             return [it for it in available if heads[it.group] is it]
         if self.settings["priority_order"] == "strict" and not self.has("fair_groups"):
             top = max((it.priority or 0 for it in available), default=0)
-            # The model does not know which returned messages have had a backoff.
-            returned = [it for it in available if it.deliveries]
-            at_limit = returned if len(returned) >= free else []
-            return [it for it in available if (it.priority or 0) == top] + at_limit
+            return [it for it in available if (it.priority or 0) == top]
         return available
 
     def is_exhausted(self, message: Message) -> bool:

@@ -152,6 +152,9 @@ impl FeatureLevel {
     pub const UNIT_ORDER: Self = Self(9);
     /// The feature level from which retention stops at the last stable offset.
     pub const STABLE_RETENTION: Self = Self(9);
+    /// The feature level from which a redelivery does not overtake a higher priority at
+    /// `in_flight_max`.
+    pub const PRIORITY_AT_LIMIT: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }

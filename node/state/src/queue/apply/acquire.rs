@@ -3,12 +3,13 @@
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
-use super::{QueueUpdate, limits};
+use super::{QueueUpdate, limits, tick};
 use crate::apply::{ApplyError, Context};
 use crate::level::FeatureLevel;
 use crate::mutant::{self, Mutant};
 use crate::queue::delivery::{DeliveryRow, DeliveryState, Turn};
 use crate::queue::machine::Machine;
+use crate::queue::message::{Location, MessageRow};
 use crate::queue::search::{Detached, MessageSearch};
 use crate::queue::tracking::StepKind;
 use crate::queue::tracking::page::NewStep;
@@ -146,6 +147,9 @@ fn next_deliverable(
 ) -> Result<Option<Detached>, Error> {
     let in_flight_max = update.settings.in_flight_max as usize;
     while !search.is_exhausted() {
+        if update.queue.deliveries.len() >= in_flight_max && store_overtaken(update, search) {
+            continue;
+        }
         // At `in_flight_max`, only redeliveries are allowed, because they already count toward that
         // limit.
         let found = if update.queue.deliveries.len() < in_flight_max {
@@ -195,6 +199,25 @@ fn next_deliverable(
         return Ok(Some(next));
     }
     Ok(None)
+}
+
+/// If a message has a higher priority than all that await redelivery, moves the last of those from
+/// memory to the index of available messages, to make room for it. Returns whether it did.
+fn store_overtaken(update: &mut QueueUpdate<'_>, search: &mut MessageSearch) -> bool {
+    let (queue, settings) = (&update.queue, &update.settings);
+    let (Some(ready), Some((returned, _)), Some(&(_, offset))) =
+        (queue.state.first_class(), queue.returned.first(), queue.returned.last())
+    else {
+        return false;
+    };
+    let is_strict = settings.priority_order == PriorityOrder::Strict && !settings.fifo;
+    if !is_strict || ready >= *returned || update.ctx.level < FeatureLevel::PRIORITY_AT_LIMIT {
+        return false;
+    }
+    let message = search.redeliver(update.queue, &mut update.ctx, offset).message;
+    tick::make_ready(update, offset, MessageRow { message, location: Location::Ready });
+    search.count_skip();
+    true
 }
 
 fn lease(

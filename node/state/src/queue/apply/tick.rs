@@ -195,7 +195,7 @@ fn reschedule(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Error>
     Ok(())
 }
 
-fn make_ready(update: &mut QueueUpdate<'_>, offset: Offset, row: MessageRow) {
+pub(super) fn make_ready(update: &mut QueueUpdate<'_>, offset: Offset, row: MessageRow) {
     // The queue's time to live removes all old messages that wait in offset order.
     let may_be_in_order = row.message.class == LAST_CLASS && !row.message.ttl_after_delay;
     let is_fair = update.settings.fair_groups && may_be_in_order;

@@ -222,3 +222,27 @@ fn peers_get_equal_shares_of_the_available_messages() {
     let Ok(super::Reply::Acquired(granted)) = reply else { panic!("{reply:?}") };
     assert_eq!(granted.iter().map(Vec::len).collect::<Vec<_>>(), [3, 2, 2]);
 }
+
+#[test]
+fn redeliveries_do_not_overtake_higher_priorities_at_in_flight_max() {
+    let settings = QueueSettings { priority_max: 5, in_flight_max: 2, ..QueueSettings::default() };
+    let mut fixture = Fixture::new(settings);
+    fixture.send(3);
+    for grant in fixture.receive(9) {
+        fixture.settle(&grant, Action::Release { delay_ms: None, failed: false });
+    }
+    fixture.send_with(Attributes { priority: 5, ..Attributes::default() }).unwrap();
+    let grants = fixture.receive(9);
+    assert_eq!(
+        Vec::from_iter(grants.iter().map(|it| (it.offset.0, it.acquired))),
+        [(3, 1), (0, 2)]
+    );
+    for grant in grants {
+        fixture.settle(&grant, Action::Acknowledge);
+    }
+    let grants = fixture.receive(9);
+    assert_eq!(
+        Vec::from_iter(grants.iter().map(|it| (it.offset.0, it.acquired))),
+        [(1, 2), (2, 1)]
+    );
+}
