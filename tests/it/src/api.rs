@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kontiki_proto::v1::cluster_client::ClusterClient;
+use kontiki_proto::v1::events_client::EventsClient;
 use kontiki_proto::v1::log_client::LogClient;
 use kontiki_proto::v1::queue_client::QueueClient;
 use kontiki_proto::v1::topics_client::TopicsClient;
@@ -146,6 +147,12 @@ impl Api {
     #[must_use]
     pub fn queues(&self) -> QueueClient<Channel> {
         QueueClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// Returns a client for `kontiki.v1.Events`.
+    #[must_use]
+    pub fn events(&self) -> EventsClient<Channel> {
+        EventsClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// Returns a client for `kontiki.v1.Cluster`.

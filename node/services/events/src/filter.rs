@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use kontiki_shards::{Code, Error, Kind};
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::event::is_system;
+use crate::event::{LOST_TYPE, is_system};
 use crate::request::{EventFilter, TextMatch};
 
 /// Maximum number of values, and of prefixes, in a [`TextMatch`].
@@ -27,6 +27,8 @@ pub struct CompiledFilter {
     stream: CompiledMatch,
     event_type: CompiledMatch,
     include_system: bool,
+    /// Whether a lost event, whose original type is unknown, passes the type filter.
+    pub(crate) include_lost: bool,
 }
 
 impl CompiledFilter {
@@ -43,7 +45,8 @@ impl CompiledFilter {
     pub fn matches(&self, stream: &[u8], event_type: &[u8]) -> bool {
         (self.include_system || !is_system(stream, event_type))
             && self.stream.matches(stream)
-            && self.event_type.matches(event_type)
+            && (self.event_type.matches(event_type)
+                || self.include_lost && event_type == LOST_TYPE.as_bytes())
     }
 
     /// Whether matching a single event can be slow.
@@ -114,6 +117,7 @@ impl FilterCache {
             stream: self.compile_match("stream", &filter.stream)?,
             event_type: self.compile_match("type", &filter.event_type)?,
             include_system: filter.include_system,
+            include_lost: false,
         })
     }
 

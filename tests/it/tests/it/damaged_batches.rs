@@ -135,6 +135,17 @@ async fn wait_for_bodies(cluster: &Cluster, queue: &str, bodies: &[&str]) {
     .await;
 }
 
+/// Returns the type and removal of the events that a projector of a type without events gets.
+async fn types_seen_by_projector(cluster: &Cluster) -> Vec<(String, u64)> {
+    let mut request = kontiki_proto::latest::ReadEventsRequest::default();
+    let selection = request.selection.get_or_insert_default();
+    selection.complete = true;
+    let filter = selection.filter.get_or_insert_default();
+    filter.r#type.get_or_insert_default().values.push("Other".to_owned());
+    let page = cluster.any_node().current().events().read(request).await.expect("it is readable");
+    page.into_inner().events.into_iter().map(|event| (event.r#type, event.removal)).collect()
+}
+
 /// Checks the topics, queues and the event store after their lost batches were given up.
 async fn check_remainder(cluster: &Cluster) {
     assert!(run(cluster, "queue receive dead --max 1 --ack").contains("occupant"));
@@ -153,6 +164,7 @@ async fn check_remainder(cluster: &Cluster) {
     let events = run(cluster, "event read order");
     assert!(["Created", "$lost", "Shipped"].iter().all(|it| events.contains(it)), "{events}");
     assert!(run(cluster, "event read --tag paid").contains("$lost"));
+    assert_eq!(types_seen_by_projector(cluster).await, [("$lost".to_owned(), u64::MAX)]);
     expect_success(&run_with(cluster, "event append order --type Closed --expect 2", "5"));
 }
 

@@ -90,7 +90,7 @@ impl Service {
         let page = self.session.read_events(&store, read).await?;
         check_not_tombstoned(stream.as_deref(), page.stream)?;
         let limit = if limit == 0 { LIMIT_DEFAULT } else { limit as usize };
-        let mut events = events_to_wire(page.events, page.removed);
+        let mut events = events_to_wire(page.events, page.removed, complete_from.is_some());
         let rest = self.fit_events(&mut events, limit, stream.is_some());
         let mut response = v1::ReadEventsResponse::default();
         (response.events, response.next, response.head) = (events, rest.or(page.next), page.head);
@@ -113,7 +113,7 @@ impl Service {
             if let Some(stream) = stream.filter(|_| polled.has_ended()) {
                 return Err(tombstoned_error(stream));
             }
-            let mut events = events_to_wire(polled.events, polled.removed);
+            let mut events = events_to_wire(polled.events, polled.removed, is_complete);
             let rest = self.fit_events(&mut events, usize::MAX, stream.is_some());
             let mut response = v1::SubscribeEventsResponse::default();
             if !is_complete {

@@ -3,7 +3,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::events::conflict_error;
-use kontiki_broker::events::event::{Event, NewEvent};
+use kontiki_broker::events::event::{Event, LOST_TYPE, NewEvent};
 use kontiki_broker::events::request::{
     Append, AppendOutcome, Appended, Conflict, EventFilter, Expected, IdCheck, Removed, Source,
     StreamRow, StreamStatus, TagItem, TagQuery, TextMatch,
@@ -80,9 +80,18 @@ pub(crate) fn filter_from_wire(wire: v1::EventFilter) -> EventFilter {
     EventFilter { stream: text(stream), event_type: text(r#type), include_system }
 }
 
-/// Converts the events of a page, and puts a placeholder in the place of each removed one.
-pub(super) fn events_to_wire(events: Vec<Event>, removed: Vec<Removed>) -> Vec<v1::Event> {
+/// Converts the events of a page, and puts a placeholder in the place of each removed one. If the
+/// selection `is_complete`, a lost event is a placeholder too.
+pub(super) fn events_to_wire(
+    events: Vec<Event>,
+    removed: Vec<Removed>,
+    is_complete: bool,
+) -> Vec<v1::Event> {
     let mut wire: Vec<v1::Event> = events.into_iter().map(event_to_wire).collect();
+    for lost in wire.iter_mut().filter(|event| is_complete && event.r#type == LOST_TYPE) {
+        // The highest number, so that not even a projector that began later ignores it.
+        lost.removal = u64::MAX;
+    }
     if !removed.is_empty() {
         wire.extend(removed.into_iter().map(removed_to_wire));
         wire.sort_by_key(|event| event.position);

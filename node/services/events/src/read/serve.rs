@@ -37,7 +37,8 @@ impl Events {
             return Ok(Summary { head, stream, ..Summary::default() }.with_batch(None));
         }
         let (read, now_ms) = (&query.read, reading.node.time_ms());
-        let filter = self.filters.compile(&read.filter)?;
+        let mut filter = self.filters.compile(&read.filter)?;
+        filter.include_lost = read.complete_from == Some(0);
         let mut bounds = reading.check_corruption(snapshot.bounds(read, now_ms)).await?;
         let completion = Completion::find(reading, &snapshot, &filter, read, &mut bounds).await?;
         let mut page = PageBuilder::new(reading, &snapshot, &filter, read, bounds);
