@@ -118,6 +118,7 @@ groups:
       - alert: KontikiReplicaFailed
         expr: |
           increase(kontiki_raft_damaged_replicas_total[15m]) > 0
+            or increase(kontiki_storage_rows_repaired_pages_total[15m]) > 0
             or kontiki_raft_failed_replicas > 0
             or kontiki_raft_lost_batches > 0
         labels: {severity: warning}
@@ -164,12 +165,24 @@ groups:
 
   - name: kontiki-storage
     rules:
+      # Topics also grow while their compaction, or the index for lookups that it waits for, fails.
+      # The second window excludes a short series of failures.
       - alert: KontikiDiskLow
-        expr: kontiki_storage_free_bytes / kontiki_storage_total_bytes < 0.15
+        expr: |
+          kontiki_storage_free_bytes / kontiki_storage_total_bytes < 0.15
+            or label_replace(
+              increase(kontiki_broker_compaction_failures_total[30m]) > 0
+                and increase(kontiki_broker_compaction_failures_total[30m] offset 50m) > 0
+              or increase(kontiki_broker_lookup_index_failures_total[30m]) > 0
+                and increase(kontiki_broker_lookup_index_failures_total[30m] offset 50m) > 0,
+              "cause", "compaction", "", ""
+            )
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ or $labels.pod $labels.instance }} has {{ $value | humanizePercentage }} free disk space left
+          summary: >-
+            {{ if $labels.cause }}Log compaction on node {{ or $labels.pod $labels.instance }} keeps failing{{ else -}}
+            Node {{ or $labels.pod $labels.instance }} has {{ $value | humanizePercentage }} free disk space left{{ end }}
           runbook_url: docs/runbooks/disk-space.md
 
       # Below 512 MiB of free space (raft.free_bytes_propose_min), a node rejects new records.
@@ -199,18 +212,6 @@ groups:
             p99 write latency is {{ $value | humanizeDuration }}{{ end }}
           runbook_url: docs/runbooks/slow-writes.md
 
-      # A single failure leaves the window before the alert fires. Compaction waits for the index of
-      # a topic with lookups.
-      - alert: KontikiCompactionFailing
-        expr: |
-          increase(kontiki_broker_compaction_failures_total[30m]) > 0
-            or increase(kontiki_broker_lookup_index_failures_total[30m]) > 0
-        for: 1h
-        labels: {severity: warning}
-        annotations:
-          summary: Log compaction on node {{ or $labels.pod $labels.instance }} keeps failing
-          runbook_url: docs/runbooks/compaction-failing.md
-
       # The limit is cluster.backup_age_ms_max. The time of the last backup is 0 if there is none.
       - alert: KontikiBackupOld
         expr: |
@@ -239,6 +240,7 @@ groups:
           summary: "{{ $value | humanizePercentage }} of requests are failing"
           runbook_url: docs/runbooks/failing-requests.md
 
+      # It also warns before a limit is reached. Nodes log the affected object at the same threshold.
       - alert: KontikiRequestsThrottled
         expr: |
           sum without (instance, pod, protocol, verb, outcome) (
@@ -246,10 +248,13 @@ groups:
           ) / sum without (instance, pod, protocol, verb, outcome) (
             rate(kontiki_broker_requests_total[5m])
           ) > 0.05
+            or max without (instance, pod) (kontiki_broker_limit_usage_ratio) >= 0.8
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of requests are being throttled"
+          summary: >-
+            {{ if $labels.limit }}The limit {{ $labels.limit }} is {{ $value | humanizePercentage }} used{{ else -}}
+            {{ $value | humanizePercentage }} of requests are being throttled{{ end }}
           runbook_url: docs/runbooks/throttled-requests.md
 
       # Six failures per minute is more than one user's typos. The audit log drops entries only
@@ -277,15 +282,6 @@ groups:
         annotations:
           summary: Node {{ or $labels.pod $labels.instance }} is rejecting clients because it is low on client memory
           runbook_url: docs/runbooks/client-memory.md
-
-      # Nodes log the affected object at the same threshold.
-      - alert: KontikiLimitNear
-        expr: max without (instance, pod) (kontiki_broker_limit_usage_ratio) >= 0.8
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: The limit {{ $labels.limit }} is {{ $value | humanizePercentage }} used
-          runbook_url: docs/runbooks/limits.md
 
       - alert: KontikiCertificateExpiring
         expr: kontiki_tls_certificate_expires_seconds - time() < 14 * 86400

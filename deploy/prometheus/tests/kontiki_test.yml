@@ -490,19 +490,19 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'kontiki_broker_limit_usage_ratio{limit="idempotency_keys", instance="a"}', values: 0.8x2 0x20}
-      - {series: 'kontiki_broker_limit_usage_ratio{limit="idempotency_keys", instance="b"}', values: 0x2 0.8x7 0.5x10}
+      - {series: 'kontiki_broker_limit_usage_ratio{limit="idempotency_keys", instance="b"}', values: 0x2 0.8x17 0.5x10}
       - {series: 'kontiki_broker_limit_usage_ratio{limit="queue_length", instance="a"}', values: 0x2 1x2 0x20}
       - {series: 'kontiki_broker_limit_usage_ratio{limit="topics", instance="a"}', values: 0.79x20}
     alert_rule_test:
-      - {eval_time: 4m, alertname: KontikiLimitNear, exp_alerts: []}
-      - eval_time: 5m
-        alertname: KontikiLimitNear
+      - {eval_time: 14m, alertname: KontikiRequestsThrottled, exp_alerts: []}
+      - eval_time: 15m
+        alertname: KontikiRequestsThrottled
         exp_alerts:
           - exp_labels: {severity: warning, limit: idempotency_keys}
             exp_annotations:
               summary: The limit idempotency_keys is 80% used
-              runbook_url: docs/runbooks/limits.md
-      - {eval_time: 12m, alertname: KontikiLimitNear, exp_alerts: []}
+              runbook_url: docs/runbooks/throttled-requests.md
+      - {eval_time: 22m, alertname: KontikiRequestsThrottled, exp_alerts: []}
 
   # In `stuck`, a unit stays prepared while its shard's leader moves from `a` to `b`, and is decided
   # after 30 minutes. In `slow`, a transaction is aborted just after the longest timeout.
@@ -592,15 +592,15 @@ tests:
       - {series: 'kontiki_broker_lookup_index_failures_total{instance="b"}', values: 0+12x80}
       - {series: 'kontiki_broker_compaction_failures_total{instance="good"}', values: 0+1x9 10x70}
     alert_rule_test:
-      - {eval_time: 55m, alertname: KontikiCompactionFailing, exp_alerts: []}
+      - {eval_time: 55m, alertname: KontikiDiskLow, exp_alerts: []}
       - eval_time: 70m
-        alertname: KontikiCompactionFailing
+        alertname: KontikiDiskLow
         exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
+          - exp_labels: {severity: warning, instance: a, cause: compaction}
             exp_annotations:
               summary: Log compaction on node a keeps failing
-              runbook_url: docs/runbooks/compaction-failing.md
-          - exp_labels: {severity: warning, instance: b}
+              runbook_url: docs/runbooks/disk-space.md
+          - exp_labels: {severity: warning, instance: b, cause: compaction}
             exp_annotations:
               summary: Log compaction on node b keeps failing
-              runbook_url: docs/runbooks/compaction-failing.md
+              runbook_url: docs/runbooks/disk-space.md

@@ -22,7 +22,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
-/// The usage from which a limit is logged. The alert `KontikiLimitNear` has the same threshold.
+/// The usage from which a limit is logged. The alert rule has the same threshold.
 const WARNING_RATIO: f64 = 0.8;
 /// Maximum number of objects that one survey lists for a limit.
 const OBJECTS_MAX: usize = 16;
@@ -69,6 +69,7 @@ limits! {
     IdempotencyKeys "idempotency_keys",
     TransactionalIds "transactional_ids",
     PartitionTransactions "partition_transactions",
+    PendingOffsets "pending_offsets",
     QueueLength "queue_length",
     QueueBytes "queue_bytes",
     ListenerConnections "listener_connections",

@@ -22,7 +22,8 @@ use minicbor::{Decode, Encode};
 pub use self::apply::apply;
 pub use self::command::{Command, OFFSETS_MAX, PartitionCommit, Reply, SaveGroup};
 pub use self::pending::{
-    Expected, PENDING_MAX, StageOffsets, finish_offsets, restore_pending, stage_offsets,
+    Expected, PENDING_MAX, StageOffsets, finish_offsets, most_pending, restore_pending,
+    stage_offsets,
 };
 use crate::codec;
 

@@ -73,6 +73,19 @@ pub fn all_pending(space: Space, name: &str) -> KeyRange {
     KeyRange::prefix(&offset_prefix(space, PENDING, name, 0))
 }
 
+/// Key range of the pending offsets of all groups.
+#[must_use]
+pub fn pending_of_all_groups(space: Space) -> KeyRange {
+    KeyRange::prefix(&state_key(space, PENDING, 0))
+}
+
+/// Returns the group name in a [`committed`] or [`pending`] key.
+#[must_use]
+pub fn name_of_offset(key: &[u8]) -> Option<&str> {
+    let (length, rest) = key.get(SPACE_BYTES + 1..)?.split_first()?;
+    std::str::from_utf8(rest.get(..usize::from(*length))?).ok()
+}
+
 /// Returns the topic and partition number in a [`committed`] or [`pending`] key.
 #[must_use]
 pub fn partition_of(key: &[u8]) -> Option<(TopicId, u32)> {

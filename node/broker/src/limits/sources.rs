@@ -11,7 +11,7 @@ use kontiki_state::catalog::{
     BINDINGS_MAX, Catalog, Component, EXCHANGES_MAX, PartitionRef, Topic, schemas,
 };
 use kontiki_state::partition::transaction::OPEN_MAX;
-use kontiki_state::{partition, queue, transaction};
+use kontiki_state::{group, partition, queue, transaction};
 use kontiki_storage::id::{PartitionId, ShardId};
 
 use super::{Limit, ListenerUsage, Survey};
@@ -95,6 +95,10 @@ fn observe_hosts(node: &Node, listeners: &dyn ListenerUsage, survey: &mut Survey
 
 fn observe_transactions(shard: &Shard, options: &TransactionOptions, survey: &mut Survey) {
     let (view, space) = shard.view();
+    if let Ok(Some((name, used))) = group::most_pending(view.as_ref(), space) {
+        let (used, max) = (used as u64, group::PENDING_MAX as u64);
+        survey.observe(Limit::PendingOffsets, format_args!("group {name:?}"), used, max);
+    }
     let Ok(totals) = transaction::read::totals(view.as_ref(), space) else { return };
     for (limit, used, max) in [
         (Limit::OpenTransactions, totals.unfinished, options.open_max),

@@ -8,8 +8,9 @@ use prometheus_client::registry::Registry;
 
 use super::log_lines::LogLines;
 use super::node::{TestNode, node_with};
-use super::transactions::pipeline::keyed;
+use super::transactions::pipeline::{keyed, offset};
 use crate::Options;
+use crate::groups::coordinator::Committer;
 use crate::limits::{Limit, ListenerUsage, Survey};
 
 struct OneListener;
@@ -51,6 +52,11 @@ async fn the_usage_of_a_limit_is_that_of_its_fullest_object() {
     let producer = node.session.init_transactions("tx", None, 60_000).await.unwrap();
     let partitions = vec![("orders".to_owned(), 0)];
     node.session.add_partitions_to_transaction("tx", producer, partitions).await.unwrap();
+    node.session.add_group_to_transaction("tx", producer, "g").await.unwrap();
+    let offsets = vec![offset()];
+    let by = Committer::default();
+    let staged = node.session.commit_transactional_offsets("tx", producer, false, "g", by, offsets);
+    assert!(staged.await.unwrap()[0].is_ok());
 
     tokio::time::sleep(Duration::from_secs(2)).await;
     for (limit, expected) in [
@@ -62,6 +68,7 @@ async fn the_usage_of_a_limit_is_that_of_its_fullest_object() {
         ("transactional_ids", 0.5),
         ("open_transactions", 1.0 / 10_000.0),
         ("partition_transactions", 1.0 / 1_024.0),
+        ("pending_offsets", 1.0 / 64.0),
         ("listener_connections", 0.9),
     ] {
         assert!((usage(&node, limit) - expected).abs() < 1e-12, "{limit}");

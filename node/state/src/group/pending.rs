@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::key::{Space, group as keys};
-use kontiki_storage::{Error, Family};
+use kontiki_storage::{Error, Family, View};
 use minicbor::{Decode, Encode};
 
 use crate::apply::{ApplyError, Context};
@@ -205,6 +206,26 @@ pub fn finish_offsets(
         }
     }
     Ok(())
+}
+
+/// Returns the group with the most pending offsets in one partition, and their number.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn most_pending(view: &dyn View, space: Space) -> Result<Option<(String, usize)>, Error> {
+    const PAGE: ScanLimit = ScanLimit { rows: 1_024, bytes: 1 << 20 };
+    let (mut range, mut most) = (keys::pending_of_all_groups(space), None);
+    loop {
+        let rows = view.scan(Family::State, range.clone(), Order::Forward, PAGE)?;
+        let Some((last, _)) = rows.last() else { return Ok(most) };
+        range = range.after(last);
+        for (row_key, row) in rows {
+            let count = PendingRow::decode(space, &row)?.offsets.len();
+            if most.as_ref().is_none_or(|(_, highest)| count > *highest) {
+                most = keys::name_of_offset(&row_key).map(|name| (name.to_owned(), count));
+            }
+        }
+    }
 }
 
 /// Returns a backed-up row of pending offsets without their leader epochs, which restart in the
