@@ -72,7 +72,9 @@ impl BatchMembers {
             out.text("Id", id);
             fields(out, success);
         });
-        // SQS omits an empty list, but programs written for Kontiki may rely on its presence.
+        if out.omits_empty_failures && outcomes.iter().all(Result::is_ok) {
+            return;
+        }
         let failed = all().filter_map(|(id, outcome)| Some((id, outcome.as_ref().err()?)));
         out.list(self.failed, failed, |out, (id, fault)| {
             out.text("Id", id);

@@ -43,6 +43,10 @@ async fn handle_request(
     // Some HTTP libraries list JSON first by default, and their users may be parsing XML.
     let prefers_json = head.headers.get(header::ACCEPT).is_some_and(|types| types == JSON);
     let mut out = Writer::new(protocol, prefers_json);
+    // SQS omits an empty `Failed` list, and the Java SDK's `hasFailed()` is true for one. Other
+    // clients keep it, because their programs may rely on its presence.
+    let agent = head.headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
+    out.omits_empty_failures = agent.is_some_and(|agent| agent.contains("aws-sdk-java/"));
     let result = execute(gateway, peer, &head, body, &mut out).await;
     let id = gateway.unique_id().to_string();
     // Response headers never echo client input.

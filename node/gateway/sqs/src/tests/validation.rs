@@ -59,8 +59,13 @@ async fn a_refused_notification_reaches_no_subscriber_of_either_format() {
 }
 
 #[tokio::test]
-async fn a_valid_batch_has_an_empty_list_of_failures() {
+async fn a_valid_batch_has_an_empty_list_of_failures_except_for_the_java_sdk() {
     let node = validating_node().await;
     let batch = json!({"Entries": [{"Id": "a", "MessageBody": VALID}]});
-    assert_eq!(node.call("SendMessageBatch", batch).await.json()["Failed"], json!([]));
+    assert_eq!(node.call("SendMessageBatch", &batch).await.json()["Failed"], json!([]));
+    let body = batch.to_string();
+    let head = super::node::post("SendMessageBatch", body.len());
+    let head = head.replacen("\r\n", "\r\nUser-Agent: app/1 aws-sdk-java/2.59.7\r\n", 1);
+    let response = node.raw(&head, &body).await.json();
+    assert!(response.get("Failed").is_none() && response["Successful"][0]["Id"] == "a");
 }

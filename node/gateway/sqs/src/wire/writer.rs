@@ -13,6 +13,8 @@ pub(crate) struct Writer {
     protocol: WireProtocol,
     /// Whether the body is JSON. In the Query protocol, JSON has the same envelope as XML.
     is_json: bool,
+    /// Whether the response to a batch without failures has no `Failed` list.
+    pub omits_empty_failures: bool,
     action: Option<Action>,
     out: Vec<u8>,
 }
@@ -21,7 +23,8 @@ impl Writer {
     /// Creates a writer. With `prefers_json`, SQS responses of the Query protocol are JSON too.
     pub(crate) fn new(protocol: WireProtocol, prefers_json: bool) -> Self {
         let is_json = prefers_json || protocol == WireProtocol::Json;
-        Self { protocol, is_json, action: None, out: Vec::with_capacity(256) }
+        let out = Vec::with_capacity(256);
+        Self { protocol, is_json, omits_empty_failures: false, action: None, out }
     }
 
     pub(crate) fn protocol(&self) -> WireProtocol {
