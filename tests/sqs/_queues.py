@@ -98,8 +98,10 @@ def check_permissions() -> None:
     assert "Policy" not in queue.attributes()
     queue.send()
     policy["Statement"][0]["Condition"] = {"IpAddress": {"aws:SourceIp": "::1"}}
-    with refused("InvalidAttributeValue", "aws:SourceIp is not supported"):
-        queue.set(Policy=json.dumps(policy))
+    queue.set(Policy=json.dumps(policy))
+    with refused("AccessDenied"):
+        queue.send()
+    queue.remove_permission(Label="a")
 
 
 def check_a_purge_removes_everything_once_a_minute() -> None:

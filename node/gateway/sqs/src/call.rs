@@ -52,10 +52,14 @@ impl<'a> RequestContext<'a> {
     /// Refuses a value that `is_new` while the cluster may have nodes that would misread it. The
     /// error is a reason for the client.
     pub(crate) fn check_level(&self, is_new: bool) -> Result<(), String> {
-        let needed = FeatureLevel::SNS_TOPICS;
-        if !is_new || self.session.has_feature_level(needed) {
+        self.require_level(is_new.then_some(FeatureLevel::SNS_TOPICS))
+    }
+
+    /// Like [`check_level`](Self::check_level), for a value that may need any level.
+    pub(crate) fn require_level(&self, needed: Option<FeatureLevel>) -> Result<(), String> {
+        let Some(needed) = needed.filter(|level| !self.session.has_feature_level(*level)) else {
             return Ok(());
-        }
+        };
         Err(format!(
             "Requires feature level {needed}: upgrade all nodes, then run `kontiki cluster \
              raise-feature-level`"

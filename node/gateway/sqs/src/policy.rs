@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 
+use kontiki_broker::FeatureLevel;
 use kontiki_broker::exchanges::{Exchange, sns};
 use kontiki_broker::queues::{QueueInfo, QueueSettings};
 
@@ -56,7 +57,9 @@ pub(crate) struct Policy {
     /// Whether the stored text could not be compiled, so that the policy denies everything.
     pub is_invalid: bool,
     /// Whether nodes that predate feature level 8 would ignore the policy or find it invalid.
-    pub is_extended: bool,
+    is_extended: bool,
+    /// The same for feature level 9.
+    has_new_keys: bool,
 }
 
 #[derive(Debug)]
@@ -110,10 +113,16 @@ impl Policy {
         })
     }
 
+    /// Returns the feature level that all nodes need to evaluate the policy, if any.
+    pub(crate) fn feature_level(&self) -> Option<FeatureLevel> {
+        let extended = self.is_extended.then_some(FeatureLevel::SNS_TOPICS);
+        self.has_new_keys.then_some(FeatureLevel::POLICY_KEYS).or(extended)
+    }
+
     fn deny_all(service: Service) -> Self {
         let (principals, actions) = (vec![Principal::Any], actions_of(service));
         let deny = Statement { effect: Effect::Deny, principals, actions, conditions: Vec::new() };
-        Self { statements: vec![deny], is_invalid: true, is_extended: false }
+        Self { statements: vec![deny], is_invalid: true, is_extended: false, has_new_keys: false }
     }
 }
 
@@ -141,9 +150,11 @@ impl Statement {
             Principal::Sns => request.topic.is_some(),
             Principal::OtherService => false,
         };
+        // A condition that cannot be evaluated must never widen access.
+        let holds = |it: &Condition| it.holds(request).unwrap_or(self.effect == Effect::Deny);
         self.actions.contains(&request.action)
             && self.principals.iter().any(matches_principal)
-            && self.conditions.iter().all(|condition| condition.holds(request))
+            && self.conditions.iter().all(holds)
     }
 
     fn has_condition_on(&self, key: ConditionKey) -> bool {

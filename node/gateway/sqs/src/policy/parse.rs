@@ -1,5 +1,5 @@
-//! Compiles a queue or topic policy. Unsupported elements are errors, because ignoring a condition
-//! would allow more than the author intended.
+//! Compiles a queue or topic policy. Unsupported elements are errors, because ignoring one could
+//! allow more than the author intended.
 
 use serde_json::Value;
 
@@ -51,6 +51,7 @@ impl Policy {
             return Err(format!("At most {statements_max} statements are allowed"));
         }
         let (mut compiled, mut is_extended) = (Vec::new(), service == Service::Sns);
+        let mut has_new_keys = false;
         for fields in statements {
             let fields = fields.as_object().ok_or("A statement must be an object")?;
             let statement = statement(fields, service, options)?;
@@ -62,6 +63,7 @@ impl Policy {
                 || statement.conditions.iter().any(|condition| condition.is_extended)
                 || (fields.get("Principal").and_then(|all| all.get("Service")))
                     .is_some_and(|all| one_or_many(all).iter().any(|it| it != "sns.amazonaws.com"));
+            has_new_keys |= statement.conditions.iter().any(Condition::has_new_key);
             match matches {
                 Ok(true) => compiled.push(statement),
                 Err(reason) if statement.effect == Effect::Deny => return Err(reason),
@@ -69,7 +71,7 @@ impl Policy {
                 Ok(false) | Err(_) => {}
             }
         }
-        Ok(Self { statements: compiled, is_invalid: false, is_extended })
+        Ok(Self { statements: compiled, is_invalid: false, is_extended, has_new_keys })
     }
 }
 

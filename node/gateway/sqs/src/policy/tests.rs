@@ -77,8 +77,8 @@ fn a_source_condition_matches_only_its_topic() {
 fn unsupported_elements_are_rejected_by_name() {
     for (fields, named) in [
         (json!({"NotAction": "sqs:*"}), "NotAction"),
-        (json!({"Condition": {"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}}), "IpAddress"),
-        (json!({"Condition": {"StringEquals": {"aws:username": "ann"}}}), "aws:username"),
+        (json!({"Condition": {"IpAdress": {"aws:SourceIp": "10.0.0.0/8"}}}), "IpAdress"),
+        (json!({"Condition": {"StringEquals": {"username": "ann"}}}), "username"),
         (json!({"Principal": {"Federated": "accounts.example"}}), "accounts.example"),
         (json!({"Condition": {"Bool": {"aws:SecureTransport": "no"}}}), "true or false"),
         (json!({"Action": "sns:Receive"}), "sns:Receive"),
@@ -103,6 +103,10 @@ fn conditions_follow_the_rules_of_iam_for_absent_keys() {
         ("ArnLikeIfExists", "aws:SourceArn", json!("arn:aws:sns:*:other"), true, false),
         ("ForAllValues:StringEquals", "aws:SourceAccount", json!("1"), true, false),
         ("ForAnyValue:StringNotEquals", "aws:SourceAccount", json!("1"), false, true),
+        ("StringEquals", "aws:username", json!("ann"), true, false),
+        ("ArnEquals", "aws:PrincipalArn", json!("arn:aws:iam::000000000000:user/ann"), true, false),
+        ("ArnLike", "aws:PrincipalArn", json!("arn:aws:iam::*:user/bob"), false, false),
+        ("ArnNotLike", "aws:PrincipalArn", json!("arn:aws:iam::*:role/workers"), false, true),
         ("Null", "aws:SourceArn", json!("true"), true, false),
         ("Bool", "aws:SecureTransport", json!(false), true, true),
         ("Bool", "aws:SecureTransport", json!(["true"]), false, false),
@@ -111,6 +115,25 @@ fn conditions_follow_the_rules_of_iam_for_absent_keys() {
         let deny = statement(&json!({"Effect": "Deny", "Condition": {operator: {key: value}}}));
         let applies = [None, Some(TOPIC)].map(|topic| decide(&deny, topic).is_some());
         assert_eq!(applies, [direct, from_topic], "{deny}");
+    }
+}
+
+#[test]
+fn a_condition_that_cannot_be_evaluated_allows_nobody_and_denies_everybody() {
+    for (operator, key, value) in [
+        ("StringEquals", "aws:PrincipalOrgID", "o-1"),
+        ("StringNotEqualsIfExists", "aws:sourceVpce", "vpce-1"),
+        ("ForAllValues:StringLike", "aws:PrincipalOrgPaths", "*"),
+        ("Null", "aws:PrincipalOrgID", "true"),
+        ("NotIpAddress", "aws:SourceIp", "10.0.0.0/8"),
+        ("NumericLessThan", "aws:SourceAccount", "1"),
+    ] {
+        let with = |effect| json!({"Effect": effect, "Condition": {operator: {key: value}}});
+        let (allow, deny) = (statement(&with("Allow")), statement(&with("Deny")));
+        for topic in [None, Some(TOPIC)] {
+            assert_eq!([&allow, &deny].map(|it| decide(it, topic)), [None, Some(Effect::Deny)]);
+        }
+        assert_eq!(parse(&allow).unwrap().feature_level(), Some(FeatureLevel::POLICY_KEYS));
     }
 }
 

@@ -66,7 +66,7 @@ pub(super) fn to_label(
         ("Policy", _) => {
             let text = compact()?;
             let policy = Policy::parse_for(Service::Sns, &text, topic, call.options());
-            policy.and_then(|it| call.check_level(it.is_extended)).map_err(invalid)?;
+            policy.and_then(|it| call.require_level(it.feature_level())).map_err(invalid)?;
             text
         }
         // There is no archive, so it can only be turned off.

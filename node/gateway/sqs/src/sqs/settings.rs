@@ -215,7 +215,7 @@ fn label_value(
         "Policy" => {
             let text = compact().map_err(invalid)?;
             let policy = Policy::parse(&text, queue, call.options()).map_err(invalid)?;
-            call.check_level(policy.is_extended).map_err(invalid)?;
+            call.require_level(policy.feature_level()).map_err(invalid)?;
             text
         }
         "RedriveAllowPolicy" => {
