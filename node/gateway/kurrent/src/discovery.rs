@@ -6,12 +6,11 @@ use std::sync::Arc;
 use http::uri::Authority;
 use kontiki_broker::Session;
 use tonic::{Request, Response, Status};
-use uuid::Uuid;
 
 use crate::error::missing;
 use crate::event::ticks;
 use crate::gateway::Gateway;
-use crate::id::UuidForm;
+use crate::id::{self, UuidForm};
 use crate::wire::Empty;
 use crate::wire::features::server_features_server::ServerFeatures;
 use crate::wire::features::{Method, Methods};
@@ -114,7 +113,7 @@ impl ServerFeatures for Service {
 }
 
 fn member(node: u32, state: i32, endpoint: Endpoint, time: i64) -> Member {
-    let id = UuidForm::Structured.encode(Uuid::from_u64_pair(1, node.into()));
+    let id = UuidForm::Structured.encode(id::of_numbers(1, node.into()));
     Member { id: Some(id), time, state, is_alive: true, endpoint: Some(endpoint) }
 }
 
@@ -132,6 +131,17 @@ fn is_same(one: &Endpoint, other: &Endpoint) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn members_have_distinct_ids_with_a_version_and_a_variant() {
+        let ids = [0, 1, 2].map(|node| {
+            id::decode(member(node, LEADER, Endpoint::default(), 0).id.as_ref()).expect("a UUID")
+        });
+        for id in ids {
+            assert_eq!((id.get_version_num(), id.get_variant()), (3, uuid::Variant::RFC4122));
+        }
+        assert!(ids[0] != ids[1] && ids[1] != ids[2]);
+    }
 
     #[test]
     fn a_mapped_port_or_another_name_is_not_the_advertised_address() {

@@ -62,6 +62,12 @@ pub(crate) fn of_event(stream: &str, id: &str) -> Uuid {
     })
 }
 
+/// Returns the UUID of a node or a subscription. Some clients check its version and variant.
+pub(crate) fn of_numbers(high: u64, low: u64) -> Uuid {
+    let digest = Md5::new().chain_update(high.to_be_bytes()).chain_update(low.to_be_bytes());
+    uuid::Builder::from_md5_bytes(digest.finalize().into()).into_uuid()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

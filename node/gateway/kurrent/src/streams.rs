@@ -21,14 +21,13 @@ use kontiki_grpc::Reservations;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use uuid::Uuid;
 
 use self::output::Output;
 use self::read::Selection;
 use crate::authentication::session;
 use crate::error::{missing, status};
 use crate::gateway::Gateway;
-use crate::id::UuidForm;
+use crate::id::{self, UuidForm};
 use crate::persistent::parked::is_parked;
 use crate::responses::Backpressure;
 use crate::wire::streams::read_options::Mode;
@@ -65,8 +64,8 @@ impl Streams for Service {
             (UuidForm::requested(options.uuid_option), options.resolve_links);
         let selection = Selection::new(options)?;
         let number = u64::from(self.read_count.fetch_add(1, Ordering::Relaxed));
-        let id = (u64::from(session.node().0) << 32) | number;
-        let id = Uuid::from_u64_pair(session.time_ms().cast_unsigned(), id);
+        let number = (u64::from(session.node().0) << 32) | number;
+        let id = id::of_numbers(session.time_ms().cast_unsigned(), number);
         let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
         let gateway = Arc::clone(&self.gateway);
         let backpressure = Backpressure::default();
