@@ -169,6 +169,27 @@ def check_links_and_indexes() -> None:
     assert ids(client.read_index(f"et-{target.type}")) == [target.id]
 
 
+def check_category_and_type_streams() -> None:
+    client.enable_projection("$by_category")
+    category, first, second = unique(), event(unique()), event()
+    stream = f"$ce-{category}"
+    with raises(exceptions.NotFoundError):
+        client.get_stream(stream)
+    position = append(f"{category}-1", NO_STREAM, first)
+    append(f"{category}s-1", NO_STREAM, event())
+    (link,) = client.get_stream(stream)
+    assert (link.type, link.stream_position) == ("$>", position)
+    assert link.data.decode() == f"0@{category}-1"
+    assert ids(client.get_stream(f"$et-{first.type}", resolve_links=True)) == [first.id]
+    with client.subscribe_to_stream(
+        stream, stream_position=position, resolve_links=True, timeout=TIMEOUT_S
+    ) as subscription:
+        append(f"{category}-2", NO_STREAM, second)
+        assert next(subscription).id == second.id
+    newest_first = client.get_stream(stream, backwards=True, resolve_links=True)
+    assert ids(newest_first) == [second.id, first.id]
+
+
 def check_appends_to_several_streams() -> None:
     one, two = unique(), unique()
     client.multi_append_to_stream(
@@ -208,8 +229,12 @@ def check_refusals() -> None:
     refused = exceptions.KurrentDBClientError
     with raises(refused, "projections"):
         client.create_projection(name="a", query="fromAll()")
-    with raises(refused, "$ce- streams"):
-        client.get_stream("$ce-order")
+    with raises(refused, "$bc- streams"):
+        client.get_stream("$bc-order")
+    with raises(refused, "writes to $ce-"):
+        append("$ce-order", ANY, event())
+    with raises(refused, "take no space"):
+        client.set_stream_metadata("$ce-order", metadata={"$maxAge": 60})
     with raises(refused, "$acl"):
         client.set_stream_metadata(unique(), metadata={"$acl": {"$r": "ann"}})
     with raises(exceptions.MaximumAppendSizeExceededError, "Max size is 10"):

@@ -257,6 +257,18 @@ def check_a_future_start_and_links(stream: str) -> None:
         wait_for(stream, lambda info: info.last_checkpointed_event_position == "2")
 
 
+def check_a_category(category: str) -> None:
+    stream, events = f"$ce-{category}", append(f"{category}-1", 2)
+    client.create_subscription_to_stream(
+        GROUP, stream, resolve_links=True, message_timeout=LONG_S
+    )
+    events += append(f"{category}-2", 1)
+    with consume(stream, 1) as consumer:
+        assert acknowledge(consumer, 3) == events
+        last = str(client.get_current_version(stream))
+        wait_for(stream, lambda info: info.last_checkpointed_event_position == last)
+
+
 def check_a_connected_consumer_does_not_undo_an_earlier_start(stream: str) -> None:
     client.create_subscription_to_stream(GROUP, stream, stream_position=5)
     with consume(stream) as consumer:

@@ -5,8 +5,10 @@
 //! append that expects no particular revision is a retry if its first event is stored.
 
 use kontiki_broker::events::event::{METADATA_PREFIX, NewEvent};
+use kontiki_broker::events::limits_in;
 use kontiki_broker::events::request::{
-    Append, AppendOutcome, Appended, Conflict, Expected, IdCheck, StreamRow, StreamStatus,
+    Append, AppendOutcome, Appended, Conflict, Expected, IdCheck, LimitChanges, StreamRow,
+    StreamStatus,
 };
 use kontiki_broker::{Code, Error, Kind, Session};
 use serde_json::Value;
@@ -14,6 +16,7 @@ use tonic::Status;
 
 use crate::error::{status, unsupported};
 use crate::persistent::parked;
+use crate::projection::Projection;
 
 /// The most events that a store accepts in one append.
 const EVENTS_MAX: usize = 10_000;
@@ -155,11 +158,13 @@ fn check_supported(event: &NewEvent) -> Result<(), Status> {
     if event.stream == "$all" {
         return Err(Status::invalid_argument("$all is read-only: append to a stream"));
     }
-    if !event.stream.starts_with(METADATA_PREFIX) {
-        return Ok(());
-    }
+    let Some(described) = event.stream.strip_prefix(METADATA_PREFIX) else { return Ok(()) };
     // The store refuses malformed and oversized metadata.
     let data = event.data.get(..METADATA_BYTES_MAX).unwrap_or(&event.data);
+    if Projection::of(described).is_some() && limits_in(data) != LimitChanges::default() {
+        let feature = "$maxCount, $maxAge and $tb on $ce- and $et- streams";
+        return Err(unsupported(feature, "omit them, because these links take no space"));
+    }
     let metadata = serde_json::from_slice::<Value>(data).unwrap_or_default();
     match metadata.get("$acl") {
         Some(Value::Object(rules)) if rules.is_empty() => Ok(()),

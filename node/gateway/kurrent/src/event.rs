@@ -5,11 +5,11 @@ use tonic::Status;
 
 use crate::error::{missing, unsupported};
 use crate::id::{self, UuidForm};
+use crate::projection::Projection;
 use crate::wire;
 
-/// The streams that KurrentDB's system projections write, by prefix.
-const PROJECTED: [&str; 7] =
-    ["$ce-", "$et-", "$bc-", "$category-", "$streams", "$projections-", "$idx-"];
+/// The streams of KurrentDB's system projections that are not served, by prefix.
+const UNSUPPORTED: [&str; 5] = ["$bc-", "$category-", "$streams", "$projections-", "$idx-"];
 
 /// Converts a stored event.
 pub(crate) fn recorded(event: Event, form: UuidForm) -> wire::RecordedEvent {
@@ -40,14 +40,23 @@ pub(crate) fn stream_name(name: Option<&wire::StreamName>) -> Result<String, Sta
     Ok(name.to_owned())
 }
 
-/// Refuses the streams that only KurrentDB's projections would fill. A long name is refused here
-/// already, because it would be copied into each event of an append.
-pub(crate) fn check_stream_name(name: &str) -> Result<(), Status> {
+/// Checks the name of a stream that a write changes or has a condition on.
+pub(crate) fn check_writable(name: &str) -> Result<(), Status> {
+    check_stream_name(name)?;
+    if Projection::of(name).is_some() {
+        return Err(unsupported("writes to $ce- and $et- streams", "write to the linked streams"));
+    }
+    Ok(())
+}
+
+/// Refuses the streams of unsupported projections. A long name is refused here already, because it
+/// would be copied into each event of an append.
+fn check_stream_name(name: &str) -> Result<(), Status> {
     if name.strip_prefix(METADATA_PREFIX).unwrap_or(name).len() > STREAM_BYTES_MAX {
         let message = format!("the stream name is longer than {STREAM_BYTES_MAX} bytes");
         return Err(Status::invalid_argument(message));
     }
-    if let Some(prefix) = PROJECTED.iter().find(|prefix| name.starts_with(**prefix)) {
+    if let Some(prefix) = UNSUPPORTED.iter().find(|prefix| name.starts_with(**prefix)) {
         let alternative = "read or subscribe to $all with a filter on the stream name or type";
         return Err(unsupported(&format!("{prefix} streams"), alternative));
     }
@@ -94,8 +103,9 @@ mod tests {
 
     #[test]
     fn projected_streams_are_refused_by_name() {
-        let error = stream_name(Some(&wire_name("$ce-order"))).expect_err("not supported");
-        assert!(error.message().contains("$ce- streams"), "{error}");
+        let error = stream_name(Some(&wire_name("$bc-order"))).expect_err("not supported");
+        assert!(error.message().contains("$bc- streams"), "{error}");
+        assert!(check_stream_name("$ce-order").is_ok() && check_writable("$ce-order").is_err());
         assert_eq!(stream_name(Some(&wire_name("$$order"))).expect("supported"), "$$order");
         assert!(stream_name(Some(&wire::StreamName { name: vec![0xff].into() })).is_err());
         assert!(stream_name(Some(&wire_name(""))).is_err());

@@ -7,6 +7,7 @@
 //! | `records` | appends to several streams |
 //! | `append` | the rules for repeated event ids, for all appends |
 //! | `persistent` | persistent subscriptions |
+//! | `projection` | the streams `$ce-CATEGORY` and `$et-TYPE` |
 //! | `discovery` | the nodes and the methods that clients can use |
 //! | `routes`, `authentication` | the services of a listener, and the session of a call |
 //! | `responses` | the byte limit of a call's queued responses |
@@ -27,6 +28,7 @@ mod id;
 mod link;
 mod options;
 mod persistent;
+mod projection;
 mod records;
 mod responses;
 mod routes;

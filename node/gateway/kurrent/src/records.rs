@@ -14,7 +14,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use crate::append::{self, Builder, Failure, Mismatch};
 use crate::authentication::session;
 use crate::error::{detail, missing, with_detail};
-use crate::event::check_stream_name;
+use crate::event::check_writable;
 use crate::gateway::Gateway;
 use crate::id;
 use crate::wire::records::streams_service_server::StreamsService;
@@ -45,7 +45,7 @@ impl Service {
         let mut builder = Builder::new(self.gateway.limits.message_bytes_max);
         let mut streams = BTreeSet::new();
         while let Some(SessionRequest { stream, records, expected }) = requests.message().await? {
-            check_stream_name(&stream)?;
+            check_writable(&stream)?;
             if !streams.insert(stream.clone()) {
                 let message = format!("stream {stream:?} appears twice: join its records");
                 let name = "StreamAlreadyInAppendSession";
@@ -77,7 +77,7 @@ impl Service {
         }
         let mut builder = Builder::new(self.gateway.limits.message_bytes_max);
         for mut record in records {
-            check_stream_name(&record.stream)?;
+            check_writable(&record.stream)?;
             builder.push(new_event(std::mem::take(&mut record.stream), record)?)?;
         }
         for (stream, expected) in checks {
@@ -107,7 +107,7 @@ impl StreamsService for Service {
         let mut checks = Vec::new();
         for check in requested {
             let state = check.stream_state.ok_or_else(|| missing("stream state in a check"))?;
-            check_stream_name(&state.stream)?;
+            check_writable(&state.stream)?;
             checks.push((state.stream, expectation(state.expected)?));
         }
         let result = self.perform_records(&session, records, &checks).await;

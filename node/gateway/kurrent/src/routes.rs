@@ -17,9 +17,11 @@ use crate::authentication::{Authenticated, Authenticator};
 use crate::error::unsupported;
 use crate::gateway::Gateway;
 use crate::options::Options;
+use crate::projection::service::{self as projections, EnableOnly};
 use crate::wire::features::server_features_server::ServerFeaturesServer;
 use crate::wire::gossip::gossip_server::GossipServer;
 use crate::wire::persistent::persistent_subscriptions_server::PersistentSubscriptionsServer;
+use crate::wire::projections::projections_server::ProjectionsServer;
 use crate::wire::records::streams_service_server::StreamsServiceServer;
 use crate::wire::streams::streams_server::StreamsServer;
 use crate::{discovery, persistent, records, streams, wire};
@@ -36,12 +38,7 @@ const WRITE_METHODS: [&str; 4] = [
 const PUBLIC_BYTES_MAX: usize = 1 << 10;
 
 /// The services that are refused: name, description and alternative.
-const REFUSED: [(&str, &str, &str); 4] = [
-    (
-        "event_store.client.projections.Projections",
-        "projections",
-        "subscribe to $all with a filter, or run a projector in your application",
-    ),
+const REFUSED: [(&str, &str, &str); 3] = [
     ("event_store.client.users.Users", "KurrentDB's user calls", "use `kontiki user`"),
     ("event_store.client.operations.Operations", "operations calls", "use `kontiki cluster`"),
     ("event_store.client.monitoring.Monitoring", "monitoring calls", "read /metrics"),
@@ -78,10 +75,10 @@ pub fn routes(
         .add_service(service!(PersistentSubscriptionsServer, persistent, admin, is_public: false))
         .add_service(service!(GossipServer, discovery, PUBLIC_BYTES_MAX, is_public: true))
         .add_service(service!(ServerFeaturesServer, discovery, PUBLIC_BYTES_MAX, is_public: true))
+        .add_service(EnableOnly(service!(ProjectionsServer, projections, admin, is_public: false)))
         .add_service(Refused::<0>)
         .add_service(Refused::<1>)
         .add_service(Refused::<2>)
-        .add_service(Refused::<3>)
         .prepare()
 }
 

@@ -2,12 +2,14 @@
 //!
 //! * `read`, `subscribe`: the two modes of `Read`, which send through an `output`
 //! * `parked`: both modes for the parked stream of a persistent subscription
+//! * `projected`: the parts of both modes that are specific to `$ce-` and `$et-` streams
 //! * `single`, `batch`, `delete`: the writes, whose shared messages are in `target`
 
 mod batch;
 mod delete;
 mod output;
 mod parked;
+mod projected;
 mod read;
 mod single;
 mod subscribe;

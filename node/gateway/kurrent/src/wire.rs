@@ -20,6 +20,10 @@ pub mod persistent {
     include!("../generated/event_store.client.persistent_subscriptions.rs");
 }
 
+pub mod projections {
+    include!("../generated/event_store.client.projections.rs");
+}
+
 pub mod records {
     include!("../generated/kurrentdb.protocol.v2.streams.rs");
 }

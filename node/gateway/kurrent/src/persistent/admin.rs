@@ -272,7 +272,7 @@ fn allow_missing(deleted: Result<(), Error>) -> Result<(), Error> {
 
 fn revision_min(key: &Key, settings: &Settings) -> u64 {
     match settings.start {
-        Start::At(revision) if key.stream.is_some() => revision,
+        Start::At(revision) if key.stored_stream().is_some() => revision,
         Start::At(_) | Start::End => 0,
     }
 }

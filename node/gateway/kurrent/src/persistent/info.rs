@@ -45,11 +45,12 @@ async fn add_places(
     info: &mut Info,
 ) -> Result<(), Error> {
     let key = subscription.key();
-    let source = key.stream.clone().map_or(Source::All, Source::Stream);
+    let stream = key.stored_stream();
+    let source = stream.map_or(Source::All, |name| Source::Stream(name.to_owned()));
     let filter = subscription.events.clone();
     let read = Read { source, filter, is_backward: true, limit: 1, ..Read::default() };
     let last = session.read_events(store, read).await?.events.pop();
-    let cursor = |event: &Event| if key.stream.is_some() { event.revision } else { event.position };
+    let cursor = |event: &Event| if stream.is_some() { event.revision } else { event.position };
     info.last_event = last.as_ref().map(|event| place(key, cursor(event))).unwrap_or_default();
     let copied = offsets::copied(session, store, subscription).await?;
     let page = session.peek(&subscription.queue, 0, 1).await?;

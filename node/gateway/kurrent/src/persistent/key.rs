@@ -7,6 +7,7 @@ use tonic::{Code, Status};
 
 use crate::error::{exception, missing};
 use crate::event::stream_name;
+use crate::projection::Projection;
 use crate::wire;
 
 /// The name of the whole store.
@@ -54,6 +55,15 @@ impl Key {
     /// Returns the stream's name, or `$all`.
     pub(super) fn source_name(&self) -> &str {
         self.stream.as_deref().unwrap_or(ALL)
+    }
+
+    pub(super) fn projection(&self) -> Option<Projection<'_>> {
+        self.stream.as_deref().and_then(Projection::of)
+    }
+
+    /// Returns the stream, unless the subscription's cursors are positions in the whole store.
+    pub(super) fn stored_stream(&self) -> Option<&str> {
+        self.stream.as_deref().filter(|_| self.projection().is_none())
     }
 
     /// Returns the prefix of the subscription's feeds and queues. It starts with the group, so that

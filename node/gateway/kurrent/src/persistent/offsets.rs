@@ -26,7 +26,7 @@ pub(super) async fn first(
     key: &Key,
     start: Start,
 ) -> Result<u64, Error> {
-    let (Some(stream), Start::At(mut revision)) = (&key.stream, start) else {
+    let (Some(stream), Start::At(mut revision)) = (key.stored_stream(), start) else {
         // The read also creates the default store, and fails if the topic is not an event store.
         let read = Read { is_backward: true, limit: 1, ..Read::default() };
         let head = session.read_events(store, read).await?.head;
@@ -36,7 +36,7 @@ pub(super) async fn first(
         });
     };
     loop {
-        let source = Source::Stream(stream.clone());
+        let source = Source::Stream(stream.to_owned());
         let read = Read { source, start: Some(revision), limit: 1, ..Read::default() };
         let page = session.read_events(store, read).await?;
         match (page.events.first(), page.next) {

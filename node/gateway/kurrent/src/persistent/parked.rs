@@ -50,6 +50,8 @@ pub(crate) struct Parked<'a> {
     /// The dead-letter queue.
     pub(crate) queue: String,
     resolves_links: bool,
+    /// Whether the subscription numbers its events by their positions.
+    is_projected: bool,
 }
 
 impl<'a> Parked<'a> {
@@ -65,7 +67,15 @@ impl<'a> Parked<'a> {
                 let Definition { parked: queue, settings, .. } = found.definition;
                 client.may(Right::Read, Resource::Queue, &queue)?;
                 let (stream, resolves_links) = (stream.to_owned(), settings.resolve_links);
-                return Ok(Some(Self { session, store, stream, queue, resolves_links }));
+                let is_projected = key.projection().is_some();
+                return Ok(Some(Self {
+                    session,
+                    store,
+                    stream,
+                    queue,
+                    resolves_links,
+                    is_projected,
+                }));
             }
         }
         // A client that cannot see the subscription must not conclude that nothing is parked.
@@ -118,10 +128,11 @@ impl<'a> Parked<'a> {
         let failed_ms = header(message, "kontiki.dlq.failed-at").and_then(|it| it.parse().ok());
         let time_ms = failed_ms.unwrap_or(message.sent_ms);
         let error = header(message, "kontiki.dlq.error");
+        let number = if self.is_projected { position } else { revision };
         let metadata = serde_json::json!({
             "added": timestamp(time_ms).to_string(),
             "reason": error.or_else(|| header(message, "kontiki.dlq.reason")),
-            "subscriptionEventNumber": revision,
+            "subscriptionEventNumber": number,
         });
         let content = NewEvent {
             stream: self.stream.clone(),

@@ -198,9 +198,7 @@ impl<'a> Reader<'a> {
                         && let Some((id, event, retries)) = self.unsent.remove(index)
                         && self.deliveries.mark_sent(id, event.position)
                     {
-                        let resolves = member.subscription.definition.settings.resolve_links;
-                        let resolving = link::resolve(&member.session, self.store, event, resolves);
-                        let resolved = resolving.await.map_err(status)?;
+                        let resolved = resolve(member, self.store, event).await?;
                         backpressure.send(permit, response(resolved, retries, self.form));
                     }
                 }
@@ -225,9 +223,14 @@ impl<'a> Reader<'a> {
     async fn on_received(&mut self, messages: Vec<Message>) -> Result<(), Status> {
         let (member, store) = (self.member, self.store);
         let revision_min = member.subscription.definition.revision_min;
+        let projection = member.subscription.key().projection();
+        let is_selected = |event: &Event| {
+            event.revision >= revision_min
+                && projection.is_none_or(|it| it.includes(&event.content))
+        };
         let (mut received, mut discarded, mut replaced) = (Vec::new(), Vec::new(), Vec::new());
         for message in messages {
-            match offsets::event(store, &message).filter(|event| event.revision >= revision_min) {
+            match offsets::event(store, &message).filter(is_selected) {
                 Some(event) => received.push((event, message)),
                 None => discarded.push(message.receipt),
             }
@@ -239,7 +242,11 @@ impl<'a> Reader<'a> {
                 discarded.push(receipt);
                 continue;
             }
-            let id = id::of_event(&event.content.stream, &event.content.id);
+            // Clients settle a link by its own id.
+            let id = match projection {
+                Some(projection) => projection.link_id(&event),
+                None => id::of_event(&event.content.stream, &event.content.id),
+            };
             replaced.extend(self.deliveries.insert(id, event.position, receipt, lease_until_ms));
             self.unsent.push_back((id, event, failed));
         }
@@ -277,6 +284,17 @@ impl<'a> Reader<'a> {
         let settle = |receipt| Settle { receipt, action, cause: cause.cloned() };
         self.consumer.settle(receipts.into_iter().map(settle).collect());
     }
+}
+
+/// Returns an event as the consumers of a subscription receive it.
+async fn resolve(member: &Member, store: &str, event: Event) -> Result<Resolved, Status> {
+    let Member { session, subscription, .. } = member;
+    let resolves = subscription.definition.settings.resolve_links;
+    let resolved = match subscription.key().projection() {
+        Some(projection) => projection.resolve(session, store, event, resolves).await,
+        None => link::resolve(session, store, event, resolves).await,
+    };
+    resolved.map_err(status)
 }
 
 /// Converts a negative acknowledgement. Returns `None` if it stops the consumer.

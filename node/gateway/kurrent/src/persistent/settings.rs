@@ -100,7 +100,9 @@ pub(super) fn decode(request: wire::DefineRequest) -> Result<(Key, Settings, Eve
     // Some clients send -1 for the end.
     let start = first.filter(|first| *first != u64::MAX).map_or(Start::End, Start::At);
     let mut events = filter::convert(filter)?;
-    if let Some(stream) = &key.stream {
+    if let Some(projection) = key.projection() {
+        events = projection.filter();
+    } else if let Some(stream) = &key.stream {
         events.stream = TextMatch { values: vec![stream.clone()], ..TextMatch::default() };
     }
     let settings = Settings::new(&key, start, &settings)?;

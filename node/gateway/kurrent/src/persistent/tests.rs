@@ -1,4 +1,4 @@
-//! Deliveries and parked streams of a subscription to the whole store, on a node.
+//! Deliveries and parked streams of a subscription, and projected streams, on a node.
 
 use std::time::Duration;
 
@@ -28,6 +28,10 @@ struct Fixture {
 
 impl Fixture {
     async fn start(strategy: &str) -> Self {
+        Box::pin(Self::on("$all", strategy)).await
+    }
+
+    async fn on(source: &str, strategy: &str) -> Self {
         let access = access::Options { enabled: true, ..access::Options::default() };
         let config = BrokerConfig { access, ..testing::start(&Disk::new(), 1_700_000_000_000) };
         let node = Box::pin(TestNode::start(config)).await;
@@ -38,15 +42,16 @@ impl Fixture {
             ..wire::Settings::default()
         };
         let options = wire::DefineOptions {
-            legacy_stream: Some(wire_name("$all")),
+            legacy_stream: Some(wire_name(source)),
             group: "g".to_owned(),
             settings: Some(settings),
             ..wire::DefineOptions::default()
         };
         let request = DefineRequest { options: Some(options) };
-        let (key, settings, _) = settings::decode(request).unwrap();
+        let (key, settings, events) = settings::decode(request).unwrap();
+        let events = if key.stream.is_some() { events } else { EventFilter::default() };
         let admin = Admin { session: node.session(), store: STORE.to_owned() };
-        Box::pin(admin.create(key.clone(), settings, EventFilter::default())).await.unwrap();
+        Box::pin(admin.create(key.clone(), settings, events)).await.unwrap();
         Self { session: node.session(), node, key }
     }
 
@@ -79,8 +84,9 @@ impl Fixture {
         let (session, incoming) = (self.session.clone(), ReceiverStream::new(incoming).boxed());
         tokio::spawn(read::serve(session, STORE.to_owned(), Arc::default(), incoming, outgoing));
         let mut consumer = Consumer { requests, responses };
-        let (all, group) = (Some(Empty {}), "g".to_owned());
-        let options = wire::ReadOptions { all, group, buffer_size, ..wire::ReadOptions::default() };
+        let (stream, group) = (Some(wire_name(self.key.source_name())), "g".to_owned());
+        let options =
+            wire::ReadOptions { stream, group, buffer_size, ..wire::ReadOptions::default() };
         consumer.send(wire::read_request::Content::Options(options)).await;
         consumer.responses.recv().await.unwrap().unwrap();
         consumer
@@ -105,7 +111,17 @@ impl Fixture {
         backward: bool,
     ) -> ReceiverStream<Result<stream_wire::ReadResponse, Status>> {
         let origin = backward.then_some(stream_start::Origin::End(Empty {}));
-        let start = stream_wire::StreamStart { stream: Some(wire_name(PARKED)), origin };
+        self.open(PARKED, origin, mode, backward).await
+    }
+
+    async fn open(
+        &self,
+        stream: &str,
+        origin: Option<stream_start::Origin>,
+        mode: read_options::Mode,
+        backward: bool,
+    ) -> ReceiverStream<Result<stream_wire::ReadResponse, Status>> {
+        let start = stream_wire::StreamStart { stream: Some(wire_name(stream)), origin };
         let options = stream_wire::ReadOptions {
             source: Some(read_options::Source::Stream(start)),
             mode: Some(mode),
@@ -321,4 +337,52 @@ async fn the_parked_stream_is_read_truncated_and_deleted() {
     assert_eq!(it.read_parked(9, false).await, ["4 0@t"]);
     let first = timeout(Duration::from_secs(60), live.take(3).collect::<Vec<_>>()).await.unwrap();
     assert!(first.iter().any(|response| response == "4 0@t"), "{first:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_category_is_read_and_resumed_by_revisions_that_a_deletion_does_not_change() {
+    use read_options::Mode;
+    use stream_start::Origin;
+    let it = Box::pin(Fixture::start("DispatchToSingle")).await;
+    let read = async |origin: Option<Origin>, count: u64, backward: bool| -> Vec<String> {
+        let responses = it.open("$ce-a", origin, Mode::Count(count), backward).await;
+        responses.map(summary).collect().await
+    };
+    assert_eq!(read(None, 9, false).await, ["not found"]);
+    for stream in ["a-1", "b-1", "a-2", "a-1"] {
+        it.append(stream, 1).await;
+    }
+    assert_eq!(read(None, 9, false).await, ["1 0@a-1", "3 0@a-2", "4 1@a-1"]);
+    assert_eq!(read(Some(Origin::Revision(3)), 9, true).await, ["3 0@a-2", "1 0@a-1"]);
+    assert_eq!(read(Some(Origin::End(Empty {})), 1, true).await, ["4 1@a-1"]);
+    assert!(read(Some(Origin::Revision(5)), 9, false).await.is_empty());
+
+    it.delete("a-1", false).await;
+    assert_eq!(read(None, 1, false).await, ["3 0@a-2"]);
+    let subscribe = async |after: u64| {
+        it.open("$ce-a", Some(Origin::Revision(after)), Mode::Subscription(Empty {}), false).await
+    };
+    let mut resumed = subscribe(3).await.map(summary);
+    assert_eq!(resumed.by_ref().take(3).collect::<Vec<_>>().await, ["other", "5 0@$$a-1", "other"]);
+    it.append("a-2", 1).await;
+    assert_eq!(resumed.next().await.unwrap(), "6 1@a-2");
+
+    let beyond_the_end = subscribe(7).await.next().await.unwrap();
+    assert_eq!(beyond_the_end.unwrap_err().code(), Code::InvalidArgument);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_to_a_category_delivers_links_that_are_settled_by_their_ids() {
+    let it = Box::pin(Fixture::on("$ce-a", "Pinned")).await;
+    it.limit("a-1", LimitChanges { count_max: Some(9), ..LimitChanges::default() }).await;
+    for stream in ["a-1", "b-1", "a-2"] {
+        it.append(stream, 1).await;
+    }
+    let mut consumer = it.connect(1).await;
+    for expected in [["2@$ce-a", "0@a-1"], ["4@$ce-a", "0@a-2"]] {
+        let delivery = consumer.next().await;
+        assert_eq!([name(delivery.link.as_ref()), name(delivery.event.as_ref())], expected);
+        consumer.settle(delivery, wire::NackAction::Park).await;
+    }
+    it.wait_for(0, 2).await;
 }

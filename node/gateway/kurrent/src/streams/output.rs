@@ -12,6 +12,7 @@ use crate::event::recorded;
 use crate::gateway::Gateway;
 use crate::id::UuidForm;
 use crate::link::{self, Resolved};
+use crate::projection::Projection;
 use crate::responses::Backpressure;
 use crate::wire::streams::read_response::Content;
 use crate::wire::streams::{ReadEvent, ReadResponse};
@@ -41,12 +42,25 @@ impl Output {
     }
 
     pub(super) async fn send_events(&self, events: Vec<Event>) -> Result<(), Status> {
+        self.send_through(None, events).await
+    }
+
+    /// Sends events, as the links of a projection if there is one.
+    pub(super) async fn send_through(
+        &self,
+        projection: Option<Projection<'_>>,
+        events: Vec<Event>,
+    ) -> Result<(), Status> {
+        let (session, store, resolves) = (&self.session, self.store(), self.resolves_links);
         let bytes = events.iter().map(|event| event.content.record_bytes()).sum();
         let _share = self.session.memory().force_reserve(bytes);
         for event in events {
             let position = Some(event.position);
-            let resolved = link::resolve(&self.session, self.store(), event, self.resolves_links);
-            let Resolved { event, link } = resolved.await.map_err(status)?;
+            let resolved = match projection {
+                Some(projection) => projection.resolve(session, store, event, resolves).await,
+                None => link::resolve(session, store, event, resolves).await,
+            };
+            let Resolved { event, link } = resolved.map_err(status)?;
             let [event, link] = [event, link].map(|it| it.map(|it| recorded(it, self.form)));
             self.send(Content::Event(ReadEvent { event, link, position })).await?;
         }

@@ -7,9 +7,11 @@ use serde_json::Value;
 use tonic::Status;
 
 use super::output::{Output, PAGE_EVENTS};
+use super::projected;
 use crate::error::{missing, status, stream_deleted};
 use crate::event::{stream_name, wire_name};
 use crate::filter;
+use crate::projection::Projection;
 use crate::wire::streams::read_response::Content;
 use crate::wire::streams::{ReadOptions, StreamReference, read_options, store_start, stream_start};
 
@@ -64,17 +66,26 @@ impl Selection {
             let window = if filter.window == 0 { WINDOW } else { filter.window };
             u64::from(window) * u64::from(filter.checkpoint_windows.max(1))
         });
-        let (filter, is_backward) = (filter::convert(options.filter)?, options.backward);
+        let filter = match stream.as_deref().and_then(Projection::of) {
+            Some(projection) => projection.filter(),
+            None => filter::convert(options.filter)?,
+        };
+        let is_backward = options.backward;
         Ok(Self { stream, filter, origin, is_backward, checkpoint_interval })
     }
 
+    pub(super) fn projection(&self) -> Option<Projection<'_>> {
+        self.stream.as_deref().and_then(Projection::of)
+    }
+
     pub(super) fn source(&self) -> Source {
-        self.stream.clone().map_or(Source::All, Source::Stream)
+        let stored = self.stream.clone().filter(|_| self.projection().is_none());
+        stored.map_or(Source::All, Source::Stream)
     }
 
     /// Returns the first cursor of a read. In `$all`, a position is the place before its event, so
     /// a backward read does not include that event. No event has position 0.
-    fn first_cursor(&self) -> Option<u64> {
+    pub(super) fn first_cursor(&self) -> Option<u64> {
         match (self.origin, self.is_backward) {
             (Origin::Start, false) | (Origin::End, true) => None,
             (Origin::Start, true) => Some(0),
@@ -87,6 +98,9 @@ impl Selection {
 
 /// Sends at most `count` events.
 pub(super) async fn serve(output: &Output, selection: Selection, count: u64) -> Result<(), Status> {
+    if let Some(projection) = selection.projection() {
+        return Box::pin(projected::read(output, projection, &selection, count)).await;
+    }
     let (mut start, mut left, mut is_first) = (selection.first_cursor(), count, true);
     loop {
         let limit = u32::try_from(left).unwrap_or(u32::MAX).clamp(1, PAGE_EVENTS);

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use kontiki_broker::events::request::{Poll, Polled};
+use kontiki_broker::events::request::{Poll, Polled, Source};
 use tonic::Status;
 use uuid::Uuid;
 
 use super::output::{Output, PAGE_EVENTS};
+use super::projected;
 use super::read::{Origin, Selection};
 use crate::error::{status, stream_deleted};
 use crate::event::{position, timestamp};
@@ -37,7 +38,12 @@ pub(super) async fn serve(output: &Output, selection: Selection, id: Uuid) -> Re
         if step.has_fallen_behind {
             output.send(Content::FellBehind(place_before(output, &selection, first))).await?;
         }
-        output.send_events(polled.events).await?;
+        let mut events = polled.events;
+        if let Some(projection) = selection.projection() {
+            let live_from = complete_from.unwrap_or(u64::MAX);
+            events = Box::pin(projected::linked(output, projection, events, live_from)).await?;
+        }
+        output.send_through(selection.projection(), events).await?;
         let time = Some(timestamp(output.session.wall_ms()));
         if let Some(at) = step.checkpoint {
             output.send(Content::Checkpoint(Checkpoint { commit: at, prepare: at, time })).await?;
@@ -66,8 +72,21 @@ async fn poll(
     wait: Duration,
 ) -> Result<Polled, Status> {
     let (source, filter) = (selection.source(), selection.filter.clone());
+    let has_positions = source == Source::All;
     let poll = Poll { source, filter, start, limit: PAGE_EVENTS, wait, complete_from };
     let polled = output.session.poll_events(output.store(), poll).await.map_err(status)?;
+    // The first poll that reads the store finds its end. A later position is from another database
+    // or from before a restore, and would make the subscription skip new events.
+    if let (None, Some(start), Some(end)) = (complete_from, start, polled.complete_from)
+        && has_positions
+        && start > end
+    {
+        let (requested, last) = (start - 1, end - 1);
+        return Err(Status::invalid_argument(format!(
+            "invalid position {requested}, because the store ends at {last}: reset the checkpoint \
+             if it is from another database, or newer than a restored backup"
+        )));
+    }
     match &selection.stream {
         Some(stream) if polled.has_ended() => Err(stream_deleted(stream)),
         Some(_) | None => Ok(polled),

@@ -6,7 +6,7 @@ use kontiki_broker::events::request::{Appended, Expected};
 use tonic::{Code, Status};
 
 use crate::error::{exception, missing, status};
-use crate::event::{position, stream_name};
+use crate::event::{check_writable, position, stream_name};
 use crate::id;
 use crate::wire::Empty;
 use crate::wire::streams::{ProposedEvent, Success, Target, success, target};
@@ -21,7 +21,9 @@ pub(super) fn decode(target: Option<&Target>) -> Result<(String, Expected), Stat
         target::Expected::Any(_) => Expected::Any,
         target::Expected::Exists(_) => Expected::Exists,
     };
-    Ok((stream_name(target.stream.as_ref())?, expected))
+    let stream = stream_name(target.stream.as_ref())?;
+    check_writable(&stream)?;
+    Ok((stream, expected))
 }
 
 pub(super) fn new_event(stream: &str, event: ProposedEvent) -> Result<NewEvent, Status> {
