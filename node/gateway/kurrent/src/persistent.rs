@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `key`, `settings` | conversions of names, errors and settings |
 //! | `subscription`, `offsets` | the stored definition, and the place where its feed starts |
-//! | `admin`, `info` | create, update, delete and replay; describe |
+//! | `admin`, `replay`, `info` | create, update and delete; replay parked events; describe |
 //! | `read` | one consumer, with its `membership`, `deliveries` and `dispatch` strategy |
 //! | `freshness` | skips the events that were deleted after the feed copied them |
 //! | `parked` | the dead-letter queue as a stream |
@@ -20,6 +20,7 @@ mod membership;
 mod offsets;
 pub(crate) mod parked;
 mod read;
+mod replay;
 mod settings;
 mod subscription;
 

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 
 use kontiki_broker::access::{Kind as Resource, Right};
 use kontiki_broker::events::request::EventFilter;
-use kontiki_broker::queues::{Create, Redrive};
-use kontiki_broker::{Code, Error, Kind, Session};
+use kontiki_broker::queues::Create;
+use kontiki_broker::{Error, Kind, Session};
 use tonic::Status;
 
 use super::key::Key;
 use super::settings::{Settings, Start};
 use super::subscription::{self, Definition, Subscription, VERSION_LABEL};
-use super::{offsets, parked};
+use super::{offsets, parked, replay};
 use crate::error::{status, unsupported};
 
 /// The settings of every subscription's queue.
@@ -34,8 +34,6 @@ const QUEUE_SETTINGS: [(&str, &str); 6] = [
 ];
 /// The age from which a queue without a feed cannot belong to a call that is still running.
 const ORPHAN_AGE_MS: i64 = 600_000;
-/// The rejection of a redrive while another one is running.
-const REDRIVE_UNFINISHED: Code = Code(155);
 
 /// One client's changes to the subscriptions of a store.
 pub(super) struct Admin {
@@ -122,12 +120,7 @@ impl Admin {
             Some(limit) => limit.unsigned_abs(),
             None => 0,
         };
-        let (queue, target) = (found.definition.parked, found.queue);
-        let redrive = Redrive { queue, target, max, ..Redrive::default() };
-        match Box::pin(self.session.start_redrive(redrive)).await {
-            Err(error) if error.code != REDRIVE_UNFINISHED => Err(status(error)),
-            Ok(_) | Err(_) => Ok(()),
-        }
+        Box::pin(replay::start(&self.session, found, max)).await.map_err(status)
     }
 
     async fn generations(&self, key: &Key) -> Result<Vec<Subscription>, Error> {

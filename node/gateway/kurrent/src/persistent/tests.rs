@@ -386,3 +386,17 @@ async fn a_subscription_to_a_category_delivers_links_that_are_settled_by_their_i
     }
     it.wait_for(0, 2).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replay_includes_an_event_whose_nack_is_still_in_transit() {
+    let it = Box::pin(Fixture::start("DispatchToSingle")).await;
+    let mut consumer = it.connect(1).await;
+    it.append("s", 1).await;
+    let admin = Admin { session: it.session.clone(), store: STORE.to_owned() };
+    let held = consumer.next().await;
+    let replay = tokio::spawn(Box::pin(admin.replay(it.key.clone(), None)));
+    sleep(Duration::from_millis(50)).await;
+    consumer.settle(held, wire::NackAction::Park).await;
+    replay.await.unwrap().unwrap();
+    assert_eq!(consumer.take(1, wire::NackAction::Skip).await, ["0@s"]);
+}

@@ -5,9 +5,9 @@ use kontiki_broker::access::{
 };
 use kontiki_broker::events::event::{Event, NewEvent};
 use kontiki_broker::events::request::Append;
-use kontiki_broker::queues::{Action, Receive, Settle};
+use kontiki_broker::queues::{Action, Receive, Redrive, Settle};
 use kontiki_broker::testing::{self, Disk, TestNode, eventually};
-use kontiki_broker::{BrokerConfig, Listener, Protocol, access};
+use kontiki_broker::{BrokerConfig, Code, Listener, Protocol, access};
 
 use super::*;
 use crate::link;
