@@ -235,12 +235,14 @@ def check_updates_lose_no_events(stream: str) -> None:
     client.update_subscription_to_stream(GROUP, stream, from_end=True)
     with consume(stream) as consumer:
         assert acknowledge(consumer, 2) == events[2:]
+        wait_for(stream, lambda info: info.last_checkpointed_event_position == "3")
         client.update_subscription_to_stream(GROUP, stream, max_retry_count=3)
         with raises(exceptions.CancelledError, "was dropped"):
             next(consumer)
     client.update_subscription_to_stream(GROUP, stream, stream_position=0)
+    later = append(stream, 1)
     with consume(stream) as consumer:
-        assert acknowledge(consumer, 4) == events
+        assert acknowledge(consumer, 1) == later, "the checkpoint overrides the start"
     assert len(client.list_subscriptions_to_stream(stream)) == 1
 
 

@@ -59,7 +59,8 @@ impl Admin {
         let queue = self.queue_name(&key);
         let (parked, revision_min) = (format!("{queue}.parked"), revision_min(&key, &settings));
         let queues = vec![new_queue(&parked, BTreeMap::new())];
-        let definition = Definition { key, settings, version: 0, parked, revision_min };
+        let definition =
+            Definition { key, settings, version: 0, parked, revision_min, has_checkpoint: false };
         let new = Subscription { definition, generation: 0, queue, events, start_offset };
         Box::pin(self.install(&new, queues)).await.map_err(|error| {
             if error.kind == Kind::Exists { new.key().exists() } else { status(error) }
@@ -69,15 +70,20 @@ impl Admin {
         Ok(())
     }
 
-    /// Changes the settings. An earlier start delivers events again; a later one skips none.
+    /// Changes the settings. As in KurrentDB, a new start has no effect once there is a checkpoint.
+    /// Before that, an earlier start adds events, and a later one skips none.
     pub(super) async fn update(self, key: Key, settings: Settings) -> Result<(), Status> {
         let mut obsolete = self.generations(&key).await.map_err(status)?;
-        let old = obsolete.pop().ok_or_else(|| key.not_found())?;
+        let mut old = obsolete.pop().ok_or_else(|| key.not_found())?;
+        old.definition.has_checkpoint =
+            Box::pin(self.has_checkpoint(&old)).await.map_err(status)?;
         let restart = Box::pin(self.restart_offset(&old, &settings)).await?;
         let mut new = old.clone();
         new.definition.version = old.definition.version.saturating_add(1);
-        new.definition.revision_min =
-            old.definition.revision_min.min(revision_min(&key, &settings));
+        if !old.definition.has_checkpoint {
+            new.definition.revision_min =
+                old.definition.revision_min.min(revision_min(&key, &settings));
+        }
         new.definition.settings = settings;
         if let Some(offset) = restart {
             Box::pin(self.restart(&mut new, offset)).await?;
@@ -136,15 +142,32 @@ impl Admin {
         format!("{}q{}", key.prefix(&self.store), &unique[unique.len().saturating_sub(8)..])
     }
 
+    /// Whether a consumer has acknowledged or parked an event.
+    async fn has_checkpoint(&self, subscription: &Subscription) -> Result<bool, Error> {
+        let Definition { key, revision_min, has_checkpoint, .. } = &subscription.definition;
+        if *has_checkpoint {
+            return Ok(true);
+        }
+        // The gateway itself acknowledges the events before a start that is not reached yet.
+        if let Some(stream) = key.stored_stream()
+            && self.session.describe_stream(&self.store, stream).await?.count <= *revision_min
+        {
+            return Ok(false);
+        }
+        let queue = self.session.describe_queue(&subscription.queue).await?;
+        Ok(queue.totals.acknowledged + queue.totals.moved + queue.moving > 0)
+    }
+
     /// Returns the start of the next generation, if the new settings need one.
     async fn restart_offset(
         &self,
         old: &Subscription,
         settings: &Settings,
     ) -> Result<Option<u64>, Status> {
-        let Definition { key, settings: before, parked, .. } = &old.definition;
+        let Definition { key, settings: before, parked, has_checkpoint, .. } = &old.definition;
         let changes_order = settings.is_pinned() != before.is_pinned();
-        let requested = if settings.start != before.start {
+        let changes_start = !has_checkpoint && settings.start != before.start;
+        let requested = if changes_start {
             self.first_offset(key, settings.start).await?
         } else if changes_order {
             u64::MAX
@@ -165,7 +188,8 @@ impl Admin {
         let unsettled = Box::pin(unsettled).await.map_err(status)?;
         // Until they notice the update, the consumers of the old queue discard the events below
         // the old minimum.
-        let lowers_minimum = revision_min(key, settings) < old.definition.revision_min;
+        let lowers_minimum =
+            changes_start && revision_min(key, settings) < old.definition.revision_min;
         let restarts = changes_order || lowers_minimum || requested < unsettled;
         Ok(restarts.then_some(requested.min(unsettled)))
     }

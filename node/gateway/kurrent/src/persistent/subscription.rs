@@ -31,6 +31,9 @@ pub(super) struct Definition {
     /// Events with a lower revision are not delivered. A feed starts at an offset, and a revision
     /// that does not exist yet has none.
     pub(super) revision_min: u64,
+    /// Whether an update has found settled events. The queue of a new generation does not tell.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_checkpoint: bool,
 }
 
 /// One generation of a persistent subscription.

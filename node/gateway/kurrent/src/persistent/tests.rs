@@ -400,3 +400,23 @@ async fn a_replay_includes_an_event_whose_nack_is_still_in_transit() {
     replay.await.unwrap().unwrap();
     assert_eq!(consumer.take(1, wire::NackAction::Skip).await, ["0@s"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_start_repeats_no_acknowledged_event() {
+    let it = Box::pin(Fixture::on("s", "DispatchToSingle")).await;
+    it.append("s", 4).await;
+    let mut consumer = it.connect(1).await;
+    consumer.take(4, wire::NackAction::Skip).await;
+    it.wait_for(0, 0).await;
+    drop(consumer);
+    // The change of the strategy replaces the queue.
+    for (first, strategy) in [(2, settings::Strategy::Pinned), (0, settings::Strategy::Pinned)] {
+        let found = subscription::find(&it.session, STORE, &it.key).await.unwrap();
+        let mut changed = found.definition.settings;
+        (changed.start, changed.strategy) = (settings::Start::At(first), strategy);
+        let admin = Admin { session: it.session.clone(), store: STORE.to_owned() };
+        Box::pin(admin.update(it.key.clone(), changed)).await.unwrap();
+    }
+    it.append("s", 1).await;
+    assert_eq!(it.connect(1).await.take(1, wire::NackAction::Skip).await, ["4@s"]);
+}
