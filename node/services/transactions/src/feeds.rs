@@ -38,6 +38,8 @@ use crate::Transactions;
 const ACTIVE_MAX: usize = 64;
 /// The prefix of the names of all feeds and queues that implement persistent subscriptions.
 pub const PERSISTENT_PREFIX: &str = "kurrent.";
+/// The queue label that makes a persistent subscription's feed group events by correlation id.
+pub const BY_CORRELATION_LABEL: &str = "kurrent.by-correlation";
 /// The time after its append in which a hidden event can still reach a persistent subscription's
 /// consumer that is keeping up, in milliseconds.
 pub const LIVE_MS: i64 = 10_000;

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 
 use kontiki_broker::access::{Kind as Resource, Right};
 use kontiki_broker::events::request::EventFilter;
+use kontiki_broker::feeds::BY_CORRELATION_LABEL;
 use kontiki_broker::queues::Create;
-use kontiki_broker::{Error, Kind, Session};
+use kontiki_broker::{Error, FeatureLevel, Kind, Session};
 use tonic::Status;
 
 use super::key::Key;
-use super::settings::{Settings, Start};
+use super::settings::{Settings, Start, Strategy};
 use super::subscription::{self, Definition, Subscription, VERSION_LABEL};
 use super::{offsets, parked, replay};
 use crate::error::{status, unsupported};
@@ -52,6 +53,7 @@ impl Admin {
             let feature = "persistent subscriptions to a parked stream";
             return Err(unsupported(feature, "use a catch-up subscription"));
         }
+        self.check_level(&settings)?;
         if !self.generations(&key).await.map_err(status)?.is_empty() {
             return Err(key.exists());
         }
@@ -73,6 +75,7 @@ impl Admin {
     /// Changes the settings. As in KurrentDB, a new start has no effect once there is a checkpoint.
     /// Before that, an earlier start adds events, and a later one skips none.
     pub(super) async fn update(self, key: Key, settings: Settings) -> Result<(), Status> {
+        self.check_level(&settings)?;
         let mut obsolete = self.generations(&key).await.map_err(status)?;
         let mut old = obsolete.pop().ok_or_else(|| key.not_found())?;
         old.definition.has_checkpoint =
@@ -129,6 +132,20 @@ impl Admin {
         Box::pin(replay::start(&self.session, found, max)).await.map_err(status)
     }
 
+    /// Refuses the settings that a node of an earlier release could not read.
+    fn check_level(&self, settings: &Settings) -> Result<(), Status> {
+        let level = FeatureLevel::PINNED_BY_CORRELATION;
+        if settings.strategy != Strategy::PinnedByCorrelation
+            || self.session.has_feature_level(level)
+        {
+            return Ok(());
+        }
+        Err(Status::failed_precondition(format!(
+            "PinnedByCorrelation requires feature level {level}: upgrade all nodes, then run \
+             `kontiki cluster raise-feature-level`"
+        )))
+    }
+
     async fn generations(&self, key: &Key) -> Result<Vec<Subscription>, Error> {
         subscription::generations(&self.session, &self.store, key).await
     }
@@ -165,7 +182,8 @@ impl Admin {
         settings: &Settings,
     ) -> Result<Option<u64>, Status> {
         let Definition { key, settings: before, parked, has_checkpoint, .. } = &old.definition;
-        let changes_order = settings.is_pinned() != before.is_pinned();
+        let changes_order =
+            settings.strategy != before.strategy && (settings.is_pinned() || before.is_pinned());
         let changes_start = !has_checkpoint && settings.start != before.start;
         let requested = if changes_start {
             self.first_offset(key, settings.start).await?
@@ -308,6 +326,9 @@ fn queue_settings(definition: &Definition) -> BTreeMap<String, String> {
     let mut settings = changeable_settings(definition);
     settings.extend(QUEUE_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
     settings.insert("fifo".to_owned(), definition.settings.is_pinned().to_string());
+    if definition.settings.strategy == Strategy::PinnedByCorrelation {
+        settings.insert(format!("label.{BY_CORRELATION_LABEL}"), "true".to_owned());
+    }
     settings.insert("dead_letter".to_owned(), definition.parked.clone());
     settings
 }

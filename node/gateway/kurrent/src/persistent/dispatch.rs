@@ -81,7 +81,9 @@ impl QueueOperations for Dispatch {
         match self.strategy {
             // The earliest consumer gets events until its buffer is full.
             Strategy::DispatchToSingle => receive.priority = -self.rank,
-            Strategy::RoundRobin | Strategy::Pinned => receive.evenly = true,
+            Strategy::RoundRobin | Strategy::Pinned | Strategy::PinnedByCorrelation => {
+                receive.evenly = true;
+            }
         }
         let Some(turn) = self.turn.clone() else {
             return QueueOperations::receive(&self.session, receive);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tonic::Status;
 
 use super::key::Key;
-use crate::error::{missing, unsupported};
+use crate::error::missing;
 use crate::filter;
 use crate::wire::persistent as wire;
 
@@ -35,10 +35,11 @@ pub(super) enum Strategy {
     DispatchToSingle,
     RoundRobin,
     Pinned,
+    PinnedByCorrelation,
 }
 
 impl Strategy {
-    /// In the order of their numbers.
+    /// The strategies that have a number, in that order.
     const ALL: [Self; 3] = [Self::DispatchToSingle, Self::RoundRobin, Self::Pinned];
 
     fn name(self) -> &'static str {
@@ -46,6 +47,7 @@ impl Strategy {
             Self::DispatchToSingle => "DispatchToSingle",
             Self::RoundRobin => "RoundRobin",
             Self::Pinned => "Pinned",
+            Self::PinnedByCorrelation => "PinnedByCorrelation",
         }
     }
 
@@ -54,12 +56,11 @@ impl Strategy {
             "" => usize::try_from(settings.strategy_number)
                 .ok()
                 .and_then(|number| Self::ALL.get(number).copied()),
-            "PinnedByCorrelation" => {
-                return Err(unsupported("the strategy PinnedByCorrelation", "use Pinned"));
-            }
+            "PinnedByCorrelation" => Some(Self::PinnedByCorrelation),
             name => Self::ALL.into_iter().find(|strategy| strategy.name() == name),
         };
-        let reason = "the consumer strategy must be DispatchToSingle, RoundRobin or Pinned";
+        let reason = "the consumer strategy must be DispatchToSingle, RoundRobin, Pinned or \
+                      PinnedByCorrelation";
         found.ok_or_else(|| key.failed(reason))
     }
 }
@@ -142,7 +143,7 @@ impl Settings {
     }
 
     pub(super) fn is_pinned(&self) -> bool {
-        self.strategy == Strategy::Pinned
+        matches!(self.strategy, Strategy::Pinned | Strategy::PinnedByCorrelation)
     }
 
     /// Returns the queue settings that an update can change.

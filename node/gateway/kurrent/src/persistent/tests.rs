@@ -420,3 +420,19 @@ async fn a_new_start_repeats_no_acknowledged_event() {
     it.append("s", 1).await;
     assert_eq!(it.connect(1).await.take(1, wire::NackAction::Skip).await, ["4@s"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn pinned_by_correlation_groups_by_the_correlation_id_or_else_the_stream() {
+    let it = Box::pin(Fixture::start("PinnedByCorrelation")).await;
+    let correlated = |stream| NewEvent {
+        metadata: r#"{"$correlationId":"c"}"#.into(),
+        ..event(stream, "Paid", "")
+    };
+    let events = vec![correlated("a"), correlated("b"), event("a", "Paid", "")];
+    write(&it.session, events).await.unwrap();
+    it.wait_for(3, 0).await;
+    let found = subscription::find(&it.session, STORE, &it.key).await.unwrap();
+    let page = it.session.peek(&found.queue, 0, 10).await.unwrap();
+    let groups: Vec<_> = page.messages.iter().map(|(message, _)| message.group.as_str()).collect();
+    assert_eq!(groups, ["c", "c", "a"]);
+}

@@ -6,8 +6,11 @@ use bytes::Bytes;
 use kontiki_events::event::{Event, LINK_TYPE, is_schema_exempt, link_target, type_of};
 use kontiki_queues::{ID_BYTES_MAX, NewMessage, QueueSettings};
 use kontiki_records::{Header, Record};
+use kontiki_shards::headers::properties::CORRELATION_ID;
 use kontiki_shards::validator::EXEMPT_HEADER;
 use sha2::{Digest as _, Sha256};
+
+use super::BY_CORRELATION_LABEL;
 
 /// The header that marks a message as copied by a feed.
 pub const SOURCE_TOPIC_HEADER: &str = "kontiki.source.topic";
@@ -93,7 +96,7 @@ impl Converter {
             headers.push(Header::new(EXEMPT_HEADER, "true"));
         }
         let group = match record.key.as_deref().filter(|key| !key.is_empty()) {
-            Some(key) if to.fifo || to.fair_groups => group(self.target(record).unwrap_or(key)),
+            Some(key) if to.fifo || to.fair_groups => group(self.target(record, to).unwrap_or(key)),
             None if to.fifo => self.keyless_group.clone(),
             Some(_) | None => String::new(),
         };
@@ -101,8 +104,17 @@ impl Converter {
         NewMessage { key, body, headers, group, ..NewMessage::default() }
     }
 
-    /// Returns the stream of a link's target, if that decides the record's group.
-    fn target<'a>(&self, record: &'a Record) -> Option<&'a [u8]> {
+    /// Returns the correlation id, or the stream of a link's target, if that decides the record's
+    /// group.
+    fn target<'a>(&self, record: &'a Record, to: &QueueSettings) -> Option<&'a [u8]> {
+        if self.groups_by_target && to.labels.contains_key(BY_CORRELATION_LABEL) {
+            let mut headers = record.headers.as_refs().iter();
+            if let Some((_, Some(id))) =
+                headers.find(|(name, _)| *name == CORRELATION_ID.as_bytes())
+            {
+                return Some(id);
+            }
+        }
         let is_link = || type_of(record.headers.as_refs().iter()) == LINK_TYPE.as_bytes();
         let data = record.value.as_deref().filter(|_| self.groups_by_target && is_link())?;
         link_target(data).map(|(_, stream)| stream.as_bytes())

@@ -67,7 +67,7 @@ fn a_strategy_is_a_name_or_a_number() {
     let code = |decoded: Decoded| decoded.expect_err("refused").code();
     assert_eq!(code(strategy("", 3)), Code::Internal);
     assert_eq!(code(strategy("Random", 0)), Code::Internal);
-    assert_eq!(code(strategy("PinnedByCorrelation", 0)), Code::Unimplemented);
+    assert_eq!(info(strategy("PinnedByCorrelation", 0)).strategy, "PinnedByCorrelation");
 }
 
 #[test]
