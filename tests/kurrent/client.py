@@ -237,8 +237,8 @@ def check_refusals() -> None:
         client.set_stream_metadata("$ce-order", metadata={"$maxAge": 60})
     with raises(refused, "$acl"):
         client.set_stream_metadata(unique(), metadata={"$acl": {"$r": "ann"}})
-    with raises(exceptions.MaximumAppendSizeExceededError, "Max size is 10"):
-        append(unique(), ANY, event(data=bytes(2 << 20)))
+    with raises(exceptions.MaximumAppendSizeExceededError, "Max size is 16777216"):
+        append(unique(), ANY, *(event(data=bytes(1 << 20)) for _ in range(16)))
 
 
 with client:

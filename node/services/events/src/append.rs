@@ -130,7 +130,9 @@ impl Events {
         for event in append.events.iter_mut().filter(|event| event.id.is_empty()) {
             event.id = self.new_event_id();
         }
-        let bytes = validate::append(append, store.bytes_max)?;
+        let bytes_max =
+            if append.allows_reserved { store.kurrent_bytes_max } else { store.bytes_max };
+        let bytes = validate::append(append, bytes_max)?;
         if store.has_schema {
             for (index, event) in append.events.iter().enumerate() {
                 let NewEvent { stream, event_type, data, .. } = event;

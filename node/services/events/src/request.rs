@@ -27,6 +27,7 @@ pub struct Append {
     #[n(3)]
     pub ids: IdCheck,
     /// Whether stream names and types may start with `$`. Only a deletion can write a tombstone.
+    /// The KurrentDB gateway sets it, so it also selects the default size limit of that protocol.
     #[n(4)]
     pub allows_reserved: bool,
 }

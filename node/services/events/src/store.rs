@@ -9,6 +9,9 @@ use crate::Events;
 /// The store of requests that name none. It is created on first use.
 pub const DEFAULT_STORE: &str = "_events";
 
+/// The limit on a KurrentDB client's append if the store sets none. It is KurrentDB's on one event.
+const KURRENT_BYTES_MAX: usize = 16 << 20;
+
 /// Returns the topic of the store that a request names.
 #[must_use]
 pub fn store_name(store: &str) -> &str {
@@ -21,6 +24,8 @@ pub(crate) struct Store {
     pub(crate) location: PartitionLocation,
     /// Maximum size of one append's records.
     pub(crate) bytes_max: usize,
+    /// The same for an append of a KurrentDB client.
+    pub(crate) kurrent_bytes_max: usize,
     /// Whether the store has the setting `schema_subject`.
     pub(crate) has_schema: bool,
 }
@@ -100,5 +105,8 @@ fn find(catalog: &Catalog, name: &str) -> Result<Store, Error> {
     let location =
         PartitionLocation { topic: topic.topic, partition: at.partition, shard: at.shard };
     let has_schema = settings.schema_subject.is_some();
-    Ok(Store { location, bytes_max: settings.message_bytes_max as usize, has_schema })
+    let bytes_max = settings.message_bytes_max as usize;
+    let is_set = topic.overrides.message_bytes_max.is_some();
+    let kurrent_bytes_max = if is_set { bytes_max } else { KURRENT_BYTES_MAX };
+    Ok(Store { location, bytes_max, kurrent_bytes_max, has_schema })
 }

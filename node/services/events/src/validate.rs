@@ -68,8 +68,8 @@ pub(crate) fn append(append: &Append, bytes_max: usize) -> Result<usize, Error> 
     let bytes = events.iter().map(NewEvent::record_bytes).sum();
     if bytes > bytes_max {
         let detail = format!(
-            "the events of the append need {bytes} bytes, but the store's message_bytes_max is \
-             {bytes_max}: append fewer or smaller events, or raise the limit"
+            "the events of the append need {bytes} bytes, but the store's limit is {bytes_max}: \
+             append fewer or smaller events, or raise its message_bytes_max"
         );
         return Err(Error::new(Kind::Invalid, Code::APPEND_TOO_LARGE, detail));
     }

@@ -436,3 +436,15 @@ async fn pinned_by_correlation_groups_by_the_correlation_id_or_else_the_stream()
     let groups: Vec<_> = page.messages.iter().map(|(message, _)| message.group.as_str()).collect();
     assert_eq!(groups, ["c", "c", "a"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_append_may_exceed_the_default_size_limit_but_not_one_that_is_set() {
+    let it = Box::pin(Fixture::on("other", "DispatchToSingle")).await;
+    let large = NewEvent { data: vec![0; 1_100_000].into(), ..event("s", "Scanned", "") };
+    write(&it.session, vec![large.clone()]).await.unwrap();
+    let settings = [("message_bytes_max".to_owned(), "1MiB".to_owned())].into();
+    it.session.alter_topic(STORE, settings, Vec::new(), false).await.unwrap();
+    let append = Append { events: vec![large], allows_reserved: true, ..Append::default() };
+    let refused = Box::pin(append::one(&it.session, STORE, append)).await;
+    assert!(matches!(refused, Err(Failure::TooLarge { bytes_max: 1_048_576, .. })), "{refused:?}");
+}
