@@ -177,19 +177,40 @@ fn check_supported(event: &NewEvent) -> Result<(), Status> {
 pub(crate) async fn one(
     session: &Session,
     store: &str,
-    append: Append,
+    mut append: Append,
 ) -> Result<Appended, Failure> {
     let mut truncations = Vec::new();
     if parked::is_written_by(&append) {
         truncations = Box::pin(parked::truncations(session, store, &append)).await?;
     }
-    let first = attempt(session, store, append.clone()).await;
+    let mut first = attempt(session, store, append.clone()).await;
+    if let Ok(AppendOutcome::Conflict(failed)) = &first
+        && remove_met_checks(&mut append, failed)
+    {
+        first = attempt(session, store, append.clone()).await;
+    }
     let appended = complete(session, store, append, first).await?;
     // After the append, whose conditions and permissions decide. A retry repeats this step.
     for (stream, before) in truncations {
         Box::pin(stream.truncate(before)).await?;
     }
     Ok(appended)
+}
+
+/// Removes the checks for "no stream" on tombstoned streams that the append does not write to.
+/// KurrentDB counts them as met, and a tombstone is permanent. Returns whether there were any.
+fn remove_met_checks(append: &mut Append, failed: &[Conflict]) -> bool {
+    let (events, count) = (&append.events, append.conditions.len());
+    for conflict in failed {
+        if let Conflict::Stream { stream, expected: Expected::NoStream, actual } = conflict
+            && actual.status == StreamStatus::Tombstoned
+            && !events.is_empty()
+            && events.iter().all(|event| event.stream != *stream)
+        {
+            append.conditions.retain(|(name, _)| name != stream);
+        }
+    }
+    append.conditions.len() < count
 }
 
 /// Performs independent appends in order, and returns a result for each.
@@ -366,6 +387,19 @@ mod tests {
         let state = [Mismatch { stream: "a".to_owned(), expected: Expected::NoStream, actual }];
         assert!(retries(Expected::NoStream, 4, &state));
         assert!(!retries(Expected::NoStream, 5, &state));
+    }
+
+    #[test]
+    fn a_tombstoned_stream_counts_as_no_stream_unless_it_is_written() {
+        let actual = StreamRow { status: StreamStatus::Tombstoned, ..StreamRow::default() };
+        let is_met = |checked: &str, expected| {
+            let (stream, events) = (checked.to_owned(), vec![event("a", "")]);
+            let conditions = vec![(stream.clone(), expected)];
+            let mut append = Append { events, conditions, ..Append::default() };
+            remove_met_checks(&mut append, &[Conflict::Stream { stream, expected, actual }])
+        };
+        assert!(is_met("b", Expected::NoStream));
+        assert!(!is_met("a", Expected::NoStream) && !is_met("b", Expected::Exists));
     }
 
     #[test]
