@@ -190,6 +190,12 @@ def check_category_and_type_streams() -> None:
     assert ids(newest_first) == [second.id, first.id]
 
 
+def check_access_rules_are_stored_without_authentication() -> None:
+    stream, rules = unique(), {"$acl": {"$r": "ann"}}
+    client.set_stream_metadata(stream, metadata=rules)
+    assert client.get_stream_metadata(stream)[0] == rules
+
+
 def check_appends_to_several_streams() -> None:
     one, two = unique(), unique()
     client.multi_append_to_stream(
@@ -235,8 +241,6 @@ def check_refusals() -> None:
         append("$ce-order", ANY, event())
     with raises(refused, "take no space"):
         client.set_stream_metadata("$ce-order", metadata={"$maxAge": 60})
-    with raises(refused, "$acl"):
-        client.set_stream_metadata(unique(), metadata={"$acl": {"$r": "ann"}})
     with raises(exceptions.MaximumAppendSizeExceededError, "Max size is 16777216"):
         append(unique(), ANY, *(event(data=bytes(1 << 20)) for _ in range(16)))
 

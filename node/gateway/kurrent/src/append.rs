@@ -15,6 +15,7 @@ use serde_json::Value;
 use tonic::Status;
 
 use crate::error::{status, unsupported};
+use crate::gateway::Gateway;
 use crate::persistent::parked;
 use crate::projection::Projection;
 
@@ -107,18 +108,25 @@ impl From<Error> for Failure {
 }
 
 /// An append that is being received.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Builder {
     append: Append,
     bytes: usize,
     bytes_max: usize,
+    /// Without authentication, KurrentDB too stores access rules and ignores them.
+    accepts_rules: bool,
 }
 
 impl Builder {
+    pub(crate) fn for_gateway(gateway: &Gateway) -> Self {
+        let accepts_rules = !gateway.broker.authenticator().is_enabled();
+        Self { accepts_rules, ..Self::new(gateway.limits.message_bytes_max) }
+    }
+
     /// `bytes_max` bounds the memory. The store's own limit is checked when the append is complete.
     pub(crate) fn new(bytes_max: usize) -> Self {
         let append = Append { ids: IdCheck::IdOnly, allows_reserved: true, ..Append::default() };
-        Self { append, bytes: 0, bytes_max }
+        Self { append, bytes: 0, bytes_max, accepts_rules: false }
     }
 
     pub(crate) fn require(&mut self, stream: String, expected: Expected) {
@@ -127,6 +135,9 @@ impl Builder {
 
     pub(crate) fn push(&mut self, event: NewEvent) -> Result<(), Failure> {
         check_supported(&event)?;
+        if !self.accepts_rules {
+            refuse_rules(&event)?;
+        }
         self.bytes += event.record_bytes();
         let (bytes, bytes_max) = (self.bytes, self.bytes_max);
         if bytes > bytes_max {
@@ -149,22 +160,32 @@ impl Builder {
     }
 }
 
-/// Refuses access rules, so that nobody relies on rules that are stored but not enforced.
+/// Refuses the events that would have no effect on the stream that they name.
 fn check_supported(event: &NewEvent) -> Result<(), Status> {
+    if event.stream == "$all" {
+        return Err(Status::invalid_argument("$all is read-only: append to a stream"));
+    }
+    if event.stream.strip_prefix(METADATA_PREFIX).and_then(Projection::of).is_some()
+        && event.data.len() <= METADATA_BYTES_MAX
+        && limits_in(&event.data) != LimitChanges::default()
+    {
+        let feature = "$maxCount, $maxAge and $tb on $ce- and $et- streams";
+        return Err(unsupported(feature, "omit them, because these links take no space"));
+    }
+    Ok(())
+}
+
+/// Refuses access rules, so that nobody relies on rules that are stored but not enforced.
+fn refuse_rules(event: &NewEvent) -> Result<(), Status> {
     const RIGHTS: &str = "grant rights on the store's topic instead";
     if event.stream == "$settings" {
         return Err(unsupported("default $acl rules in $settings", RIGHTS));
     }
-    if event.stream == "$all" {
-        return Err(Status::invalid_argument("$all is read-only: append to a stream"));
+    if !event.stream.starts_with(METADATA_PREFIX) {
+        return Ok(());
     }
-    let Some(described) = event.stream.strip_prefix(METADATA_PREFIX) else { return Ok(()) };
     // The store refuses malformed and oversized metadata.
     let data = event.data.get(..METADATA_BYTES_MAX).unwrap_or(&event.data);
-    if Projection::of(described).is_some() && limits_in(data) != LimitChanges::default() {
-        let feature = "$maxCount, $maxAge and $tb on $ce- and $et- streams";
-        return Err(unsupported(feature, "omit them, because these links take no space"));
-    }
     let metadata = serde_json::from_slice::<Value>(data).unwrap_or_default();
     match metadata.get("$acl") {
         Some(Value::Object(rules)) if rules.is_empty() => Ok(()),
@@ -405,14 +426,14 @@ mod tests {
     #[test]
     fn access_rules_are_refused_by_name() {
         for rules in [r#"{"$acl": {"$r": "ann"}}"#, r#"{"$acl": "$userStreamAcl"}"#] {
-            let error = check_supported(&event("$$a", rules)).expect_err("not supported");
+            let error = refuse_rules(&event("$$a", rules)).expect_err("not supported");
             assert!(error.message().contains("$acl"), "{error}");
-            check_supported(&event("a", rules)).expect("ordinary data");
+            refuse_rules(&event("a", rules)).expect("ordinary data");
         }
         for metadata in [r#"{"$acl": null}"#, r#"{"$acl": {}}"#, r#"{"$tb": 1}"#] {
-            check_supported(&event("$$a", metadata)).expect("no rules");
+            refuse_rules(&event("$$a", metadata)).expect("no rules");
         }
-        assert!(check_supported(&event("$settings", "{}")).is_err());
+        assert!(refuse_rules(&event("$settings", "{}")).is_err());
     }
 
     #[test]

@@ -50,7 +50,7 @@ pub(super) async fn serve(
     responses: &mpsc::Sender<Result<BatchResponse, Status>>,
 ) -> Result<(), Status> {
     let mut rounds = requests.ready_chunks(ROUND_REQUESTS_MAX);
-    let mut unfinished = Unfinished::new(gateway.limits.message_bytes_max);
+    let mut unfinished = Unfinished::new(Builder::for_gateway(gateway));
     loop {
         let round = tokio::select! {
             biased;
@@ -79,12 +79,13 @@ pub(super) async fn serve(
 /// Joins the requests of each append.
 struct Unfinished {
     appends: BTreeMap<Uuid, Pending>,
-    bytes_max: usize,
+    /// Each append begins as a copy of it.
+    empty: Builder,
 }
 
 impl Unfinished {
-    fn new(bytes_max: usize) -> Self {
-        Self { appends: BTreeMap::new(), bytes_max }
+    fn new(empty: Builder) -> Self {
+        Self { appends: BTreeMap::new(), empty }
     }
 
     /// Returns the request's append if it is now complete.
@@ -130,7 +131,7 @@ impl Unfinished {
                     Expected::Exists => Echo::Exists(Empty {}),
                     Expected::Any | Expected::Count(_) => Echo::Any(Empty {}),
                 });
-                let mut builder = Builder::new(self.bytes_max);
+                let mut builder = self.empty.clone();
                 builder.require(stream.clone(), expected);
                 (stream, Ok(builder))
             }
@@ -252,7 +253,7 @@ mod tests {
 
     #[test]
     fn interleaved_requests_are_joined_by_their_correlation_id() {
-        let mut unfinished = Unfinished::new(1 << 20);
+        let mut unfinished = Unfinished::new(Builder::new(1 << 20));
         let mut add = |request| unfinished.add(request, None).expect("the call continues");
         assert!(add(request(1, Some("a"), false)).is_none());
         assert!(add(request(2, Some("$ce-b"), false)).is_none());
@@ -266,7 +267,7 @@ mod tests {
 
     #[test]
     fn unfinished_appends_are_limited() {
-        let mut unfinished = Unfinished::new(1 << 20);
+        let mut unfinished = Unfinished::new(Builder::new(1 << 20));
         let accepted =
             (0..1_000).filter(|id| unfinished.add(request(*id, None, false), None).is_ok());
         assert_eq!(accepted.count(), UNFINISHED_MAX);
