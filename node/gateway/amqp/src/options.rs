@@ -42,7 +42,7 @@ pub struct Options {
     /// Lease duration of a delivered message. The node renews the lease while the channel is open,
     /// so this is the redelivery delay after a node failure. 3,000 ..= 3,600,000; default 30,000.
     pub lease_ms: u32,
-    /// Offer the AMQPLAIN login mechanism. Default false.
+    /// Offer the AMQPLAIN login mechanism, which php-amqplib uses by default. Default true.
     pub amqplain: bool,
     /// Report the product to clients as RabbitMQ 4, because some enable features by product name
     /// and version. Default true.
@@ -63,7 +63,7 @@ impl Default for Options {
             ack_interval_ms: 10,
             consumer_timeout_ms: 1_800_000,
             lease_ms: 30_000,
-            amqplain: false,
+            amqplain: true,
             announce_rabbitmq: true,
         }
     }

@@ -1,4 +1,4 @@
-//! SASL login mechanisms: PLAIN, AMQPLAIN and EXTERNAL.
+//! SASL login mechanisms: PLAIN, AMQPLAIN, ANONYMOUS and EXTERNAL.
 
 use amq_protocol::protocol::connection::StartOk;
 use kontiki_broker::access::{AuthenticatedClient, Authenticator, Credentials};
@@ -9,10 +9,15 @@ use crate::options::Options;
 use crate::topology::AmqpError;
 use crate::wire::fields;
 
+/// The user name and password that ANONYMOUS stands for, as in RabbitMQ. They are checked like any
+/// others, so the mechanism admits no client that PLAIN would refuse.
+const ANONYMOUS_LOGIN: (&str, &str) = ("guest", "guest");
+
 /// Returns the mechanisms offered to a connection.
 pub(super) fn mechanisms(options: &Options, peer: &PeerInfo) -> Vec<&'static str> {
     let mut offered = vec!["PLAIN"];
     offered.extend(options.amqplain.then_some("AMQPLAIN"));
+    offered.push("ANONYMOUS");
     offered.extend(peer.certificate().map(|_| "EXTERNAL"));
     offered
 }
@@ -37,6 +42,7 @@ pub(super) async fn authenticate(
     let presented = match mechanism {
         "EXTERNAL" => peer.certificate().map(|name| (name, Credentials::Certificate(name))),
         "AMQPLAIN" => amqplain(response).map(with_secret),
+        "ANONYMOUS" => Some(with_secret(ANONYMOUS_LOGIN)),
         _ => plain(response).map(with_secret),
     };
     let (name, credentials) =

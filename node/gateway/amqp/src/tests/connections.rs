@@ -19,11 +19,9 @@ async fn failed_handshakes_report_the_reason() {
     assert!(matches!(client.frame().await, Some(AMQPFrame::ProtocolHeader(_))));
     assert_eq!(client.frame().await, None);
     assert_eq!(node.dial().frame().await, None, "an idle handshake times out");
-    for (mechanism, part) in [
-        ("AMQPLAIN", "mechanisms: PLAIN"),
-        ("EXTERNAL", "mechanisms: PLAIN"),
-        ("PLAIN", "a user name"),
-    ] {
+    for (mechanism, part) in
+        [("EXTERNAL", "mechanisms: PLAIN, AMQPLAIN, ANONYMOUS"), ("PLAIN", "a user name")]
+    {
         let mut client = node.dial();
         client.log_in(mechanism, AMQPLAIN).await;
         client.expect_connection_close(403, part).await;
@@ -40,7 +38,7 @@ async fn passwords_are_checked_at_login_and_when_they_are_updated() {
     std::fs::write(&file, "admin:a long password!").unwrap();
     let administrator_file = Some(file.path().into());
     let access = access::Options { enabled: true, administrator_file, ..Default::default() };
-    let node = TestNode::with(Options { amqplain: true, ..Options::default() }, access).await;
+    let node = TestNode::with(Options::default(), access).await;
     for (mechanism, response) in [("AMQPLAIN", AMQPLAIN), ("PLAIN", b"\0admin\0a long password!")] {
         let mut client = node.dial();
         client.log_in(mechanism, response).await;
@@ -51,9 +49,29 @@ async fn passwords_are_checked_at_login_and_when_they_are_updated() {
         send!(client, Connection, connection::UpdateSecret, new_secret = "wrong".into());
         client.expect_connection_close(530, "New secret was refused").await;
     }
+    for (mechanism, response) in [
+        ("PLAIN", &b"\0admin\0wrong"[..]),
+        ("AMQPLAIN", b"\x05LOGINS\0\0\0\x05admin\x08PASSWORDS\0\0\0\x05wrong"),
+        ("ANONYMOUS", b"admin"),
+    ] {
+        let mut client = node.dial();
+        client.log_in(mechanism, response).await;
+        client.expect_connection_close(403, "wrong password or unknown user").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn anonymous_logs_in_as_guest_and_amqplain_can_be_disabled() {
+    let options = Options { amqplain: false, ..Options::default() };
+    let node = TestNode::with(options, access::Options::default()).await;
     let mut client = node.dial();
-    client.log_in("PLAIN", b"\0admin\0wrong").await;
-    client.expect_connection_close(403, "Login was refused").await;
+    client.log_in("AMQPLAIN", AMQPLAIN).await;
+    client.expect_connection_close(403, "mechanisms: PLAIN, ANONYMOUS").await;
+    let mut client = node.dial();
+    client.log_in("ANONYMOUS", b"").await;
+    client.tune("/", 0).await;
+    recv!(client, Connection, connection::OpenOk);
+    assert_eq!(node.0.registry.connections()[0].user, "guest");
 }
 
 #[tokio::test(start_paused = true)]
