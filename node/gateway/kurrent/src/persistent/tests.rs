@@ -140,7 +140,8 @@ impl Fixture {
 
     async fn delete_parked(&self, session: &Session, revision: u64) -> Result<(), Code> {
         let expected = Some(stream_wire::target::Expected::Revision(revision));
-        let target = Some(stream_wire::Target { stream: Some(wire_name(PARKED)), expected });
+        let target =
+            Some(stream_wire::Target { stream: Some(wire_name(PARKED)), expected, deadline: None });
         let request = call(session, stream_wire::DeleteRequest { target });
         Box::pin(self.streams().delete(request)).await.map(drop).map_err(|error| error.code())
     }

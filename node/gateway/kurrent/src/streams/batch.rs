@@ -39,6 +39,8 @@ struct Pending {
     /// An invalid append is answered after its final request too.
     builder: Result<Builder, Failure>,
     shares: Vec<Share>,
+    /// In milliseconds since 1970.
+    deadline_ms: Option<i64>,
 }
 
 /// Serves the call until the client ends it.
@@ -137,7 +139,11 @@ impl Unfinished {
             }
             Err(error) => (String::new(), Err(error.into())),
         };
-        Pending { response, stream, builder, shares: Vec::new() }
+        let deadline = request.target.as_ref().and_then(|target| target.deadline);
+        let deadline_ms = deadline.filter(|it| it.seconds > 0).map(|it| {
+            it.seconds.saturating_mul(1_000).saturating_add(i64::from(it.nanos) / 1_000_000)
+        });
+        Pending { response, stream, builder, shares: Vec::new(), deadline_ms }
     }
 }
 
@@ -155,8 +161,12 @@ async fn perform(
     finished: Vec<Pending>,
 ) -> Vec<Result<BatchResponse, Status>> {
     let (mut responses, mut appends, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
-    for Pending { response, stream, builder, shares } in finished {
+    let now_ms = session.wall_ms();
+    for Pending { response, stream, builder, shares, deadline_ms } in finished {
         match builder {
+            _ if deadline_ms.is_some_and(|deadline_ms| deadline_ms < now_ms) => {
+                responses.push(Ok(timed_out(response)));
+            }
             Ok(builder) => {
                 appends.push(builder.finish());
                 waiting.push((response, stream, shares));
@@ -173,6 +183,16 @@ async fn perform(
         responses.push(respond(response, result));
     }
     responses
+}
+
+fn timed_out(response: BatchResponse) -> BatchResponse {
+    let message = "the deadline passed before the append began: raise it, or correct the clock";
+    let error = BatchError {
+        code: Code::DeadlineExceeded.into(),
+        message: message.to_owned(),
+        detail: Some(detail("event_store.client.Timeout", &Empty {})),
+    };
+    BatchResponse { result: Some(batch_response::Result::Error(error)), ..response }
 }
 
 fn respond(
@@ -237,7 +257,10 @@ fn conflict(mismatch: &Mismatch) -> (Status, prost_types::Any) {
 
 #[cfg(test)]
 mod tests {
+    use kontiki_broker::testing::{self, Disk, TestNode};
+
     use super::*;
+    use crate::event::timestamp;
     use crate::id::UuidForm;
     use crate::wire::streams::{Target, target::Expected as Wanted};
 
@@ -247,7 +270,11 @@ mod tests {
         let system_metadata = vec![property("type"), property("content-type")];
         let event = ProposedEvent { id: id.clone(), system_metadata, ..ProposedEvent::default() };
         let expected = Some(Wanted::Any(Empty {}));
-        let target = stream.map(|stream| Target { stream: Some(wire_name(stream)), expected });
+        let target = stream.map(|stream| Target {
+            stream: Some(wire_name(stream)),
+            expected,
+            deadline: None,
+        });
         BatchRequest { correlation_id: id, target, events: vec![event], is_final }
     }
 
@@ -262,7 +289,24 @@ mod tests {
         assert_eq!(streams, ["a", "a"]);
         let second = add(request(2, None, true)).expect("complete").builder.expect_err("refused");
         let second = error(second).expect("the call continues");
-        assert!(second.message.contains("$ce- streams"), "{second:?}");
+        assert!(second.message.contains("writes to $ce-"), "{second:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_append_does_not_start_after_its_deadline() {
+        let node = Box::pin(TestNode::start(testing::start(&Disk::new(), 1_700_000_000_000))).await;
+        let (session, mut unfinished) = (node.session(), Unfinished::new(Builder::new(1 << 20)));
+        for (stream, margin_ms, stored) in [("late", -1_000, 0), ("timely", 60_000, 1)] {
+            let mut request = request(1, Some(stream), true);
+            request.target.as_mut().unwrap().deadline =
+                Some(timestamp(session.wall_ms() + margin_ms));
+            let finished = unfinished.add(request, None).unwrap().into_iter().collect();
+            let response =
+                Box::pin(perform(&session, "_events", finished)).await.remove(0).unwrap();
+            let has_failed = matches!(response.result, Some(batch_response::Result::Error(_)));
+            assert_eq!(has_failed, stored == 0);
+            assert_eq!(session.describe_stream("_events", stream).await.unwrap().count, stored);
+        }
     }
 
     #[test]
