@@ -136,6 +136,13 @@ def check_deletion_and_metadata() -> None:
         append(stream, ANY, event())
 
 
+def check_a_stream_with_only_metadata_is_deleted() -> None:
+    stream = unique()
+    client.set_stream_metadata(stream, metadata={"owner": "ann"})
+    client.delete_stream(stream, current_version=NO_STREAM)
+    assert client.get_stream_metadata(stream)[0]["$tb"] == 2**63 - 1
+
+
 def check_subscriptions() -> None:
     stream, events = unique(), [event(), event(), event()]
     start = append(stream, NO_STREAM, events[0])

@@ -1,6 +1,7 @@
 //! The `Delete` and `Tombstone` calls.
 
 use kontiki_broker::Session;
+use kontiki_broker::events::event::METADATA_PREFIX;
 use kontiki_broker::events::request::{Append, AppendOutcome, Expected, StreamRow, StreamStatus};
 use tonic::{Code, Status};
 
@@ -63,7 +64,9 @@ async fn delete_parked(
 
 /// Asks with an append without events, so that a deletion does not need the right to read.
 async fn never_existed(session: &Session, store: &str, stream: &str) -> Result<bool, Status> {
-    let conditions = vec![(stream.to_owned(), Expected::Count(0))];
+    // Metadata alone makes a stream deletable.
+    let names = [stream.to_owned(), format!("{METADATA_PREFIX}{stream}")];
+    let conditions = names.map(|name| (name, Expected::Count(0))).into();
     let check = Append { conditions, ..Append::default() };
     let outcome = session.append_events(store, vec![check]).await.map_err(status)?.pop();
     Ok(matches!(outcome.transpose().map_err(status)?, Some(AppendOutcome::Appended(_))))
