@@ -135,6 +135,9 @@ impl PersistentSubscriptions for Service {
         let source = source.transpose()?;
         let mut all = subscription::list(&session, &store).await.map_err(status)?;
         all.retain(|it| source.as_ref().is_none_or(|source| it.key().stream == *source));
+        if let Some(stream) = source.filter(|_| all.is_empty()) {
+            return Err(Key { stream, group: String::new() }.not_found());
+        }
         let describe = move |one| info::describe(session.clone(), store.clone(), one);
         let described = stream::iter(all).map(describe).buffered(DESCRIPTIONS_MAX);
         Ok(Response::new(ListResponse { subscriptions: described.collect().await }))

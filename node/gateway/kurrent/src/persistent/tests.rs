@@ -458,3 +458,17 @@ async fn access_rules_are_refused_where_authentication_is_enabled() {
     let rules = event("$$s", "$metadata", r#"{"$acl":{"$r":"ann"}}"#);
     assert!(append::Builder::for_gateway(&gateway).push(rules).is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_list_for_a_stream_without_subscriptions_is_not_found() {
+    let it = Box::pin(Fixture::on("s", "DispatchToSingle")).await;
+    let (broker, limits) = (it.node.broker.clone(), kontiki_grpc::Options::default());
+    let service = Service::new(Arc::new(Gateway { broker, store: STORE.to_owned(), limits }));
+    for (stream, expected) in [("s", Ok(1)), ("other", Err(Code::NotFound))] {
+        let source = Some(wire::ListSource { stream: Some(wire_name(stream)), all: None });
+        let request = ListRequest { options: Some(wire::ListOptions { source }) };
+        let listed = Box::pin(service.list(call(&it.session, request))).await;
+        let count = listed.map(|response| response.into_inner().subscriptions.len());
+        assert_eq!(count.map_err(|error| error.code()), expected);
+    }
+}
