@@ -127,7 +127,9 @@ impl Progress {
         let examined = self.next.saturating_sub(1);
         let unreported = examined.saturating_sub(self.checkpoint);
         let is_due = self.checkpoint_interval.is_some_and(|interval| {
-            unreported >= interval || (unreported > 0 && (is_idle || has_caught_up))
+            // Multiples of the interval keep the rate independent of the sizes of the pages.
+            examined / interval > self.checkpoint / interval
+                || (unreported > 0 && (is_idle || has_caught_up))
         });
         if is_due {
             self.checkpoint = examined;
@@ -156,6 +158,14 @@ mod tests {
         assert_eq!(advance(&mut progress, 14, true), (None, false));
         assert_eq!(advance(&mut progress, 14, true), (Some(13), false), "the store is idle");
         assert_eq!(advance(&mut progress, 14, true), (None, false));
+    }
+
+    #[test]
+    fn there_is_a_checkpoint_for_each_interval_whatever_the_pages() {
+        let mut progress = Progress::new(1, Some(10));
+        let checkpoints: Vec<_> =
+            (1..=5).filter_map(|page| advance(&mut progress, 1 + 7 * page, false).0).collect();
+        assert_eq!(checkpoints, [14, 21, 35]);
     }
 
     #[test]
