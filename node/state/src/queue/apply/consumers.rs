@@ -106,6 +106,11 @@ fn attach(
             update.remove_consumer(key);
         }
     }
+    // A polling consumer may have been waiting before it got its row.
+    let is_first = update.queue.consumers.rows.is_empty() && row.gateway.is_some();
+    if is_first && update.queue.state.unsettled > 0 {
+        update.queue.state.consumers.unattended_to = update.partition.log_end_offset.0;
+    }
     let mut sequence = update.next_sequence();
     if let Some(adopted) = replaces {
         let active = &mut update.queue.state.consumers.active;

@@ -55,6 +55,14 @@ impl QueueUpdate<'_> {
         next.message.immediate || self.settings.time_to_live_ms == 0
     }
 
+    /// Whether a message with a time to live of 0 found no consumer when it was stored. A delayed
+    /// message looks for one only when it is due.
+    pub(super) fn found_no_consumer(&self, next: &Detached) -> bool {
+        self.is_immediate(next)
+            && next.offset.0 < self.queue.state.consumers.unattended_to
+            && !next.message.ttl_after_delay
+    }
+
     /// Returns why a message has expired (retention or time to live, whichever ended first), or
     /// `None` if it has not. `stored_ms` is its append time, if known.
     pub(super) fn expiry_cause(

@@ -1,6 +1,7 @@
 //! Tests of a time to live of 0, set on the queue or on the message.
 
 use super::*;
+use crate::queue::{ConsumerChange, ConsumerRow};
 
 fn fixtures() -> [Fixture; 2] {
     let mut queue_ttl =
@@ -11,6 +12,37 @@ fn fixtures() -> [Fixture; 2] {
         .send_with(Attributes { time_to_live_ms: Some(0), ..Attributes::default() })
         .unwrap();
     [queue_ttl, message_ttl]
+}
+
+fn attach(fixture: &mut Fixture, key: u64) {
+    let row = ConsumerRow { id: key.to_string(), gateway: Some(9), ..ConsumerRow::default() };
+    let change = ConsumerChange::Attach { key, row, replaces: None };
+    fixture.apply(Command::Consumers { queue: QUEUE, change }, &[]).unwrap();
+}
+
+#[test]
+fn only_a_consumer_that_was_attached_in_time_keeps_the_message_deliverable() {
+    for mut fixture in fixtures() {
+        attach(&mut fixture, 1);
+        fixture
+            .send_with(Attributes { time_to_live_ms: Some(0), ..Attributes::default() })
+            .unwrap();
+        attach(&mut fixture, 3);
+        assert_eq!(fixture.offsets(2), [1]);
+        assert_eq!(fixture.state().totals.dropped, 1);
+    }
+}
+
+#[test]
+fn a_consumer_that_attaches_during_the_delay_receives_the_message() {
+    let mut fixture =
+        Fixture::new(QueueSettings { time_to_live_ms: 0, ..QueueSettings::default() });
+    let delayed = Attributes { delay_ms: Some(50), ttl_after_delay: true, ..Attributes::default() };
+    fixture.send_with(delayed).unwrap();
+    attach(&mut fixture, 1);
+    fixture.advance(50);
+    fixture.tick();
+    assert_eq!(fixture.offsets(1), [0]);
 }
 
 #[test]
