@@ -117,25 +117,37 @@ impl Comparison {
         self.report_field(kind, new, &change);
     }
 
+    /// Compares by field number, so that renaming a oneof hides nothing.
     fn oneofs(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) {
-        let old_oneofs: BTreeMap<_, _> =
-            writer.oneofs().map(|o| (o.name().to_owned(), o)).collect();
+        let mut names = BTreeSet::new();
         for new in reader.oneofs().filter(|oneof| !oneof.is_synthetic()) {
-            let (existing, moved): (Vec<_>, Vec<_>) = (new.fields())
-                .filter_map(|field| writer.get_field(field.number()))
-                .partition(|old| oneof(old).is_some());
             let name = new.name();
-            if let [_, second, ..] = &moved[..] {
+            names.insert(name.to_owned());
+            let older: Vec<_> = new.fields().filter_map(|f| writer.get_field(f.number())).collect();
+            let Some((first, others)) = older.split_first() else { continue };
+            // The writer can set two fields together unless they are in the same oneof.
+            let origin = oneof(first);
+            let independent = others.iter().find(|old| origin.is_none() || oneof(old) != origin);
+            let Some(field) = independent else { continue };
+            if older.iter().filter(|old| oneof(old).is_none()).count() > 1 {
                 let change = format!("and another field were moved into oneof {name:?}");
-                self.report_field("MULTIPLE_FIELDS_MOVED_TO_ONEOF", second, &change);
-            } else if let ([field], [_, ..]) = (&moved[..], &existing[..]) {
-                let change = format!("was moved into oneof {name:?}, which has older fields");
+                self.report_field("MULTIPLE_FIELDS_MOVED_TO_ONEOF", field, &change);
+            } else {
+                let change = format!(
+                    "shares oneof {name:?} with field {:?}, but the writer can set both",
+                    first.name()
+                );
                 self.report_field("FIELD_MOVED_TO_EXISTING_ONEOF", field, &change);
             }
-            for old in old_oneofs.get(name).into_iter().flat_map(OneofDescriptor::fields) {
-                if reader.get_field(old.number()).and_then(|f| oneof(&f)).as_ref() != Some(&new) {
-                    let change = format!("is missing in the reader's oneof {name:?}");
-                    self.report_field("ONEOF_FIELD_REMOVED", &old, &change);
+        }
+        for old in writer.oneofs().filter(|oneof| !oneof.is_synthetic()) {
+            let (kept, removed): (Vec<_>, Vec<_>) =
+                old.fields().partition(|field| reader.get_field(field.number()).is_some());
+            // A oneof can be removed as a whole.
+            if names.contains(old.name()) || !kept.is_empty() {
+                let change = format!("of oneof {:?} is missing in the reader", old.name());
+                for field in &removed {
+                    self.report_field("ONEOF_FIELD_REMOVED", field, &change);
                 }
             }
         }
