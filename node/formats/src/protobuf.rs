@@ -7,6 +7,7 @@ mod load;
 mod names;
 mod options;
 mod print;
+mod repair;
 mod scan;
 mod structure;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use base64::engine::general_purpose::STANDARD;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use self::load::Loader;
+use self::repair::Repair;
 use self::undeclared::Undeclared;
 use self::validate::Layouts;
 use crate::binary::{Input, violation};
@@ -41,6 +43,8 @@ pub(crate) struct Protobuf {
     undeclared: Undeclared,
     layouts: Layouts,
     canonical: String,
+    /// Whether `canonical` is the given text, because `file` lacks parts of it.
+    is_verbatim: bool,
 }
 
 impl Protobuf {
@@ -55,8 +59,25 @@ impl Protobuf {
         if text.trim().is_empty() {
             return Err("the text is empty".to_owned());
         }
-        let mut loader = Loader::new(dependencies);
+        // Only a file that needs it is repaired, so that stored schemas keep their canonical text.
+        Self::link(text, dependencies, Repair::None).or_else(|reason| {
+            Self::link(text, dependencies, Repair::Names)
+                .or_else(|_| Self::link(text, dependencies, Repair::Structure))
+                .map_err(|last| match reason.starts_with("import ") {
+                    // A missing import explains the unknown names that follow from it.
+                    true => reason,
+                    false => last,
+                })
+        })
+    }
+
+    fn link(text: &str, dependencies: &[Dependency<'_>], repair: Repair) -> Result<Self, String> {
+        let mut loader = Loader::new(dependencies, repair)?;
         let (given, undeclared) = loader.root(text)?;
+        if repair == Repair::Structure {
+            let (layouts, canonical) = (Layouts::new(&given), text.trim().to_owned());
+            return Ok(Self { file: given, undeclared, layouts, canonical, is_verbatim: true });
+        }
         let canonical = print::source(&given, &undeclared, false)?;
         let (file, undeclared) = if canonical == text {
             (given.clone(), undeclared)
@@ -64,7 +85,7 @@ impl Protobuf {
             loader.root(&canonical)?
         };
         print::check_indexes(&given, &file)?;
-        Ok(Self { layouts: Layouts::new(&file), file, undeclared, canonical })
+        Ok(Self { layouts: Layouts::new(&file), file, undeclared, canonical, is_verbatim: false })
     }
 
     /// Counts the whole pool: each schema has its own copy of its imports, even built-in ones.
@@ -90,10 +111,16 @@ impl Protobuf {
 
     /// Falls back to the canonical text if the full type names exceed the size limit.
     pub(crate) fn normalized(&self) -> String {
+        if self.is_verbatim {
+            return self.canonical.clone();
+        }
         print::source(&self.file, &self.undeclared, true).unwrap_or_else(|_| self.canonical.clone())
     }
 
     pub(crate) fn serialized(&self) -> Option<String> {
+        if self.is_verbatim && STANDARD.decode(&self.canonical).is_ok() {
+            return Some(self.canonical.clone());
+        }
         Some(STANDARD.encode(self.file.encode_to_vec()))
     }
 

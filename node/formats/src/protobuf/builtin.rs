@@ -2,6 +2,29 @@
 //!
 //! Only names, numbers and types are declared. The `google/protobuf` files come with `protox`.
 
+/// The files whose definitions Confluent finds without an import, by directory.
+const IMPLICIT: [(&str, &str); 4] = [
+    ("confluent", "meta"),
+    ("confluent/type", "decimal variant"),
+    (
+        "google/protobuf",
+        "any api descriptor duration empty field_mask source_context struct timestamp type \
+         wrappers",
+    ),
+    (
+        "google/type",
+        "calendar_period color date datetime dayofweek decimal expr fraction interval latlng money \
+         month phone_number postal_address quaternion timeofday",
+    ),
+];
+
+/// The names of the files that need no import.
+pub(super) fn implicit() -> impl Iterator<Item = String> {
+    IMPLICIT.into_iter().flat_map(|(directory, files)| {
+        files.split(' ').map(move |file| format!("{directory}/{file}.proto"))
+    })
+}
+
 /// The source of a built-in file.
 pub(super) fn source(name: &str) -> Option<String> {
     let (package, body) = match name {
@@ -11,6 +34,9 @@ pub(super) fn source(name: &str) -> Option<String> {
             "confluent.type",
             "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
         ),
+        "confluent/type/variant.proto" => {
+            ("confluent.type", "message Variant { bytes metadata = 1; bytes value = 2; }")
+        }
         _ => ("google.type", google_type(name.strip_prefix("google/type/")?)?),
     };
     Some(format!("syntax = \"proto3\"; package {package}; {body}"))
@@ -18,7 +44,11 @@ pub(super) fn source(name: &str) -> Option<String> {
 
 const META: &str = r#"
     import "google/protobuf/descriptor.proto";
-    message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+    message Meta {
+        string doc = 1; map<string, string> params = 2; repeated string tags = 3;
+        repeated Rule rules = 4;
+    }
+    message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
     extend google.protobuf.FileOptions { Meta file_meta = 1088; }
     extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
     extend google.protobuf.FieldOptions { Meta field_meta = 1088; }

@@ -81,7 +81,7 @@ fn write_value(json: &mut Output, kind: &Kind, value: &Value) -> Result<(), Viol
         Value::Bytes(bytes) => json.bytes(bytes),
         Value::EnumNumber(number) => match kind.as_enum().and_then(|e| e.get_value(*number)) {
             Some(named) if named.full_name() == "google.protobuf.NULL_VALUE" => json.raw("null"),
-            Some(named) => json.string(named.name()),
+            Some(named) => json.string(super::repair::original(named.name())),
             None => json.raw(number),
         },
         Value::Message(message) => write_message(json, message)?,

@@ -1,6 +1,7 @@
 //! Parses a file and links it with its imports, which are never read from a disk or a network.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,6 +10,7 @@ use prost_reflect::{DescriptorPool, FileDescriptor};
 use prost_types::FileDescriptorProto;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
+use super::repair::{self, Repair, Symbols};
 use super::structure::{self, Extensions, MESSAGE_DEPTH_MAX};
 use super::undeclared::Undeclared;
 use super::{builtin, scan};
@@ -17,8 +19,20 @@ use crate::dependency::Dependency;
 
 /// Limit of the chains of public imports that start at one file. The linker follows each chain.
 const PUBLIC_CHAINS_MAX: usize = 1000;
+/// Limit of the direct and indirect imports, of which any number could be missing.
+const FILES_MAX: usize = 1000;
 const NAME_FIELD: u32 = 1;
 const SOURCE_CODE_INFO_FIELD: u64 = 9;
+
+/// The definitions that need no import.
+static BUILT_IN: LazyLock<Symbols> = LazyLock::new(|| {
+    let loader = Loader::new(&[], Repair::None).expect("it has no references to parse");
+    let mut symbols = Symbols::default();
+    for name in builtin::implicit() {
+        symbols.add(&name, &loader.find(&name).expect("built-in files are valid").file);
+    }
+    symbols
+});
 
 pub(super) struct Loader<'a> {
     dependencies: &'a [Dependency<'a>],
@@ -27,6 +41,9 @@ pub(super) struct Loader<'a> {
     extensions: Extensions,
     /// The number of chains of public imports from each file; `None` while it is being loaded.
     chains: BTreeMap<String, Option<usize>>,
+    repair: Repair,
+    /// The definitions of all references and built-in files; empty if nothing is repaired.
+    known: Symbols,
 }
 
 struct Unlinked {
@@ -36,9 +53,36 @@ struct Unlinked {
 }
 
 impl<'a> Loader<'a> {
-    pub(super) fn new(dependencies: &'a [Dependency<'a>]) -> Self {
-        let (extensions, chains) = Default::default();
-        Self { dependencies, pool: DescriptorPool::new(), extensions, chains }
+    pub(super) fn new(dependencies: &'a [Dependency<'a>], repair: Repair) -> Result<Self, String> {
+        let (extensions, chains, known) = Default::default();
+        let pool = DescriptorPool::new();
+        let mut loader = Self { dependencies, pool, extensions, chains, repair, known };
+        if repair != Repair::None {
+            loader.known.clone_from(&BUILT_IN);
+            for Dependency { name, .. } in dependencies {
+                let found = loader.find(name)?;
+                loader.known.add(name, &found.file);
+            }
+        }
+        Ok(loader)
+    }
+
+    fn adapt(&self, unlinked: &mut Unlinked) -> Result<(), String> {
+        if self.repair == Repair::None {
+            return Ok(());
+        }
+        // This bounds the full names that the repair builds.
+        structure::check(&unlinked.file, unlinked.encoded.is_none(), &mut Extensions::new())?;
+        if self.repair == Repair::Structure {
+            unlinked.encoded = None;
+        }
+        if unlinked.encoded.is_none() {
+            repair::resolve_names(&mut unlinked.file, &self.known);
+        }
+        if self.repair == Repair::Structure {
+            repair::reduce(&mut unlinked.file);
+        }
+        Ok(())
     }
 
     /// Links `text` in a pool of its own. Further calls reuse the imports.
@@ -48,7 +92,8 @@ impl<'a> Loader<'a> {
         while self.dependencies.iter().any(|dependency| dependency.name == name) {
             name.push('_');
         }
-        let root = Unlinked::parse(&name, text)?;
+        let mut root = Unlinked::parse(&name, text)?;
+        self.adapt(&mut root)?;
         self.import_all(&root.file)?;
         let mut pool = self.pool.clone();
         let undeclared = root.link(&mut pool, &mut self.extensions.clone())?;
@@ -87,7 +132,11 @@ impl<'a> Loader<'a> {
         }
         self.chains.insert(name.to_owned(), None);
         let in_import = |reason| format!("import {name:?}: {reason}");
+        if self.chains.len() > FILES_MAX {
+            return Err(format!("it imports more than {FILES_MAX} files"));
+        }
         let mut unlinked = self.find(name).map_err(in_import)?;
+        self.adapt(&mut unlinked).map_err(in_import)?;
         self.import_all(&unlinked.file)?;
         unlinked.inherit_public_imports(&self.pool);
         let chains = self.import_all(&unlinked.file)?;
@@ -105,8 +154,17 @@ impl<'a> Loader<'a> {
         if let Some(dependency) = self.dependencies.iter().rfind(|found| found.name == name) {
             return Unlinked::parse(name, dependency.text);
         }
-        let source = builtin::source(name).ok_or("not found; add a reference with this name")?;
-        Unlinked::parse(name, &source)
+        match builtin::source(name) {
+            Some(source) => Unlinked::parse(name, &source),
+            None if self.repair == Repair::None => {
+                Err("not found; add a reference with this name".to_owned())
+            }
+            // Confluent needs an import only for its types, so a missing one counts as empty.
+            None => {
+                let file = FileDescriptorProto { name: Some(name.into()), ..Default::default() };
+                Ok(Box::new(Unlinked { file, encoded: None }))
+            }
+        }
     }
 }
 

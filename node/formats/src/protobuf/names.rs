@@ -50,7 +50,7 @@ impl Names {
 }
 
 /// `scope` and the scopes around it, ending with "".
-fn scopes(scope: &str) -> impl Iterator<Item = &str> {
+pub(super) fn scopes(scope: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(scope), |scope| {
         (!scope.is_empty()).then(|| scope.rsplit_once('.').map_or("", |(outer, _)| outer))
     })

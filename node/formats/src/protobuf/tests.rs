@@ -186,9 +186,6 @@ fn undeclared_options_are_kept_as_text() {
     }
     assert_eq!(parse(schema.canonical()).canonical(), schema.canonical());
     Protobuf::parse("import 'm';", &[Dependency { name: "m", text: &text }]).unwrap();
-    for name in ["unknown", "(confluent.file_meta).doc"] {
-        refusal(&format!("option {name} = 'x';"), &[]);
-    }
 }
 
 #[test]
@@ -227,7 +224,8 @@ fn well_known_files_can_be_schemas_and_references() {
 
 #[test]
 fn imports_resolve_only_to_references() {
-    assert!(refusal("import 'Cargo.toml';", &[]).contains("not found"));
+    let missing = "import 'Cargo.toml'; message M { optional D d = 1; }";
+    assert!(refusal(missing, &[]).contains("not found"));
     let cycle = [Dependency { name: "a", text: "import public 'a';" }];
     assert!(refusal("import 'a';", &cycle).contains("imports itself"));
 
@@ -369,6 +367,15 @@ fn compatibility_follows_confluents_rules() {
         ("required int32 c = 3;", "", "REQUIRED_FIELD_ADDED/M/c"),
         ("", "required int32 c = 3;", "REQUIRED_FIELD_REMOVED/M/c"),
         ("oneof o { int32 a = 1; }", both, "ONEOF_FIELD_REMOVED/M/b"),
+        ("oneof renamed { int32 a = 1; }", both, "ONEOF_FIELD_REMOVED/M/b"),
+        ("oneof o { int32 a = 1; } optional int32 b = 2;", both, ""),
+        ("oneof renamed { int32 a = 1; int32 b = 2; }", both, ""),
+        ("", both, ""),
+        (
+            both,
+            "oneof o { int32 a = 1; } oneof p { int32 b = 2; }",
+            "FIELD_MOVED_TO_EXISTING_ONEOF/M/b",
+        ),
         (both, two, "MULTIPLE_FIELDS_MOVED_TO_ONEOF/M/b"),
         (
             both,
@@ -483,6 +490,9 @@ proptest! {
         let descriptor = STANDARD.encode(damaged(&parse(text).file.encode_to_vec(), &changes));
         for schema in [source, descriptor].iter().flat_map(|text| Protobuf::build(text, &[])) {
             prop_assert_eq!(&parse(&schema.canonical).canonical, &schema.canonical);
+            if schema.is_verbatim {
+                continue;
+            }
             // A descriptor cannot hold options that no file declares.
             let declared = super::print::source(&schema.file, &Default::default(), false).unwrap();
             prop_assert_eq!(parse(&schema.serialized().unwrap()).canonical, declared);
