@@ -8,12 +8,14 @@ mod compatibility;
 mod decode;
 mod defaults;
 mod document;
+mod inline;
 mod parse;
 #[cfg(test)]
 mod tests;
 mod types;
 
 use self::document::Value;
+pub use self::inline::inline_avro;
 use self::types::{Id, Type, Types};
 use crate::binary::Output;
 use crate::dependency::Dependency;

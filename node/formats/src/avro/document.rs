@@ -16,7 +16,7 @@ pub(super) enum Value {
 
 impl Value {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        serde_json::from_str(text).map_err(|error| {
+        serde_json::from_slice(&without_comments(text)).map_err(|error| {
             if error.to_string().starts_with("recursion limit") {
                 "its JSON is nested more than 127 levels deep".to_owned()
             } else {
@@ -65,6 +65,30 @@ impl Value {
             }
         }
     }
+}
+
+/// Replaces the comments that Avro's Java parser allows with spaces, so that errors keep their
+/// positions. A comment that is not closed stays, and is a syntax error.
+fn without_comments(text: &str) -> Vec<u8> {
+    let mut bytes = text.as_bytes().to_vec();
+    let (mut index, mut is_in_string) = (0, false);
+    while index < bytes.len() {
+        let rest = &mut bytes[index..];
+        let comment = match (&*rest, is_in_string) {
+            ([b'/', b'/', ..], false) => rest.iter().take_while(|byte| **byte != b'\n').count(),
+            ([b'/', b'*', body @ ..], false) => {
+                let Some(end) = body.windows(2).position(|pair| pair == b"*/") else { break };
+                end + 4
+            }
+            _ => 0,
+        };
+        for byte in rest[..comment].iter_mut().filter(|byte| **byte != b'\n') {
+            *byte = b' ';
+        }
+        is_in_string ^= rest[0] == b'"';
+        index += if rest[0] == b'\\' { 2 } else { comment.max(1) };
+    }
+    bytes
 }
 
 impl Serialize for Value {

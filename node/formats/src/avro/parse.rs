@@ -11,6 +11,8 @@ use crate::limits::DEPTH_MAX;
 pub(super) struct Parser {
     types: Types,
     named: BTreeMap<String, Id>,
+    /// The first id of the current document.
+    first: Id,
     /// Field name, type and default. Checked last, because a default can be of an enclosing record.
     defaults: Vec<(String, Id, Value)>,
 }
@@ -18,7 +20,7 @@ pub(super) struct Parser {
 impl Default for Parser {
     fn default() -> Self {
         let types = Primitive::ALL.into_iter().map(Type::Primitive).collect();
-        Self { types, named: BTreeMap::new(), defaults: Vec::new() }
+        Self { types, named: BTreeMap::new(), first: 0, defaults: Vec::new() }
     }
 }
 
@@ -26,6 +28,7 @@ impl Parser {
     /// Adds a document, which can use the named types of earlier ones.
     pub(super) fn add(&mut self, document: &Value) -> Result<Id, String> {
         self.defaults.clear();
+        self.first = self.types.len();
         self.schema(document, "", 0)
     }
 
@@ -56,6 +59,9 @@ impl Parser {
         let kind = schema.text("type").ok_or(
             "a type must be a name, an array of types, or an object with a string \"type\"",
         )?;
+        if let Some(id) = self.repeated(schema, kind, namespace) {
+            return Ok(id);
+        }
         let member = |key| schema.get(key).ok_or_else(|| format!("the {kind} has no {key:?}"));
         match kind {
             "array" => {
@@ -91,6 +97,18 @@ impl Parser {
             // Avro's Java parser also finds the types without a namespace.
             .or_else(|| self.named.get(name).copied())
             .ok_or_else(|| format!("unknown type {name:?}; define it first or add a reference"))
+    }
+
+    /// Finds the enum or fixed type of an earlier document that `schema` defines again, as Avro's
+    /// Java parser allows.
+    fn repeated(&self, schema: &Value, kind: &str, enclosing: &str) -> Option<Id> {
+        let id = *self.named.get(&types::join(types::defined_name(schema, enclosing)))?;
+        let is_same = match (kind, self.types[..self.first].get(id)?) {
+            ("enum", Type::Enum(_, body)) => strings(schema, "symbols").ok()? == body.symbols,
+            ("fixed", Type::Fixed(_, size)) => schema.get("size")?.scalar()?.as_u64()? == *size,
+            _ => false,
+        };
+        is_same.then_some(id)
     }
 
     /// Assigns the next id to the name of a definition. The caller pushes the type.

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::json;
 
-use super::Avro;
+use super::{Avro, inline_avro};
 use crate::dependency::Dependency;
 
 /// Parses a schema that is written with single quotes.
@@ -118,6 +118,35 @@ fn references_are_compared_by_their_content() {
     assert_eq!(long.can_read(&int), []);
     assert_eq!(int.can_read(&long)[0].path, "/f/f");
     assert_eq!(int.to_json(&[2]).unwrap(), r#"{"f":{"f":1}}"#);
+}
+
+#[test]
+fn comments_are_ignored_outside_strings() {
+    let plain = "{'type':'fixed','name':'F','doc':'\\' // /* */ \\\\','size':1}";
+    let commented = format!("/* ' é\n */ {} // '", plain.replace(",'size'", ", // x\r\n'size'"));
+    assert_eq!(parse(&commented).canonical(), plain.replace('\'', "\""));
+    assert!(check_new("'int' /*/").unwrap_err().contains("invalid JSON"));
+}
+
+#[test]
+fn a_schema_with_references_equals_its_inlined_form() {
+    let color = "{'type':'enum','name':'Color','symbols':['RED']}";
+    let item = |of: &str| field(of).replace("'R'", "'n.Item'");
+    let order = |first: &str, second: &str| {
+        let fields =
+            format!("{{'name':'a','type':{first}}},{{'name':'b','type':['null',{second}]}}");
+        record(&fields).replace('\'', "\"")
+    };
+    let reference = item(color).replace('\'', "\"");
+    let dependencies = [Dependency { name: "n.Item", text: &reference }];
+    let inlined = inline_avro(&order("'n.Color'", "'n.Item'"), &dependencies).unwrap();
+    let color = color.replace("'Color'", "'n.Color'");
+    assert_eq!(inlined, parse(&order(&color, &item("'Color'"))).normalized());
+    assert_eq!(inline_avro(&inlined, &[]), Some(inlined));
+
+    // An enum may be defined again, but only with the same symbols.
+    Avro::parse(&order(&color, "'n.Item'"), &dependencies).unwrap();
+    Avro::parse(&order(&color.replace("RED", "BLUE"), "'n.Item'"), &dependencies).unwrap_err();
 }
 
 #[test]
