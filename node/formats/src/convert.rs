@@ -19,6 +19,13 @@ use crate::value::JsonValue;
 /// The version of a message that declares none.
 pub const DEFAULT_VERSION: &str = "1.0";
 
+/// Whether a member `version` is an integer. Such a member is often the message's own data, such
+/// as the revision of an entity.
+pub fn is_counter(version: &str) -> bool {
+    let digits = version.strip_prefix('-').unwrap_or(version);
+    !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
+}
+
 // The cost of a conversion is the memory that it allocates, in bytes. Other work is converted to
 // that unit.
 
@@ -101,8 +108,9 @@ impl Converters {
     }
 
     /// Applies the shortest chain of converters; in a tie, the chain that starts with the older
-    /// ones. After each, a top-level member `version` is set to its target version. The result has
-    /// its members sorted by name. If `from` equals `to`, the result is the unchanged message.
+    /// ones. After each, a top-level member `version` is set to its target version, unless it is a
+    /// [counter](is_counter) other than its source version. The result has its members sorted by
+    /// name. If `from` equals `to`, the result is the unchanged message.
     ///
     /// # Errors
     ///
@@ -125,7 +133,7 @@ impl Converters {
         let failed = |from, to, why: String| error("Cannot convert", from, to, &format!(": {why}"));
         let chain =
             self.chain(from, to).ok_or_else(|| error("No converter found", from, to, ""))?;
-        number::check_exact(value.text()).map_err(|why| failed(from, to, why))?;
+        let floats = number::LongFloats::find(value.text()).map_err(|why| failed(from, to, why))?;
         let patches = chain.iter().map(|(_, _, patch)| patch.cost).sum();
         let mut conversion =
             Conversion::new(&value, patches).map_err(|why| failed(from, to, why))?;
@@ -136,9 +144,9 @@ impl Converters {
                     failed(from, to, format!("operation {} at {path:?}: {why}", index + 1))
                 })?;
             }
-            conversion.set_version(to);
+            conversion.set_version(from, to);
         }
-        let text = conversion.tree.to_string();
+        let text = floats.restore(conversion.tree.to_string());
         if text.len() > bytes_max {
             return Err(failed(
                 from,
@@ -246,8 +254,18 @@ impl Conversion {
     }
 
     /// A numeric version stays a number if that keeps its spelling.
-    fn set_version(&mut self, to: &str) {
+    fn set_version(&mut self, from: &str, to: &str) {
         let Some(version) = self.tree.get_mut("version") else { return };
+        let is_label = |text: &str| text == from || !is_counter(text);
+        let is_declaration = match &*version {
+            Value::Null => true,
+            Value::String(text) => is_label(text),
+            Value::Number(number) => is_label(&number.to_string()),
+            Value::Bool(_) | Value::Array(_) | Value::Object(_) => false,
+        };
+        if !is_declaration {
+            return;
+        }
         *version = match to.parse::<Number>() {
             Ok(number) if version.is_number() && number.to_string().as_str() == to => number.into(),
             Ok(_) | Err(_) => to.into(),

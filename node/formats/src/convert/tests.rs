@@ -30,6 +30,8 @@ fn a_conversion_patches_the_message_and_updates_its_version() {
     for (old, new) in [
         (r#","version":"1.0""#, r#","version":"2.0""#),
         (r#","version":1.0"#, r#","version":2.0"#),
+        (r#","version":7"#, r#","version":7"#),
+        (r#","version":{}"#, r#","version":{}"#),
         ("", ""),
     ] {
         let converted = convert(&converters, &format!(r#"{{"payload":{{}}{old}}}"#), "2.0");
@@ -67,6 +69,9 @@ fn numbers_keep_their_value_or_the_conversion_fails() {
     let exact = "[18446744073709551615,-9223372036854775808,9007199254740993,0.1,5e-324]";
     assert_eq!(convert(&converters, exact, "2.0").unwrap(), exact);
     assert_eq!(convert(&converters, "[1.50,12E2,0.0e9]", "2.0").unwrap(), "[1.5,1200.0,0.0]");
+    let long = "[0.10000000000000001,-2.2999999999999998,1.0000000000000001e-05]";
+    assert_eq!(convert(&converters, long, "2.0").unwrap(), long);
+    assert!(convert(&converters, "[0.10000000000000001,0.1]", "2.0").is_err());
     for number in ["18446744073709551616", "0.1234567890123456789", "1e-999", "9007199254740993.0"]
     {
         assert!(convert(&converters, number, "2.0").unwrap_err().contains("more digits"));

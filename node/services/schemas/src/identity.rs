@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use kontiki_formats::JsonValue;
-use kontiki_formats::convert::DEFAULT_VERSION;
+use kontiki_formats::convert::{DEFAULT_VERSION, is_counter};
 
-use crate::{SchemaKey, Version};
+use crate::{SchemaKey, SubjectView, Version};
 
 /// The version of a value in one subject.
 pub(crate) struct Identity<'v, 'a> {
@@ -41,11 +41,15 @@ pub(crate) fn identify<'v: 'a, 'a>(
     Identity { version, label: label.or(declared) }
 }
 
-/// Returns the label in a value's header `version`, or else in its member `version`.
+/// Returns the label in a value's header `version`, or else in its member `version`. An integer
+/// in that member is the value's own data, unless the subject has integers as labels.
 pub(crate) fn declared_label<'a>(
+    view: Option<&SubjectView>,
     header: Option<&'a [u8]>,
     value: &'a JsonValue,
 ) -> Option<Cow<'a, str>> {
     let header = header.filter(|label| !label.is_empty()).map(String::from_utf8_lossy);
-    header.or_else(|| value.version().filter(|label| !label.is_empty()))
+    let is_label =
+        |text: &str| !is_counter(text) || view.is_none_or(|view| view.has_integer_labels);
+    header.or_else(|| value.version().filter(|label| !label.is_empty() && is_label(label)))
 }

@@ -139,7 +139,7 @@ impl ValueReader {
         let value = JsonValue::parse(json)
             .map_err(|violation| format!("only JSON values can be converted: {violation}"))?;
         let schema = decoded.as_ref().map(|decoded| decoded.key);
-        let (from, later) = self.source_label(schema, stored.version, &value)?;
+        let (from, doubt) = self.source_label(schema, stored.version, &value)?;
         if from == target.version {
             return Ok(decoded.map(|decoded| decoded.json.into_owned()));
         }
@@ -148,25 +148,25 @@ impl ValueReader {
         };
         let converted = view.converters.convert(value, &from, &target.version, self.bytes_max);
         let converted = converted.map_err(|error| error.0)?;
-        if let Some(number) = later {
+        if let Some(reason) = doubt {
             let parse = |text: &[u8]| serde_json::from_slice::<Value>(text).ok();
             if !parse(json).zip(parse(&converted)).is_some_and(|(old, new)| only_adds(&old, &new)) {
-                return Err(ambiguous(number).into());
+                return Err(reason.into());
             }
         }
         Ok(Some(converted))
     }
 
-    /// Returns the label from which a value is converted, and a later version that it may have
-    /// instead; or the reason why the label is unknown.
+    /// Returns the label from which a value is converted, and the reason why it may have a later
+    /// version instead; or the reason why the label is unknown.
     fn source_label(
         &self,
         schema: Option<SchemaKey>,
         header: Option<&[u8]>,
         value: &JsonValue,
-    ) -> Result<(String, Option<u32>), String> {
+    ) -> Result<(String, Option<String>), String> {
         let versions = self.view.as_ref().map_or(&[][..], |view| &view.versions);
-        let declared = declared_label(header, value);
+        let declared = declared_label(self.view.as_deref(), header, value);
         let identity = identify(versions, schema, declared.as_deref());
         // An unlabeled first version has the default label, unless another version has it.
         let is_default = |version: &Version| {
@@ -177,6 +177,20 @@ impl ValueReader {
         let fits_default =
             || versions.first().is_some_and(|it| is_default(it) && !self.refuses(it, value));
         match (identity.label, schema) {
+            (Some(label), None) if declared.is_none() => {
+                // Validation accepts such a value for a later version if 1.0 refuses it.
+                let first = identity.version.map_or(0, |it| it.version);
+                let later = &versions[versions.partition_point(|it| it.version <= first)..];
+                let is_refused =
+                    !later.is_empty() && identity.version.is_some_and(|it| self.refuses(it, value));
+                match is_refused.then(|| self.later_match(later, value)).flatten() {
+                    Some(number) => Err(format!(
+                        "the value declares no version, and matches version {number} of the \
+                         subject instead of {label:?}: its producer must declare the version"
+                    )),
+                    None => Ok((label.to_owned(), self.truncated_label(value))),
+                }
+            }
             (Some(label), _) => Ok((label.to_owned(), None)),
             (None, Some(_)) if identity.version.is_some_and(is_default) => {
                 Ok((DEFAULT_VERSION.to_owned(), None))
@@ -188,9 +202,24 @@ impl ValueReader {
             )),
             (None, None) => match self.later_match(versions, value) {
                 Some(number) if !fits_default() => Err(ambiguous(number)),
-                later => Ok((DEFAULT_VERSION.to_owned(), later)),
+                later => {
+                    let doubt = later.map(ambiguous).or_else(|| self.truncated_label(value));
+                    Ok((DEFAULT_VERSION.to_owned(), doubt))
+                }
             },
         }
+    }
+
+    /// Describes a member `version` that may be a label without its fraction. JavaScript prints the
+    /// number 2.0 as 2.
+    fn truncated_label(&self, value: &JsonValue) -> Option<String> {
+        let label = format!("{}.0", value.version()?);
+        let is_known = label != DEFAULT_VERSION && self.view.as_ref()?.labels.contains(&label);
+        is_known.then(|| {
+            format!(
+                "the value's member \"version\" may mean {label:?}: send the header \"version\""
+            )
+        })
     }
 
     /// Returns a version other than an unlabeled first one that may have accepted a value. Without

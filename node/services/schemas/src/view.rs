@@ -1,8 +1,9 @@
 //! A subject in the form in which writes are validated and reads are converted.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kontiki_formats::convert::{Converters, Patch};
+use kontiki_formats::convert::{Converters, Patch, is_counter};
 use kontiki_state::catalog::CatalogVersion;
 use kontiki_state::catalog::schemas::Converter;
 
@@ -14,6 +15,10 @@ pub(crate) struct SubjectView {
     /// Oldest first, including soft-deleted ones.
     pub(crate) versions: Vec<Version>,
     pub(crate) converters: Converters,
+    /// The labels of the versions, and those that converters name.
+    pub(crate) labels: BTreeSet<String>,
+    /// Whether any of `labels` is an integer.
+    pub(crate) has_integer_labels: bool,
 }
 
 impl Schemas {
@@ -37,11 +42,16 @@ impl Schemas {
             Some((registry.revision(subject), rows, registry.subject(subject)?.converters()))
         })?;
         let schemas: usize = rows.iter().map(|(_, schema)| schema.definition.bytes()).sum();
+        let named = converters.iter().flat_map(|one| [&one.from, &one.to]);
+        let labels: BTreeSet<_> =
+            named.chain(rows.iter().map(|(row, _)| &row.label)).cloned().collect();
+        let has_integer_labels = labels.iter().any(|label| is_counter(label));
         // Each patch was parsed before it was stored.
         let parse = |one: Converter| Some((one.from, one.to, Patch::parse(&one.patch).ok()?));
         let converters: Vec<_> = converters.into_iter().filter_map(parse).collect();
         let patches: usize = converters.iter().map(|(_, _, patch)| patch.bytes()).sum();
         let (versions, converters) = (self.versions_of(rows), Converters::new(converters));
-        Some((SubjectView { revision, versions, converters }, schemas + patches))
+        let view = SubjectView { revision, versions, converters, labels, has_integer_labels };
+        Some((view, schemas + patches))
     }
 }

@@ -71,6 +71,24 @@ async fn undeclared_json_is_checked_against_the_default_label_or_else_the_latest
 }
 
 #[tokio::test(start_paused = true)]
+async fn undeclared_json_may_also_match_a_latest_version_that_has_no_label() {
+    let (node, _) = node_of(Format::Json, &[(SCHEMA, "1.0"), (NAMED, "")]).await;
+    produce(&node, VALID.as_bytes(), &[]).await.unwrap();
+    produce(&node, br#"{"name":"n"}"#, &[]).await.unwrap();
+    assert_refused(produce(&node, b"{}", &[]).await, 0, "version 2)");
+    assert_refused(produce(&node, br#"{"version":"1.0","name":"n"}"#, &[]).await, 0, "version 1)");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_integer_declares_a_version_only_if_labels_are_integers() {
+    let value = br#"{"version":7,"price":7}"#;
+    let (node, _) = node_of(Format::Json, &[(SCHEMA, "1.0")]).await;
+    produce(&node, value, &[]).await.unwrap();
+    register_as(&node.session, SUBJECT, Format::Json, NAMED, "2").await;
+    assert_refused(produce(&node, value, &[]).await, 0, "\"7\"");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_subject_without_labels_ignores_a_declared_version() {
     let (node, _) = node_of(Format::Json, &[(SCHEMA, "")]).await;
     let header = [Header::new("version", "9")];

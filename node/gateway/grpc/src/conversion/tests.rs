@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_broker::access::{self, Credentials, ResourceNames, Rights, Rule, RuleSubject};
-use kontiki_broker::schemas::SchemaKey;
 use kontiki_broker::schemas::formats::frame::VALUE_HEADER;
 use kontiki_broker::schemas::reading::StoredValue;
+use kontiki_broker::schemas::{
+    Compatibility, ConfigChange, Definition, Format, Registration, SchemaKey,
+};
 use kontiki_broker::testing::{self, Disk, TestNode};
 use kontiki_broker::{BrokerConfig, Listener, Protocol};
 use kontiki_proto::conversion::ERROR_HEADER;
@@ -274,6 +276,26 @@ async fn values_of_an_unlabeled_first_version_are_converted() {
     let read = peeked(&service, to("2.0", peek(0))).await;
     assert_eq!(read[..2], [r#"{"n":1,"source":"unknown"}"#; 2]);
     assert!(read[2].contains("web") && read[2].contains("may have version 2"), "{read:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_undeclared_value_that_may_have_a_later_version_is_not_changed() {
+    let service = start().await;
+    let none = Some(Some(Compatibility::None));
+    let change = ConfigChange { compatibility: none, ..ConfigChange::default() };
+    service.session.alter_schema_config("s", change).await.unwrap();
+    for (text, label) in [(r#"{"required":["n"]}"#, "1.0"), (r#"{"required":["source"]}"#, "")] {
+        let mut request = Registration::new("s", Definition::new(Format::Json, text));
+        request.label = label.to_owned();
+        service.session.register_schema(request).await.unwrap();
+    }
+    let bodies =
+        [r#"{"n":1,"version":7}"#, r#"{"source":"web"}"#, r#"{"n":1,"source":"web","version":2}"#];
+    send(&service, bodies.into_iter().map(message).collect()).await;
+    let read = peeked(&service, to("2.0", peek(0))).await;
+    assert_eq!(read[0], r#"{"n":1,"source":"unknown","version":7}"#);
+    assert!(read[1].contains("web") && read[1].contains("matches version 3"), "{read:?}");
+    assert!(read[2].contains("web") && read[2].contains("may mean"), "{read:?}");
 }
 
 #[tokio::test(start_paused = true)]
