@@ -371,7 +371,7 @@ impl ConnectionResources {
         self.registration =
             registry.map(|(registry, protocol)| registry.register(protocol, from, is_encrypted));
         let record = self.registration.as_ref().map(|it| Arc::clone(it.record()));
-        PeerInfo::new(Some(from), certificate, record)
+        PeerInfo::new(Some(from), transport, certificate, record)
     }
 }
 

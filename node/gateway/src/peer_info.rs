@@ -9,6 +9,8 @@ use kontiki_broker::Error;
 use kontiki_broker::access::{Client, ConnectionPermit, Usage};
 use kontiki_broker::connections::ConnectionRecord;
 
+use crate::connection::Transport;
+
 /// The address, certificate and quota of a connection's peer. Cheap to clone: every call on the
 /// connection carries it in its extensions.
 #[derive(Debug, Clone, Default)]
@@ -17,6 +19,8 @@ pub struct PeerInfo(Arc<PeerInfoInner>);
 #[derive(Debug, Default)]
 struct PeerInfoInner {
     remote_address: Option<SocketAddr>,
+    local_address: Option<SocketAddr>,
+    is_encrypted: bool,
     certificate: Option<String>,
     /// The first principal that authenticated on the connection.
     owner: OnceLock<Owner>,
@@ -34,11 +38,18 @@ struct Owner {
 impl PeerInfo {
     pub(crate) fn new(
         remote_address: Option<SocketAddr>,
+        transport: &Transport,
         certificate: Option<String>,
         record: Option<Arc<ConnectionRecord>>,
     ) -> Self {
+        let (socket, is_encrypted) = match transport {
+            Transport::Plain(socket) => (socket, false),
+            Transport::Tls(stream) => (stream.get_ref().0, true),
+        };
         Self(Arc::new(PeerInfoInner {
             remote_address,
+            local_address: socket.local_addr().ok(),
+            is_encrypted,
             certificate,
             owner: OnceLock::new(),
             record,
@@ -49,6 +60,18 @@ impl PeerInfo {
     #[must_use]
     pub fn remote_address(&self) -> Option<SocketAddr> {
         self.0.remote_address
+    }
+
+    /// Returns the address at which this node accepted the connection.
+    #[must_use]
+    pub fn local_address(&self) -> Option<SocketAddr> {
+        self.0.local_address
+    }
+
+    /// Whether the connection uses TLS.
+    #[must_use]
+    pub fn is_encrypted(&self) -> bool {
+        self.0.is_encrypted
     }
 
     /// Returns the subject name of the client certificate, if one was presented.

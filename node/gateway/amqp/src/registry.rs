@@ -17,6 +17,10 @@ pub struct ConnectionInfo {
     pub name: String,
     /// The client's address.
     pub from: Option<SocketAddr>,
+    /// The address at which this node accepted the connection.
+    pub to: Option<SocketAddr>,
+    /// Whether the connection uses TLS.
+    pub is_encrypted: bool,
     /// The authenticated user.
     pub user: String,
     /// The login mechanism.

@@ -208,6 +208,8 @@ fn connection(info: &ConnectionInfo, node: &str) -> Value {
         "type": "network", "protocol": "AMQP 0-9-1", "auth_mechanism": info.mechanism,
         "state": if info.blocked { "blocked" } else { "running" },
         "peer_host": info.from.map(|it| it.ip()), "peer_port": info.from.map(|it| it.port()),
+        "host": info.to.map(|it| it.ip()), "port": info.to.map(|it| it.port()),
+        "ssl": info.is_encrypted,
         "connected_at": info.connected_ms, "timeout": info.heartbeat_s,
         "frame_max": info.frame_max, "channel_max": info.channel_max,
         "channels": info.channels.len(),

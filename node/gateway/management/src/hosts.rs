@@ -7,6 +7,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::call::RequestContext;
+use crate::clients::node_name;
 use crate::fields::{self, merged};
 use crate::response::{ApiError, Result};
 use crate::statistics::Statistics;
@@ -18,10 +19,18 @@ pub(crate) const PROTECTED: &str = "protected_from_deletion";
 pub(crate) async fn list(call: &RequestContext, name: Option<&str>) -> Result<Vec<Value>> {
     let (hosts, mut all) = (call.readable_hosts(name)?, Vec::new());
     let statistics = Statistics::new(call, hosts.len());
+    let cluster = call.broker.overview();
+    let nodes = cluster.nodes.iter().filter(|node| !node.is_removed());
+    let states: Value = nodes
+        .map(|it| (node_name(it.node.0), if it.reachable { "running" } else { "nodedown" }))
+        .collect();
     for host in hosts {
         let queues = queues::statuses(&host).await?;
         let trends = queues::trends(&queues);
-        let more = json!({ "tracing": false, "message_stats": statistics.message_stats(&trends) });
+        let more = json!({
+            "tracing": false, "cluster_state": states,
+            "message_stats": statistics.message_stats(&trends),
+        });
         all.push(merged(merged(definition(&host), more), statistics.lengths(&trends)));
     }
     Ok(all)

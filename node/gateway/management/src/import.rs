@@ -12,7 +12,7 @@ use crate::bindings::BindingEndpoints;
 use crate::call::{RequestContext, Tag};
 use crate::fields::{self, merged, text};
 use crate::response::{ApiError, ApiResponse, Result};
-use crate::{exchanges, parameters, queues, users};
+use crate::{exchanges, parameters, queues, user_limits, users};
 
 /// The cluster-wide sections of a definitions file, in import order. Each number is how many of the
 /// section's items are imported concurrently.
@@ -53,19 +53,12 @@ pub(crate) async fn import(call: &RequestContext, only: Option<&str>, body: &Val
 fn check(list: &str, item: &Value) -> Result<()> {
     match list {
         "users" => users::check_hash(fields::text_or(item, "password_hash", "")?),
-        // A topic permission that allows every routing key is the same as none.
-        "topic_permissions" if !allows_all(&item["write"]) || !allows_all(&item["read"]) => {
-            Err(ApiError::bad_request("not supported: remove them from the definitions"))
-        }
+        "topic_permissions" => user_limits::check_topic_permission(item),
         "parameters" => parameters::runtime_component(text(item, "component")?).map(drop),
         "policies" => parameters::policy(Component::Policy, item).map(drop),
         "permissions" => Ok(Permission::parse(&item.to_string()).map(drop)?),
         _ => Ok(()),
     }
-}
-
-fn allows_all(pattern: &Value) -> bool {
-    matches!(pattern.as_str(), Some(".*" | "^.*" | "^.*$"))
 }
 
 async fn add(call: &RequestContext, only: Option<&str>, list: &str, item: &Value) -> Result {

@@ -9,6 +9,8 @@
 //! | `cluster`, `nodes`, `features`, `health`, `ports` | overview, nodes, flags, health checks |
 //! | `hosts`, `users`, `parameters` | virtual hosts, users, permissions, policies, limits |
 //! | `queues`, `exchanges`, `bindings` | topology endpoints |
+//! | `user_limits` | user limits and topic permissions |
+//! | `replicas` | the nodes that store each queue |
 //! | `statistics` | message counts and rates |
 //! | `messages`, `properties` | publishing and getting messages |
 //! | `clients` | connections, channels and consumers of all nodes |
@@ -38,11 +40,13 @@ mod parameters;
 mod ports;
 mod properties;
 mod queues;
+mod replicas;
 mod response;
 mod routes;
 mod statistics;
 #[cfg(test)]
 mod tests;
+mod user_limits;
 mod users;
 
 use std::sync::Arc;

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use kontiki_amqp::topology::{
     DeclareQueue, EffectivePolicy, Policies, Queue, QueueType, VirtualHost,
 };
-use kontiki_broker::queues::{List, Series, Trend};
+use kontiki_broker::queues::{List, MessageBytes, Series, Trend};
 use serde_json::{Value, json};
 
 use crate::call::RequestContext;
 use crate::clients::{self, node_name};
 use crate::fields::{self, merged};
 use crate::listing;
+use crate::replicas::Replicas;
 use crate::response::{ApiError, ApiResponse, Result};
 use crate::statistics::Statistics;
 
@@ -21,6 +22,7 @@ pub(crate) struct Status {
     scheduled: u64,
     moving: u64,
     consumers: u32,
+    bytes: Option<MessageBytes>,
 }
 
 /// Queues, each with its status unless its leader did not respond.
@@ -40,6 +42,10 @@ pub(crate) async fn list(call: &RequestContext, host: Option<&str>) -> Result<Ve
         all.extend(queues.iter().map(|(it, _)| json!({ "name": it.name, "vhost": host.name() })));
     }
     let returned = Box::pin(listing::returned_positions(&all, &call.query)).await?;
+    let listed = hosts.iter().flat_map(|(_, queues)| queues).enumerate();
+    let listed = listed.filter(|(position, _)| returned.contains(position));
+    let names: Vec<String> = listed.map(|(_, (queue, _))| queue.native.clone()).collect();
+    let replicas = Replicas::of(call, &names);
     let (statistics, mut rows) =
         (Statistics::new(call, returned.len()), all.iter_mut().enumerate());
     for (host, queues) in hosts {
@@ -54,7 +60,8 @@ pub(crate) async fn list(call: &RequestContext, host: Option<&str>) -> Result<Ve
             let totals =
                 used.map(|it| json!({ "message_stats": statistics.message_stats(&[&it.trend]) }));
             let status = status.map(|status| status.to_json(&statistics));
-            *row = merged(merged(to_json(&host, &queue, &policies), status.into()), totals.into());
+            let described = to_json(&host, &queue, &policies, &replicas);
+            *row = merged(merged(described, status.into()), totals.into());
         }
     }
     Ok(all)
@@ -70,7 +77,8 @@ pub(crate) async fn statuses(host: &VirtualHost) -> Result<Statuses> {
         known.extend(page.into_iter().filter_map(|one| {
             let (counts, trend) = one.counts.zip(one.trend)?;
             let (scheduled, consumers) = (counts.scheduled, counts.consumers);
-            Some((one.queue_id, Status { trend, scheduled, moving: counts.moving, consumers }))
+            let (moving, bytes) = (counts.moving, one.message_bytes);
+            Some((one.queue_id, Status { trend, scheduled, moving, consumers, bytes }))
         }));
         let Some(last) = last else { break };
         list.after = last;
@@ -101,18 +109,21 @@ pub(crate) async fn get(call: &RequestContext, host: &str, name: &str) -> Result
         count_consumers(call, &host, vec![&mut found]).await;
     } else {
         let it = Box::pin(host.session().describe_queue(&found.0.native)).await?;
-        details["message_bytes"] = it.bytes.into();
+        details["message_bytes"] = it.message_bytes.map_or(it.bytes, |bytes| bytes.total).into();
         details["message_stats"] = statistics.message_stats(&[&it.trend]);
         found.1 = Some(Status {
             trend: it.trend,
             scheduled: it.scheduled,
             moving: it.moving,
             consumers: it.consumers,
+            bytes: it.message_bytes,
         });
     }
     let (queue, status) = found;
     let status = status.map(|status| status.to_json(&statistics));
-    Ok(merged(merged(to_json(&host, &queue, &host.policies()), status.into()), details))
+    let replicas = Replicas::of(call, std::slice::from_ref(&queue.native));
+    let described = to_json(&host, &queue, &host.policies(), &replicas);
+    Ok(merged(merged(described, status.into()), details))
 }
 
 pub(crate) async fn put(host: &VirtualHost, name: &str, body: &Value) -> Result {
@@ -146,7 +157,8 @@ pub(crate) fn definition(host: &VirtualHost, queue: &Queue) -> Value {
 
 async fn stream_status(host: &VirtualHost, stream: &Queue) -> Option<Status> {
     let (messages, _) = Box::pin(host.counts(stream)).await.ok()?;
-    Some(Status { trend: Trend::constant(messages.into()), scheduled: 0, moving: 0, consumers: 0 })
+    let trend = Trend::constant(messages.into());
+    Some(Status { trend, scheduled: 0, moving: 0, consumers: 0, bytes: None })
 }
 
 /// Counts the consumers of streams. Only the nodes that they are connected to know them.
@@ -174,13 +186,19 @@ impl Status {
             "state": "running", "consumers": self.consumers, "messages_delayed": self.scheduled,
             "messages_dlx": self.moving,
         });
-        merged(statistics.lengths(&[&self.trend]), more)
+        let bytes = self.bytes.map(|MessageBytes { total, leased }| {
+            json!({
+                "message_bytes": total, "message_bytes_ready": total.saturating_sub(leased),
+                "message_bytes_unacknowledged": leased,
+            })
+        });
+        merged(merged(statistics.lengths(&[&self.trend]), more), bytes.into())
     }
 }
 
 /// Describes a queue without its status. Unknown counts are omitted instead of being reported as 0,
 /// which an autoscaler would act on.
-fn to_json(host: &VirtualHost, queue: &Queue, policies: &Policies) -> Value {
+fn to_json(host: &VirtualHost, queue: &Queue, policies: &Policies, replicas: &Replicas) -> Value {
     let effective = queue.is_declared().then(|| policies.of_queue(&queue.name, queue.kind));
     let EffectivePolicy { policy, operator_policy, definition: effective_definition } =
         effective.unwrap_or_default();
@@ -192,5 +210,5 @@ fn to_json(host: &VirtualHost, queue: &Queue, policies: &Policies) -> Value {
     if let Some(limit) = queue.delivery_limit() {
         more["delivery_limit"] = if limit < 0 { "unlimited".into() } else { limit.into() };
     }
-    merged(definition(host, queue), more)
+    merged(merged(definition(host, queue), more), replicas.to_json(queue))
 }

@@ -10,7 +10,7 @@ use crate::clients::RowKind::{Channels, Connections};
 use crate::response::{ApiError, ApiResponse, Result};
 use crate::{
     bindings, clients, cluster, exchanges, export, features, fields, health, hosts, import,
-    messages, nodes, parameters, queues, users,
+    messages, nodes, parameters, queues, user_limits, users,
 };
 
 pub(crate) async fn get(call: &RequestContext, path: &[&str]) -> Result<Value> {
@@ -107,11 +107,12 @@ fn get_setting(call: &RequestContext, path: &[&str]) -> Result<Value> {
             let all = parameters::runtime(call, Some(host))?;
             return find_by_name(filter_by(all, "component", component), name);
         }
+        ["user-limits"] | ["user-limits", _] => user_limits::list(call, second)?,
         ["feature-flags"] => features::list(),
         // Unsupported features that tools query anyway: return empty lists.
         ["topic-permissions" | "extensions"]
         | ["users" | "vhosts", _, "topic-permissions"]
-        | ["user-limits" | "deprecated-features", ..]
+        | ["deprecated-features", ..]
         | ["auth", "attempts", ..] => Vec::new(),
         ["stream", "connections" | "publishers" | "consumers", ..] if path.len() <= 3 => Vec::new(),
         _ => return Err(ApiError::not_found()),
@@ -128,8 +129,10 @@ pub(crate) async fn put(call: &RequestContext, path: &[&str], body: &Value) -> R
             return parameters::put_runtime(call, component, host, name, body).await;
         }
         ["feature-flags", name, "enable"] => return features::enable(call, name),
-        ["topic-permissions" | "user-limits", _, _] => {
-            return Err(ApiError::bad_request(format!("{} are not supported", path[0])));
+        ["user-limits", user, limit] => return user_limits::put(call, user, limit, body).await,
+        ["topic-permissions", host, user] => {
+            user_limits::check_topic_owner(call, host, user)?;
+            return user_limits::check_topic_permission(body).map(|()| ApiResponse::Created);
         }
         ["cluster-name"] => {
             let body = json!({ "value": fields::text(body, "name")? });
@@ -194,6 +197,12 @@ pub(crate) async fn delete(call: &RequestContext, path: &[&str]) -> Result<()> {
         ["users", name] => {
             call.require_tag(Tag::Administrator)?;
             call.session.delete_user(name.to_owned()).await?;
+        }
+        ["user-limits", user, limit] => {
+            user_limits::delete(call, user, limit).await?;
+        }
+        ["topic-permissions", host, user] | ["topic-permissions", host, user, _] => {
+            user_limits::check_topic_owner(call, host, user)?;
         }
         ["vhosts", host, "deletion", "protection"] => {
             protect(call, host, false).await?;

@@ -8,8 +8,8 @@ use kontiki_broker::{Component, Kind};
 use serde_json::{Value, json};
 
 use crate::call::{RequestContext, Tag};
-use crate::fields;
 use crate::response::{ApiError, ApiResponse, Result};
+use crate::{fields, user_limits};
 
 pub(crate) fn whoami(call: &RequestContext) -> Value {
     let client = call.session.client();
@@ -106,11 +106,11 @@ pub(crate) fn check_hash(hash: &str) -> Result<()> {
     ))
 }
 
-fn find(call: &RequestContext, name: &str) -> Result<Option<Arc<User>>> {
+pub(crate) fn find(call: &RequestContext, name: &str) -> Result<Option<Arc<User>>> {
     Ok(all(call)?.into_iter().find(|user| user.name == name))
 }
 
-fn all(call: &RequestContext) -> Result<Vec<Arc<User>>> {
+pub(crate) fn all(call: &RequestContext) -> Result<Vec<Arc<User>>> {
     call.require_tag(Tag::Administrator)?;
     call.require_current()?;
     let mut all: Vec<Arc<User>> = Vec::new();
@@ -125,7 +125,8 @@ fn all(call: &RequestContext) -> Result<Vec<Arc<User>>> {
 
 fn to_json(user: &User) -> Value {
     json!({
-        "name": user.name, "tags": user.roles, "limits": {},
+        "name": user.name, "tags": user.roles,
+        "limits": user_limits::of(user).unwrap_or_else(|| json!({})),
         "password_hash": "", "hashing_algorithm": "rabbit_password_hashing_sha256",
     })
 }

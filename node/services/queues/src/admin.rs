@@ -13,6 +13,7 @@ use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use kontiki_topics::queue_settings as settings;
 
 use crate::consumers::BreakerState;
+use crate::list::MessageBytes;
 use crate::lookup::{queue_error, unexpected_reply, unknown_queue};
 use crate::state::Queues;
 use crate::trend::Trend;
@@ -97,6 +98,8 @@ pub struct Description {
     pub breaker: BreakerState,
     /// Recent values of the counters, for rates.
     pub trend: Trend,
+    /// The size of the messages, if the leader reported it.
+    pub message_bytes: Option<MessageBytes>,
 }
 
 /// A queue's entry in the catalog.
@@ -224,7 +227,7 @@ impl Queues {
         let [sent, delivered, acknowledged, leases_ended, dropped, moved, purged, duplicates] =
             counts.totals;
         let [failed, processing_ms, timed] = counts.processing.unwrap_or_default();
-        let trend = Trend::of(&counts);
+        let (trend, message_bytes) = (Trend::of(&counts), self.message_bytes(&counts));
         let known = counts.consumers;
         let number = known.as_ref().map_or(0, |known| known.breaker);
         let mut breaker = BreakerState::from_number(number);
@@ -238,6 +241,7 @@ impl Queues {
             active_consumer: known.and_then(|known| known.active),
             breaker,
             trend,
+            message_bytes,
             queue_id: topic.topic.0,
             settings: settings::show_all(&topic.settings(), &queue),
             settings_version: topic.settings_version,

@@ -86,7 +86,7 @@ pub use self::consumers::change::DeleteIf;
 pub use self::consumers::gateway::Departure;
 pub use self::info::QueueInfo;
 pub use self::limits::{CONSUMER_BYTES_MAX, ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
-pub use self::list::{Counts, List, QueueListing};
+pub use self::list::{Counts, List, MessageBytes, QueueListing};
 pub use self::lookup::queue_error;
 pub use self::messages::deaths::{Death, DeathRoute, death_summary, deaths, first_death};
 pub use self::messages::message::{DeduplicationNamespace, GatewayId, NewMessage, SendOutcome};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::stream::{StreamExt as _, iter};
 use kontiki_shards::wire::{QueueCounts, QueuePart, call};
 use kontiki_shards::{Error, NameFilter};
-use kontiki_state::catalog::{PartitionPlacement, Topic};
+use kontiki_state::catalog::{FeatureLevel, PartitionPlacement, Topic};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
@@ -45,6 +45,17 @@ pub struct QueueListing {
     pub counts: Option<Counts>,
     /// Recent values of the counters, for rates. Present if `counts` is.
     pub trend: Option<Trend>,
+    /// The size of the messages, if the leader reported it.
+    pub message_bytes: Option<MessageBytes>,
+}
+
+/// The size of a queue's messages, as counted toward `bytes_max`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MessageBytes {
+    /// Available, scheduled and leased messages.
+    pub total: u64,
+    /// Leased messages.
+    pub leased: u64,
 }
 
 /// The message and consumer counts of a queue.
@@ -83,10 +94,17 @@ impl Queues {
             for (queue, placement) in queues.iter_mut().zip(placements) {
                 let counts = placement.and_then(|placement| known.remove(&placement.partition));
                 queue.trend = counts.as_ref().map(Trend::of);
+                queue.message_bytes = counts.as_ref().and_then(|it| self.message_bytes(it));
                 queue.counts = counts.map(to_counts);
             }
         }
         Ok((queues, more))
+    }
+
+    /// Returns the size of a queue's messages, unless the feature level has no sizes yet.
+    pub(crate) fn message_bytes(&self, counts: &QueueCounts) -> Option<MessageBytes> {
+        let [total, leased] = counts.message_bytes?;
+        self.node.supports(FeatureLevel::MESSAGE_LIMITS).then_some(MessageBytes { total, leased })
     }
 
     /// Requests the counts of queues, omitting those whose leader does not respond in time.
@@ -126,7 +144,7 @@ impl Queues {
 fn listed(topic: &Topic) -> Option<(QueueListing, Option<PartitionPlacement>)> {
     topic.queue.as_ref()?;
     let (queue, queue_id) = (topic.name.clone(), topic.topic.0);
-    let listed = QueueListing { queue, queue_id, counts: None, trend: None };
+    let listed = QueueListing { queue, queue_id, counts: None, trend: None, message_bytes: None };
     Some((listed, topic.partitions.first().copied()))
 }
 

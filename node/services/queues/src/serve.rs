@@ -437,5 +437,6 @@ fn count(
         consumers: None,
         processing: Some([failed, processing_ms, timed]),
         samples: None,
+        message_bytes: Some([state.bytes, state.leased_bytes]),
     }))
 }

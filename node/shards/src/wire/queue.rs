@@ -191,6 +191,9 @@ pub struct QueueCounts {
     /// Recent and current counters with their times, for rates. `None` from an earlier release.
     #[n(10)]
     pub samples: Option<Vec<(i64, [u64; 5])>>,
+    /// The size of all messages, and of the leased ones. `None` from an earlier release.
+    #[n(11)]
+    pub message_bytes: Option<[u64; 2]>,
 }
 
 /// The state of a queue's consumers.

@@ -86,6 +86,8 @@ pub(super) async fn run(
     let info = ConnectionInfo {
         name: format!("{from} -> node-{}:{at}", session.node().0),
         from: peer.remote_address(),
+        to: peer.local_address(),
+        is_encrypted: peer.is_encrypted(),
         user,
         mechanism: start.mechanism.into(),
         vhost: open.virtual_host.into(),

@@ -52,6 +52,7 @@ pub(super) async fn describe_queue(
         active_consumer,
         breaker,
         trend: _,
+        message_bytes: _,
     } = service.session.describe_queue(&queue).await?;
     Ok(v1::DescribeQueueResponse {
         queue,
@@ -96,7 +97,7 @@ pub(super) async fn list_queues(
         wire::Counts { available, leased, scheduled, moving, consumers }
     };
     let queues = queues.into_iter().map(|listed| {
-        let QueueListing { queue, queue_id, counts: known, trend: _ } = listed;
+        let QueueListing { queue, queue_id, counts: known, trend: _, message_bytes: _ } = listed;
         wire::Queue { queue, queue_id, counts: known.map(counts) }
     });
     let (queues, truncated) = size::page(queues.collect(), service.options.answer_bytes_max);

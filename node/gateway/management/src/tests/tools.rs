@@ -1,5 +1,7 @@
 //! The requests of KEDA, NServiceBus and rabbitmqadmin v2, and the fields that they read.
 
+use kontiki_broker::queues::Receive;
+
 use super::*;
 
 #[tokio::test]
@@ -77,4 +79,54 @@ async fn users_without_permissions_are_listed_and_deleted_in_bulk() {
     assert_eq!(node.call("ann:pear", "POST users/bulk-delete", &users).await.0, 401);
     assert_eq!(node.call(ROOT, "POST users/bulk-delete", &users).await.0, 204);
     assert_eq!(others().await, json!([{ "name": "root" }]));
+}
+
+#[tokio::test]
+async fn a_quorum_queue_reports_its_nodes_and_the_size_of_its_messages() {
+    let node = node().await;
+    node.call(ROOT, "PUT queues/%2F/jobs", json!({ "type": "quorum" })).await;
+    for _ in 0..3 {
+        node.call(ROOT, "POST exchanges/%2F/amq.default/publish", message("jobs")).await;
+    }
+    let receive = Receive { queue: "jobs".to_owned(), max: 1, ..Receive::default() };
+    assert_eq!(node.session().receive(receive).await.unwrap().len(), 1);
+    let name = node.call(ROOT, "GET overview", "").await.1["node"].take();
+    for (request, pointer) in [("GET queues/%2F/jobs", ""), ("GET queues", "/0")] {
+        let (_, response) = node.call(ROOT, request, "").await;
+        let queue = response.pointer(pointer).unwrap();
+        let nodes = json!([queue["node"], queue["leader"], queue["members"], queue["online"]]);
+        assert_eq!(nodes, json!([name, name, [name], [name]]), "{request}");
+        let bytes = ["message_bytes", "message_bytes_ready", "message_bytes_unacknowledged"];
+        assert_eq!(bytes.map(|field| queue[field].as_u64()), [12, 8, 4].map(Some), "{request}");
+    }
+    let running = json!({ (name.as_str().unwrap()): "running" });
+    eventually("the node is listed", async || {
+        node.call(ROOT, "GET vhosts/%2F", "").await.1["cluster_state"] == running
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn user_limits_and_topic_permissions_are_accepted_only_if_they_hold() {
+    let node = node().await;
+    node.create_user("ann", "long enough", &[]).await;
+    node.call(ROOT, "PUT users/ann", json!({ "tags": "management" })).await;
+    let topic = |write: &str| json!({ "exchange": "amq.topic", "write": write, "read": ".*" });
+    for (request, body, status) in [
+        ("PUT topic-permissions/%2F/ann", topic(".*"), 201),
+        ("PUT topic-permissions/%2F/ann", topic("^orders"), 400),
+        ("PUT topic-permissions/%2F/nobody", topic(".*"), 404),
+        ("DELETE topic-permissions/%2F/ann", json!({}), 204),
+        ("PUT user-limits/ann/max-channels", json!({ "value": -1 }), 204),
+        ("PUT user-limits/ann/max-channels", json!({ "value": 5 }), 400),
+        ("PUT user-limits/ann/max-connections", json!({ "value": 0 }), 400),
+        ("PUT user-limits/ann/max-connections", json!({ "value": 5 }), 204),
+    ] {
+        assert_eq!(node.call("ann:long enough", request, &body).await.0, 401, "{request}");
+        assert_eq!(node.call(ROOT, request, &body).await.0, status, "{request} {body}");
+    }
+    let limited = json!([{ "user": "ann", "value": { "max-connections": 5 } }]);
+    assert_eq!(node.call(ROOT, "GET user-limits/ann", "").await.1, limited);
+    assert_eq!(node.call(ROOT, "DELETE user-limits/ann/max-connections", "").await.0, 204);
+    assert_eq!(node.call(ROOT, "GET user-limits", "").await.1, json!([]));
 }

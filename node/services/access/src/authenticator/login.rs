@@ -213,7 +213,8 @@ impl Authenticator {
     }
 
     /// Returns the quota of users that have none of their own.
-    pub(crate) fn default_quota(&self) -> Quota {
+    #[must_use]
+    pub fn default_quota(&self) -> Quota {
         let options = &self.0.options;
         Quota {
             connections: options.connections_max,
