@@ -223,7 +223,7 @@ impl Session {
     ) -> Result<Configs, Error> {
         let verb =
             if subject.is_empty() { Verb::AlterRegistryConfig } else { Verb::AlterSubjectConfig };
-        let call = self.caller.start_with(verb, subject, || config_detail(change))?;
+        let call = self.caller.start_with(verb, subject, || config_detail(&change))?;
         call.finish(Box::pin(self.services.schemas.alter_config(subject, change)).await)
     }
 
@@ -280,7 +280,7 @@ impl Session {
     }
 }
 
-fn config_detail(change: ConfigChange) -> String {
+fn config_detail(change: &ConfigChange) -> String {
     fn part(name: &str, value: Option<Option<impl ToString>>) -> Option<String> {
         let value = value?.map_or_else(|| "default".to_owned(), |value| value.to_string());
         Some(format!("{name}={value}"))
@@ -292,5 +292,7 @@ fn config_detail(change: ConfigChange) -> String {
         part("last_id", change.last_id.map(Some)),
         change.force.then(|| "force".to_owned()),
     ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
+    // The values are omitted, because the parameters of rules can be secret.
+    let contract = change.contract.keys().cloned();
+    parts.into_iter().flatten().chain(contract).collect::<Vec<_>>().join(" ")
 }

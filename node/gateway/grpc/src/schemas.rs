@@ -171,7 +171,8 @@ async fn alter_schema_config(
     let mode = parse_setting("mode", mode, Mode::from_name, modes)?;
     let normalize =
         parse_setting("normalize", normalize, |text| text.parse::<bool>().ok(), "true or false")?;
-    let change = ConfigChange { compatibility, normalize, mode, force, last_id };
+    let change =
+        ConfigChange { compatibility, normalize, mode, force, last_id, ..ConfigChange::default() };
     Ok(config_to_wire(&service.session.alter_schema_config(&subject, change).await?))
 }
 

@@ -1,15 +1,22 @@
 //! `/config` and `/mode`: the settings of a subject, or of the registry if the subject is empty.
 
+use kontiki_broker::schemas::contract::{self, GROUP_SETTING, OBJECT_SETTINGS};
 use kontiki_broker::schemas::{Compatibility, ConfigChange, Configs, Mode};
 use serde_json::{Map, Value, json};
 
 use crate::call::Call;
 use crate::error::{ApiError, Result};
 
+const SUPPORTED: &str = "compatibility, normalize, the string compatibilityGroup, and the objects \
+                         defaultMetadata, overrideMetadata, defaultRuleSet and overrideRuleSet";
+
 pub(crate) async fn get(call: &Call, subject: &str) -> Result {
-    let configs = call.session.schema_config(subject).await?;
-    if !has_config(subject, &configs) && !call.query.flag("defaultToGlobal") {
-        return Err(not_configured(40408, subject, "compatibility").into());
+    let mut configs = call.session.schema_config(subject).await?;
+    if !has_config(subject, &configs) {
+        if !call.query.flag("defaultToGlobal") {
+            return Err(not_configured(40408, subject, "compatibility").into());
+        }
+        configs = call.session.schema_config("").await?;
     }
     Ok(config_json(&configs))
 }
@@ -30,13 +37,22 @@ pub(crate) async fn set(call: &Call, subject: &str) -> Result {
                 changed["normalize"] = value.clone();
                 change.normalize = Some(Some(*normalize));
             }
+            (GROUP_SETTING, Value::String(_) | Value::Null) => {
+                change.contract.insert(name.clone(), value.clone());
+            }
+            (_, Value::Object(_) | Value::Null) if OBJECT_SETTINGS.contains(&name.as_str()) => {
+                change.contract.insert(name.clone(), value.clone());
+            }
             // Clients send these values for settings that they leave unset or off.
             (_, Value::Null) | ("validateFields" | "validateRules", Value::Bool(false)) => {}
             ("normalize", _) => {
                 return Err(ApiError::new(422, "normalize must be true or false").into());
             }
-            _ => return Err(unsupported(name, "compatibility and normalize").into()),
+            _ => return Err(unsupported(name, SUPPORTED).into()),
         }
+    }
+    for (name, value) in change.contract.iter().filter(|(_, value)| !value.is_null()) {
+        changed[name] = value.clone();
     }
     call.session.alter_schema_config(subject, change).await?;
     Ok(changed.to_string())
@@ -48,9 +64,11 @@ pub(crate) async fn reset(call: &Call, subject: &str) -> Result {
     if !has_config(subject, &previous) {
         return Err(ApiError::subject_not_found(subject).into());
     }
+    let names = OBJECT_SETTINGS.into_iter().chain([GROUP_SETTING]);
     let change = ConfigChange {
         compatibility: Some(None),
         normalize: Some(None),
+        contract: names.map(|name| (name.to_owned(), Value::Null)).collect(),
         ..ConfigChange::default()
     };
     call.session.alter_schema_config(subject, change).await?;
@@ -93,7 +111,7 @@ pub(crate) async fn reset_mode(call: &Call, subject: &str) -> Result {
 }
 
 fn has_config(subject: &str, configs: &Configs) -> bool {
-    subject.is_empty() || configs.own.compatibility.is_some() || configs.own.normalize.is_some()
+    subject.is_empty() || configs.own.has_settings()
 }
 
 fn has_mode(subject: &str, configs: &Configs) -> bool {
@@ -101,7 +119,8 @@ fn has_mode(subject: &str, configs: &Configs) -> bool {
 }
 
 fn config_json(configs: &Configs) -> String {
-    let mut object = json!({ "compatibilityLevel": configs.compatibility.name() });
+    let mut object = Value::Object(contract::settings(&configs.own));
+    object["compatibilityLevel"] = configs.compatibility.name().into();
     if configs.normalize || configs.own.normalize.is_some() {
         object["normalize"] = configs.normalize.into();
     }

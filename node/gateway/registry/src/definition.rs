@@ -1,6 +1,8 @@
 //! Schemas and versions as JSON, in requests and responses.
 
-use kontiki_broker::schemas::{Definition, Format, Reference, Registration, SchemaKey, Version};
+use kontiki_broker::schemas::{
+    Definition, Format, Reference, Registration, SchemaKey, Version, contract,
+};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
@@ -42,10 +44,13 @@ pub(crate) fn read(call: &Call, subject: &str) -> Result<Registration, ApiError>
     read_optional(call, subject)?.ok_or_else(|| ApiError::new(42201, "Empty schema"))
 }
 
-/// Like [`read`], but returns `None` if the schema is missing or blank.
+/// Like [`read`], but returns `None` if the request has no schema, metadata or rules.
 pub(crate) fn read_optional(call: &Call, subject: &str) -> Result<Option<Registration>, ApiError> {
     let request: SchemaRequest = call.json()?;
-    let Some(text) = request.schema.filter(|text| !text.trim().is_empty()) else { return Ok(None) };
+    let text = request.schema.filter(|text| !text.trim().is_empty()).unwrap_or_default();
+    if text.is_empty() && request.metadata.is_none() && request.rule_set.is_none() {
+        return Ok(None);
+    }
     for (name, tags) in [
         ("schemaTagsToAdd", request.schema_tags_to_add),
         ("schemaTagsToRemove", request.schema_tags_to_remove),
@@ -55,16 +60,18 @@ pub(crate) fn read_optional(call: &Call, subject: &str) -> Result<Option<Registr
             return Err(ApiError::not_permitted(reason));
         }
     }
+    // Clients send 0 or -1 for "none".
+    let positive = |number: Option<i32>| number.filter(|it| *it > 0).map(i32::unsigned_abs);
+    // An import inherits nothing, so its empty objects equal absent ones.
+    let empty = if positive(request.id).is_some() { "" } else { contract::NONE };
     let references = request.references.unwrap_or_default().into_iter().map(reference);
     let definition = Definition {
         format: schema_format(request.schema_type.as_deref().unwrap_or_default())?,
         text,
         references: references.collect::<Result<_, _>>()?,
-        metadata: compact(request.metadata),
-        rule_set: compact(request.rule_set),
+        metadata: compact(request.metadata, empty),
+        rule_set: compact(request.rule_set, empty),
     };
-    // Clients send 0 or -1 for "none".
-    let positive = |number: Option<i32>| number.filter(|it| *it > 0).map(i32::unsigned_abs);
     Ok(Some(Registration {
         subject: subject.to_owned(),
         definition,
@@ -94,15 +101,15 @@ fn reference(request: ReferenceRequest) -> Result<Reference, ApiError> {
 
 /// Returns the stored form of `metadata` or `ruleSet`. It is part of a schema's identity, so the
 /// order of members, and members that some clients send as null or empty, must not affect it.
-fn compact(object: Option<Map<String, Value>>) -> String {
-    let mut object = object.unwrap_or_default();
+fn compact(object: Option<Map<String, Value>>, empty: &str) -> String {
+    let Some(mut object) = object else { return String::new() };
     object.retain(|_, value| {
         !(value.is_null()
             || value.as_array().is_some_and(Vec::is_empty)
             || value.as_object().is_some_and(Map::is_empty))
     });
     if object.is_empty() {
-        return String::new();
+        return empty.to_owned();
     }
     let mut object = Value::Object(object);
     object.sort_all_objects();

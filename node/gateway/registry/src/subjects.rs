@@ -1,11 +1,11 @@
 //! `/subjects` and `/compatibility`: registering, finding, checking and deleting versions.
 
 use kontiki_broker::Code;
-use kontiki_broker::schemas::{Registration, Selector, Subjects, Version};
+use kontiki_broker::schemas::{Definition, Registration, Selector, Subjects, Version};
 use serde_json::{Value, json};
 
 use crate::call::Call;
-use crate::definition::{self, guid_json, short_version_json, version_json};
+use crate::definition::{self, guid_json, schema_json, short_version_json, version_json};
 use crate::error::{ApiError, Result};
 use crate::query::Deleted;
 
@@ -34,9 +34,10 @@ async fn names(call: &Call, limit: usize, with_deleted: bool) -> Result<Vec<Stri
 
 pub(crate) async fn register(call: &Call, subject: &str) -> Result {
     let registration = definition::read(call, subject)?;
+    let sent = registration.definition.clone();
     let version = call.session.register_schema(registration).await?;
-    // The schema is omitted, because clients would cache it in place of the form that they sent.
-    let mut object = json!({ "id": version.id });
+    let mut object = inherited_json(sent, &version.definition);
+    object["id"] = version.id.into();
     if call.accepts_unknown {
         object["version"] = version.version.into();
         object["guid"] = guid_json(version.guid);
@@ -44,9 +45,27 @@ pub(crate) async fn register(call: &Call, subject: &str) -> Result {
     Ok(object.to_string())
 }
 
+/// Returns a registered schema if it has metadata or rules that the request lacked, so that the
+/// serializer applies them. Clients cache it, so it keeps the form that they sent.
+fn inherited_json(sent: Definition, stored: &Definition) -> Value {
+    let is_known = |sent: &str, stored: &str| stored.is_empty() || stored == sent;
+    if is_known(&sent.metadata, &stored.metadata) && is_known(&sent.rule_set, &stored.rule_set) {
+        return json!({});
+    }
+    let mut shown = stored.clone();
+    if sent.text.is_empty() {
+        return schema_json(stored, shown.text);
+    }
+    if sent.references.is_empty() {
+        shown.references.clear();
+    }
+    schema_json(&shown, sent.text)
+}
+
 pub(crate) async fn lookup(call: &Call, subject: &str) -> Result {
     let with_deleted = call.query.flag("deleted");
-    let Some(request) = definition::read_optional(call, subject)? else {
+    let request = definition::read_optional(call, subject)?;
+    let Some(request) = request.filter(|request| !request.definition.text.is_empty()) else {
         // A missing subject has its own error code.
         call.session.list_schema_versions(subject, with_deleted).await?;
         return Err(ApiError::schema_not_found().into());

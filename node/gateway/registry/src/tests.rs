@@ -1,6 +1,7 @@
 //! Tests of the API against an in-memory node.
 
 mod config;
+mod matching;
 mod node;
 mod protocol;
 mod versions;

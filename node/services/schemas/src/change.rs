@@ -53,13 +53,14 @@ impl Schemas {
         let mut proposal = Proposal::begin(&self.node, subject).await?;
         loop {
             let [old, global] = self.registry(|it| [subject, ""].map(|name| it.configs(name)));
-            let config = change.applied_to(old.own);
+            let config = change.applied_to(&old.own);
+            self.node.check_level(|level| config.check(level))?;
             let last_id = change.last_id.filter(|id| *id > old.last_id);
-            let change = Change::Configure { config, force: change.force, last_id };
+            let change = Change::Configure { config: config.clone(), force: change.force, last_id };
             if config == old.own && last_id.is_none() || proposal.attempt(change).await?.is_some() {
                 proposal.finish().await;
                 let inherited = if subject.is_empty() { Config::default() } else { global.own };
-                return Ok(Configs::new(config, inherited, last_id.unwrap_or(old.last_id)));
+                return Ok(Configs::new(config, &inherited, last_id.unwrap_or(old.last_id)));
             }
         }
     }

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kontiki_formats::limits::DEPENDENCIES_MAX;
-use kontiki_formats::{Dependency, Format, Schema};
+use kontiki_formats::{Dependency, Format, Schema, inline_avro};
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::schemas::{self as stored, Guid, Reference, Registry, Selector};
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::{Instant, timeout_at};
 
+use crate::contract::Contract;
 use crate::request::{format_of, stored_format};
 use crate::{Definition, SchemaKey, Schemas, WORKERS_MAX};
 
@@ -24,6 +25,17 @@ pub(crate) struct Candidate {
     pub(crate) definition: stored::Definition,
     pub(crate) guid: Guid,
     pub(crate) schema: Schema,
+    /// The identities of its references.
+    targets: Vec<Guid>,
+}
+
+impl Candidate {
+    /// Replaces the metadata and rules, and with them the identity.
+    pub(crate) fn set_contract(&mut self, contract: Contract) {
+        self.definition.metadata = contract.metadata;
+        self.definition.rule_set = contract.rule_set;
+        self.guid = guid_of(&self.definition, &self.targets);
+    }
 }
 
 impl Schemas {
@@ -108,7 +120,14 @@ impl Schemas {
             metadata: definition.metadata.clone(),
             rule_set: definition.rule_set.clone(),
         };
-        Ok(Candidate { guid: guid_of(&definition, &targets), definition, schema })
+        Ok(Candidate { guid: guid_of(&definition, &targets), definition, schema, targets })
+    }
+
+    /// Returns the normal form of an Avro schema with its references inlined. Call it on a worker.
+    pub(crate) fn inlined(&self, definition: &stored::Definition) -> Option<String> {
+        let all = self.registry(|registry| dependencies(registry, &definition.references)).ok()?;
+        let texts = all.iter().map(|(name, it)| Dependency { name, text: &it.definition.text });
+        inline_avro(&definition.text, &texts.collect::<Vec<_>>())
     }
 
     /// Reads the registry in this node's copy of the catalog. Not reentrant.

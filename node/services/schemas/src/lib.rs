@@ -6,6 +6,7 @@
 //!
 //! * `request`: requests and results; `read`: lookups and lists
 //! * `register`: registers, checks and finds schemas; `compatibility`: compares them
+//! * `matching`: finds the version that has a schema; [`contract`]: metadata and rule sets
 //! * `change`: deletions, settings and converters; `proposal`: conditional proposals
 //! * `compile`: parses schemas; `view`: subjects for the data path; `cache`: keeps both
 //! * `validation`: checks written values; [`reading`]: converts and decodes values for readers
@@ -16,7 +17,9 @@ mod cache;
 mod change;
 mod compatibility;
 mod compile;
+pub mod contract;
 mod identity;
+mod matching;
 mod metrics;
 mod proposal;
 mod read;

@@ -1,16 +1,18 @@
 //! The requests that carry a schema: register, check and look up.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kontiki_formats::JsonValue;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::Reply;
 use kontiki_state::catalog::schemas::{
-    self as stored, Admission, Change, Mode, NewVersion, Reference, Selector, check_subject,
+    self as stored, Admission, Change, Mode, NewVersion, Selector, check_subject,
 };
 
 use crate::compatibility::Comparison;
 use crate::compile::{Candidate, invalid};
+use crate::contract::{self, Contract, Policy};
+use crate::matching::{Row, Search};
 use crate::proposal::Proposal;
 use crate::{Definition, Registration, Schemas, Version};
 
@@ -49,18 +51,16 @@ impl Schemas {
         let configs = self.registry(|registry| registry.configs(subject));
         // An imported id must keep naming the schema that it had.
         let normalize = request.normalize || configs.normalize && request.id.is_none();
-        let Candidate { definition, guid, schema } =
-            self.candidate(&request.definition, normalize)?;
+        let history = History::read(self, subject, false);
+        let Candidate { definition, guid, schema, .. } =
+            self.complete(request, &history, normalize)?;
         let (label, id, number) = (request.label.clone(), request.id, request.version);
         let new = NewVersion { guid, definition, label, id, number };
+        let others = history.other_groups(&new.definition.metadata);
         let (admission, comparison) = self.registry(|registry| {
-            (registry.admit(subject, &new), Comparison::new(registry, subject, None))
+            (registry.admit(subject, &new), Comparison::new(registry, subject, None, &others))
         });
-        // The admission has checked the sizes.
-        let admission = admission?;
-        check_object("metadata", &new.definition.metadata)?;
-        check_object("rule set", &new.definition.rule_set)?;
-        match admission {
+        match admission? {
             Admission::Existing(row) => return Ok((new, Some(row))),
             Admission::New { .. } if configs.mode != Mode::Import => {
                 schema.check_new().map_err(|error| invalid(error.0))?;
@@ -70,6 +70,43 @@ impl Schemas {
         }
         self.cache_compiled(guid, schema);
         Ok((new, None))
+    }
+
+    /// Returns the schema that a registration adds, or that of the live version that it matches.
+    fn complete(
+        &self,
+        request: &Registration,
+        history: &History,
+        normalize: bool,
+    ) -> Result<Candidate, Error> {
+        let given = &request.definition;
+        contract::check(given)?;
+        if request.id.is_some() {
+            return self.candidate(given, normalize);
+        }
+        let own = Contract::given(given);
+        let inherited = history.policy.apply(given, history.latest());
+        let has_contract = !given.metadata.is_empty() || !given.rule_set.is_empty();
+        let reused = history.latest().filter(|_| given.text.is_empty() && has_contract);
+        let parse =
+            |latest: &stored::Definition| self.candidate(&Definition::from_stored(latest), false);
+        let mut candidate = reused.map_or_else(|| self.candidate(given, normalize), parse)?;
+        let mut rows = history.rows.clone();
+        rows.retain(|(row, _)| request.version.is_none_or(|number| number == row.number));
+        let is_complete = !history.policy.has_additions() && reused.is_none();
+        let search = Search::new(self, &candidate, false);
+        let found = is_complete.then(|| search.find(&rows, &own)).flatten();
+        let Some((_, schema)) = found.or_else(|| search.find(&rows, &inherited)) else {
+            candidate.set_contract(inherited.numbered(history.next));
+            return Ok(candidate);
+        };
+        // The parsed schema is cached under the identity, so it must be that of the stored form.
+        let (stored, sent) = (&schema.definition, &candidate.definition);
+        if (&stored.text, &stored.references) != (&sent.text, &sent.references) {
+            candidate = self.candidate(&Definition::from_stored(stored), false)?;
+        }
+        (candidate.definition, candidate.guid) = (stored.clone(), schema.guid);
+        Ok(candidate)
     }
 
     /// Returns the incompatibilities of a schema with the version `against`, or else with those
@@ -88,8 +125,12 @@ impl Schemas {
         let (subject, deadline) = (subject.to_owned(), self.node.default_deadline());
         self.node.ensure_current_catalog(deadline).await?;
         let check = move |schemas: &Self| -> Result<Vec<String>, Error> {
+            contract::check(&definition)?;
+            let history = History::read(schemas, &subject, false);
+            let inherited = history.policy.apply(&definition, history.latest());
+            let others = history.other_groups(&inherited.metadata);
             let (configs, comparison) = schemas.registry(|registry| {
-                (registry.configs(&subject), Comparison::new(registry, &subject, against))
+                (registry.configs(&subject), Comparison::new(registry, &subject, against, &others))
             });
             let comparison = comparison?;
             let candidate = schemas.candidate(&definition, normalize || configs.normalize)?;
@@ -113,15 +154,17 @@ impl Schemas {
         let (subject, deadline) = (subject.to_owned(), self.node.default_deadline());
         self.node.ensure_current_catalog(deadline).await?;
         let find = move |schemas: &Self| -> Result<Version, Error> {
-            let mut rows =
-                schemas.registry(|registry| Self::rows(registry, &subject, with_deleted))?;
-            rows.sort_by_key(|(row, _)| (!row.is_deleted, row.number));
-            let normalize = normalize || schemas.registry(|it| it.configs(&subject).normalize);
+            let configs = schemas.registry(|registry| {
+                registry.require_subject(&subject, with_deleted).map(|_| registry.configs(&subject))
+            })?;
+            let normalize = normalize || configs.normalize;
+            contract::check(&definition)?;
+            let history = History::read(schemas, &subject, with_deleted);
             let wanted = schemas.candidate(&definition, normalize)?;
-            let mut found = rows.iter().rfind(|(_, schema)| schema.guid == wanted.guid);
-            if normalize && found.is_none() {
-                found = rows.iter().rfind(|(_, schema)| schemas.normalizes_to(schema, &wanted));
-            }
+            let search = Search::new(schemas, &wanted, normalize);
+            let found = search.find(&history.rows, &Contract::given(&definition)).or_else(|| {
+                search.find(&history.rows, &history.policy.apply(&definition, history.latest()))
+            });
             let (row, schema) = found.ok_or_else(|| {
                 let detail = format!("subject {subject:?} does not have this schema: register it");
                 Error::new(Kind::NotFound, Code::SCHEMA_NOT_FOUND, detail)
@@ -130,30 +173,38 @@ impl Schemas {
         };
         self.on_worker(deadline, find).await
     }
-
-    /// Whether the normal form of a registered schema is `wanted`.
-    fn normalizes_to(&self, schema: &stored::Schema, wanted: &Candidate) -> bool {
-        let (have, want) = (&schema.definition, &wanted.definition);
-        let is_wanted = |reference: &Reference| want.references.contains(reference);
-        (have.format, &have.metadata, &have.rule_set)
-            == (want.format, &want.metadata, &want.rule_set)
-            && have.references.len() == want.references.len()
-            && have.references.iter().all(is_wanted)
-            && self
-                .compiled(schema.id)
-                .is_ok_and(|it| it.normalized() == wanted.schema.normalized())
-    }
 }
 
-/// Checks a part of a schema that the REST API returns as a JSON object.
-fn check_object(field: &str, text: &str) -> Result<(), Error> {
-    if text.is_empty() {
-        return Ok(());
+/// The state of a subject on which the metadata and rules of a request depend.
+struct History {
+    /// Soft-deleted versions first, then the live ones, each oldest first.
+    rows: Vec<Row>,
+    /// The number of the next version.
+    next: u32,
+    policy: Policy,
+}
+
+impl History {
+    fn read(schemas: &Schemas, subject: &str, with_deleted: bool) -> Self {
+        let (mut rows, configs) = schemas.registry(|registry| {
+            let rows = Schemas::rows(registry, subject, true).unwrap_or_default();
+            (rows, Policy::read(registry, subject))
+        });
+        let next = rows.last().map_or(1, |(last, _)| last.number.saturating_add(1));
+        rows.retain(|(row, _)| with_deleted || !row.is_deleted);
+        rows.sort_by_key(|(row, _)| (!row.is_deleted, row.number));
+        Self { rows, next, policy: Policy::new(&configs) }
     }
-    let reason = match JsonValue::parse(text.as_bytes()) {
-        Ok(_) if text.trim_start().starts_with('{') => return Ok(()),
-        Ok(_) => "it is another JSON value".to_owned(),
-        Err(violation) => violation.reason,
-    };
-    Err(invalid(format!("the schema's {field} must be a JSON object: {reason}")))
+
+    /// Returns the schema of the latest live version.
+    fn latest(&self) -> Option<&stored::Definition> {
+        self.rows.last().filter(|(row, _)| !row.is_deleted).map(|(_, schema)| &schema.definition)
+    }
+
+    /// Returns the versions that are not in the compatibility group of a schema with `metadata`.
+    fn other_groups(&self, metadata: &str) -> BTreeSet<u32> {
+        let group = self.policy.group(metadata);
+        let is_other = |(_, schema): &&Row| self.policy.group(&schema.definition.metadata) != group;
+        self.rows.iter().filter(is_other).map(|(row, _)| row.number).collect()
+    }
 }

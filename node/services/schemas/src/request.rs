@@ -7,6 +7,9 @@ use kontiki_formats::Format;
 use kontiki_state::catalog::schemas::{
     self as stored, Compatibility, Config, Mode, Reference, SchemaFormat,
 };
+use serde_json::{Map, Value};
+
+use crate::contract;
 
 /// A schema's definition. All fields are part of its identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +62,8 @@ pub(crate) fn stored_format(format: Format) -> SchemaFormat {
 pub struct Registration {
     /// The subject: 1 to 255 bytes without control characters.
     pub subject: String,
-    /// The schema.
+    /// The schema. Unless `id` is given, empty metadata or rules are those of the latest version,
+    /// and `{}` stands for none. A request that has either may omit the text in the same way.
     pub definition: Definition,
     /// The version's label, at most 64 bytes; empty for none.
     pub label: String,
@@ -157,7 +161,7 @@ impl fmt::Display for SchemaKey {
 }
 
 /// A change of settings. `None` leaves a setting unchanged, and `Some(None)` resets it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConfigChange {
     /// The compatibility level.
     pub compatibility: Option<Option<Compatibility>>,
@@ -169,14 +173,17 @@ pub struct ConfigChange {
     pub force: bool,
     /// The value to raise the id counter to. Only for the registry, in the mode IMPORT.
     pub last_id: Option<u32>,
+    /// New values of the settings for [data contracts](crate::contract). Null resets one.
+    pub contract: Map<String, Value>,
 }
 
 impl ConfigChange {
-    pub(crate) fn applied_to(self, config: Config) -> Config {
+    pub(crate) fn applied_to(&self, config: &Config) -> Config {
         Config {
             compatibility: self.compatibility.unwrap_or(config.compatibility),
             normalize: self.normalize.unwrap_or(config.normalize),
             mode: self.mode.unwrap_or(config.mode),
+            contract: contract::altered(config, &self.contract),
         }
     }
 }

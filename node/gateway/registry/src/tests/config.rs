@@ -28,10 +28,8 @@ async fn an_unsupported_setting_is_refused_by_name_and_nothing_changes() {
     let node = node().await;
     for (name, value) in [
         ("alias", json!("b")),
-        ("compatibilityGroup", json!("major")),
-        ("defaultMetadata", json!({})),
-        ("defaultRuleSet", json!({})),
-        ("overrideRuleSet", json!({})),
+        ("compatibilityGroup", json!(1)),
+        ("defaultRuleSet", json!([])),
         ("validateFields", json!(true)),
     ] {
         let mut body = json!({ "compatibility": "NONE" });

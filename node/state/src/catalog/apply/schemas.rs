@@ -26,7 +26,7 @@ pub(super) fn apply(
         Change::Register(new) => Reply::SchemaRegistered(edit.register(new, stamp.time_ms)?),
         Change::Delete { is_permanent, selector } => edit.delete(*selector, *is_permanent)?,
         Change::Configure { config, force, last_id } => {
-            edit.configure(*config, *force, *last_id)?
+            edit.configure(config.clone(), *force, *last_id)?
         }
         Change::SetConverter(converter) => edit.set_converter(converter)?,
         Change::DeleteConverter { from, to } => edit.delete_converter(from, to)?,
@@ -45,6 +45,9 @@ fn check(catalog: &Catalog, command: &SchemaCommand) -> Result<(), Rejection> {
     let name = command.subject.as_str();
     if !(name.is_empty() && matches!(command.change, Change::Configure { .. })) {
         check_subject(name)?;
+    }
+    if let Change::Configure { config, .. } = &command.change {
+        config.check(level)?;
     }
     let mut basis = vec![name, ""];
     if let Change::Register(new) = &command.change {
@@ -96,7 +99,7 @@ impl Edit<'_> {
             self.remove(&Row::Converter(row));
         }
         let (name, revision) = (self.name.to_owned(), self.revision());
-        let row = Row::Subject(SubjectRow { name, revision, config: self.config });
+        let row = Row::Subject(SubjectRow { name, revision, config: self.config.clone() });
         if has_versions || self.config != Config::default() || self.name.is_empty() {
             self.put(row);
         } else {
@@ -200,9 +203,9 @@ impl Edit<'_> {
         let (registry, name) = (&self.catalog.schemas, self.name);
         let current = registry.configs(name);
         let inherited = if name.is_empty() { Config::default() } else { registry.configs("").own };
-        let mode = Configs::new(config, inherited, current.last_id).mode;
+        let mode = Configs::new(config.clone(), &inherited, current.last_id).mode;
         let stays_read_only = matches!(mode, Mode::ReadOnly | Mode::ReadOnlyOverride);
-        let changes_only_mode = config == Config { mode: config.mode, ..current.own };
+        let changes_only_mode = config == Config { mode: config.mode, ..current.own.clone() };
         if stays_read_only && !changes_only_mode {
             registry.require_writable(name)?;
         }
@@ -218,8 +221,9 @@ impl Edit<'_> {
                 return Err(SchemaRejection::NotPermitted(text.to_owned()).into());
             }
         }
-        if !name.is_empty() && config != Config::default() {
-            registry.require_space(name, 0)?;
+        let growth = config.bytes().saturating_sub(current.own.bytes());
+        if growth > 0 || !name.is_empty() && config != Config::default() {
+            registry.require_space(name, growth)?;
         }
         if let Some(last_id) = last_id {
             if !name.is_empty() || mode != Mode::Import {

@@ -4,6 +4,10 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
+use super::limits::{METADATA_BYTES_MAX, check_size};
+use crate::catalog::FeatureLevel;
+use crate::rejection::Rejection;
+
 macro_rules! choices {
     ($(#[$meta:meta])* $type:ident {
         $($(#[doc = $doc:literal])* $variant:ident = $number:literal $name:literal,)*
@@ -77,7 +81,7 @@ choices! {
 }
 
 /// The settings that are set on one level. `None` uses the registry's setting, or the default.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Config {
     /// The compatibility level.
     #[n(0)]
@@ -88,10 +92,41 @@ pub struct Config {
     /// The mode.
     #[n(2)]
     pub mode: Option<Mode>,
+    /// Confluent's settings for data contracts, such as `defaultRuleSet`, as a JSON object. It
+    /// needs [`FeatureLevel::DATA_CONTRACTS`].
+    #[n(3)]
+    pub contract: Option<String>,
+}
+
+impl Config {
+    /// Whether any setting other than the mode is set.
+    #[must_use]
+    pub fn has_settings(&self) -> bool {
+        self.compatibility.is_some() || self.normalize.is_some() || self.contract.is_some()
+    }
+
+    /// Checks that a cluster at `level` can store the settings.
+    ///
+    /// # Errors
+    /// The settings for data contracts are too large, or need a higher level.
+    pub fn check(&self, level: FeatureLevel) -> Result<(), Rejection> {
+        let Some(contract) = &self.contract else { return Ok(()) };
+        let needed = FeatureLevel::DATA_CONTRACTS;
+        if level < needed {
+            let expected = format!("at least {needed} for the settings of data contracts");
+            return Err(Rejection::invalid("the feature level", level, &expected));
+        }
+        check_size("the JSON of the settings for data contracts", contract, METADATA_BYTES_MAX)
+    }
+
+    /// Returns the bytes that the settings count toward the registry's limit.
+    pub(crate) fn bytes(&self) -> usize {
+        self.contract.as_ref().map_or(0, String::len)
+    }
 }
 
 /// The settings of one level, and those that are in effect there.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Configs {
     /// The settings that are set on this level.
     pub own: Config,
@@ -108,15 +143,15 @@ pub struct Configs {
 impl Configs {
     /// Combines the settings of one level with those that it inherits.
     #[must_use]
-    pub fn new(own: Config, inherited: Config, last_id: u32) -> Self {
+    pub fn new(own: Config, inherited: &Config, last_id: u32) -> Self {
         let compatibility = own.compatibility.or(inherited.compatibility);
         let overriding = inherited.mode.filter(|mode| *mode == Mode::ReadOnlyOverride);
         Self {
-            own,
             compatibility: compatibility.unwrap_or(Compatibility::Backward),
             normalize: own.normalize.or(inherited.normalize).unwrap_or(false),
             mode: overriding.or(own.mode).or(inherited.mode).unwrap_or(Mode::ReadWrite),
             last_id,
+            own,
         }
     }
 }

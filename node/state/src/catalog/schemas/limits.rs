@@ -26,9 +26,10 @@ pub const TEXT_BYTES_MAX: usize = 1 << 20;
 pub const REFERENCES_MAX: usize = 256;
 /// Maximum size of a converter's patch, in bytes.
 pub const PATCH_BYTES_MAX: usize = 64 << 10;
+/// Maximum size of a schema's metadata or rule set, and of the settings for them, in bytes.
+pub const METADATA_BYTES_MAX: usize = 64 << 10;
 
 const REFERENCE_NAME_BYTES_MAX: usize = 1_024;
-const METADATA_BYTES_MAX: usize = 64 << 10;
 
 /// Validates the name of a subject.
 ///
@@ -75,7 +76,7 @@ pub(super) fn check_definition(definition: &Definition) -> Result<(), Rejection>
     names.try_for_each(|name| check_size("the name of a reference", name, REFERENCE_NAME_BYTES_MAX))
 }
 
-fn check_size(field: &str, text: &str, bytes_max: usize) -> Result<(), Rejection> {
+pub(super) fn check_size(field: &str, text: &str, bytes_max: usize) -> Result<(), Rejection> {
     if text.len() <= bytes_max {
         return Ok(());
     }

@@ -164,8 +164,10 @@ impl Registry {
     /// Returns the settings of a subject, which need not exist, or for the empty name those of the
     /// registry.
     pub fn configs(&self, name: &str) -> Configs {
-        let own = |name: &str| self.subject(name).map(|subject| subject.config).unwrap_or_default();
-        Configs::new(own(name), own(""), self.ids.last)
+        let unset = Config::default();
+        let [own, inherited] =
+            [name, ""].map(|name| self.subject(name).map_or(&unset, |subject| &subject.config));
+        Configs::new(own.clone(), inherited, self.ids.last)
     }
 
     pub(crate) fn require_writable(&self, name: &str) -> Result<(), Rejection> {
@@ -229,9 +231,11 @@ impl Registry {
                 self.retired.insert(retired.id, retired.guid);
             }
             Row::Subject(row) => {
+                self.bytes += row.config.bytes();
                 let subject = self.entry(&row.name);
                 subject.revision = row.revision;
-                subject.config = row.config;
+                let old = std::mem::replace(&mut subject.config, row.config);
+                self.bytes -= old.bytes();
             }
             Row::Version(version) => {
                 self.remove_version(&version);
@@ -259,8 +263,8 @@ impl Registry {
                 self.retired.remove(&retired.id);
             }
             Row::Subject(row) => {
-                if self.subjects.remove(&row.name).is_some() {
-                    self.bytes -= name_bytes(&row.name);
+                if let Some(old) = self.subjects.remove(&row.name) {
+                    self.bytes -= name_bytes(&row.name) + old.config.bytes();
                 }
             }
             Row::Version(version) => self.remove_version(version),

@@ -19,6 +19,7 @@ fn changes() -> Vec<(&'static str, Change)> {
         compatibility: Some(Compatibility::FullTransitive),
         normalize: Some(true),
         mode: Some(Mode::Import),
+        contract: None,
     };
     let mut import = NewVersion { label: "l".to_owned(), ..imported(2, 300, 4) };
     import.definition = referring(2, "a", 1).definition;

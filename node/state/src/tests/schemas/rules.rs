@@ -24,6 +24,25 @@ fn labelled(number: u32, label: &str) -> NewVersion {
 }
 
 #[test]
+fn settings_for_data_contracts_need_their_level_and_count_toward_the_size() {
+    let contract = |bytes: usize| {
+        let config = Config { contract: Some("x".repeat(bytes)), ..Config::default() };
+        Change::Configure { config, force: false, last_id: None }
+    };
+    assert!(Fixture::new().apply("a", contract(1)).is_err());
+    let mut catalog = Fixture::at(FeatureLevel::DATA_CONTRACTS);
+    assert_eq!(catalog.apply("a", contract((64 << 10) + 1)), Err(INVALID));
+    catalog.apply("a", contract(1000)).unwrap();
+    let bytes = catalog.registry().bytes();
+    catalog.apply("a", contract(400)).unwrap();
+    catalog.0.reload();
+    assert_eq!(catalog.registry().bytes(), bytes - 600);
+    let reset = Change::Configure { config: Config::default(), force: false, last_id: None };
+    catalog.apply("a", reset).unwrap();
+    assert_eq!(catalog.registry().bytes(), 0);
+}
+
+#[test]
 fn a_command_is_refused_if_anything_that_it_depends_on_has_changed() {
     for (changed, expected) in
         [("a", Err(CHANGED)), ("", Err(CHANGED)), ("base", Err(CHANGED)), ("other", Ok(()))]
