@@ -59,7 +59,8 @@ impl SaltedPassword {
             let expected = format!("{} to {} bytes", SALT_BYTES.start(), SALT_BYTES.end());
             return Err(Error::invalid("salt length", salt.len(), &expected));
         }
-        if salted.len() != scheme.hash.output_len() {
+        // Kafka accepts a length other than that of the hash, although no password matches it.
+        if salted.is_empty() {
             let expected = format!("{} bytes for {hash}", scheme.hash.output_len());
             return Err(Error::invalid("salted password length", salted.len(), &expected));
         }

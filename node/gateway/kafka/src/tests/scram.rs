@@ -124,3 +124,11 @@ async fn unacceptable_credentials_are_refused() {
     }
     assert_eq!(describe(&mut root).await, Err(91));
 }
+
+#[tokio::test]
+async fn a_salted_password_may_have_any_length() {
+    let (node, _directory) = start_with_auth().await;
+    let mut root = log_in_as(&node, "root").await;
+    let short = credential("ann", SHA_256, "").with_salted_password(Bytes::from_static(b"short"));
+    assert_eq!(upsert(&mut root, vec![short]).await, 0);
+}
