@@ -5,6 +5,7 @@ use kontiki_state::catalog::{
     Command, CreateTopic, FeatureLevel, PartitionPlacement, Reply, RequestId, Topic, validate_new,
 };
 use kontiki_state::queue::QueueSettings;
+use kontiki_state::rejection::TopicNameFault;
 use kontiki_state::settings::{KafkaConfigs, Overrides, Settings};
 use kontiki_state::{Rejection, partition};
 use kontiki_storage::id::{ShardId, TopicId};
@@ -12,6 +13,10 @@ use tokio::time::Instant;
 
 use crate::entity::Entity;
 use crate::{NewTopic, Topics, settings};
+
+/// Kafka's internal topics. Their readers would mistake an ordinary topic for an idle cluster.
+const INTERNAL_TOPICS: [&str; 4] =
+    ["__cluster_metadata", "__consumer_offsets", "__share_group_state", "__transaction_state"];
 
 /// The settings version of a new topic.
 const INITIAL_SETTINGS_VERSION: u64 = 1;
@@ -135,6 +140,17 @@ impl Topics {
         Ok(())
     }
 
+    /// Refuses a new topic with the name of an internal one. Earlier releases have created some.
+    fn check_not_internal(&self, create: &NewTopic) -> Result<(), Error> {
+        let name = create.topic.as_str();
+        let is_internal = create.queue.is_none() && INTERNAL_TOPICS.contains(&name);
+        if is_internal && self.node.catalog.read(|it| it.topic_named(name).is_none()) {
+            let (name, fault) = (name.to_owned(), TopicNameFault::Internal);
+            return Err(Rejection::InvalidTopicName { name, fault }.into());
+        }
+        Ok(())
+    }
+
     async fn create(
         &self,
         create: NewTopic,
@@ -147,6 +163,7 @@ impl Topics {
             validate_new(&create.topic, create.queue.as_ref(), level)
                 .map_err(|rejection| entity.relabel(rejection.into()))
         })?;
+        self.check_not_internal(&create)?;
         let partitions = create.partitions.max(1);
         let deadline = node.default_deadline();
         let request = RequestId(node.random());

@@ -185,6 +185,9 @@ pub enum TopicNameFault {
     /// The name contains a character that is not allowed.
     #[n(3)]
     Character,
+    /// The name is that of one of Kafka's internal topics. No state machine returns this.
+    #[n(4)]
+    Internal,
 }
 
 impl fmt::Display for TopicNameFault {
@@ -193,6 +196,10 @@ impl fmt::Display for TopicNameFault {
             Self::Empty => f.write_str("it is empty; use 1 to 249 characters"),
             Self::TooLong => write!(f, "it is longer than {NAME_LENGTH_MAX} characters"),
             Self::Dots => f.write_str("'.' and '..' are reserved; choose another name"),
+            Self::Internal => f.write_str(
+                "it is reserved for an internal topic of Kafka, which Kontiki does not have; use \
+                 the admin API to read offsets and transactions",
+            ),
             Self::Character => f.write_str("use only letters, digits, '.', '_' and '-'"),
         }
     }

@@ -45,3 +45,23 @@ async fn a_validation_or_an_unauthorized_request_delays_nothing() {
     assert_eq!(root.call(7, &request.with_validate_only(true)).await.topics[0].error_code, 40);
     assert_eq!(auto_create(&mut root).await, 0);
 }
+
+#[tokio::test]
+async fn internal_topics_are_never_created() {
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    for name in ["__consumer_offsets", "__transaction_state"] {
+        let request = metadata_request(name);
+        assert_eq!(client.call(12, &request).await.topics[0].error_code, 17);
+        assert_eq!(create(&mut client, 7, vec![new_topic(name)]).await[0].error_code, 17);
+        let request = request.with_allow_auto_topic_creation(false);
+        assert_eq!(client.call(12, &request).await.topics[0].error_code, 3);
+    }
+}
+
+#[tokio::test]
+async fn two_in_sync_replicas_are_accepted_on_a_single_node() {
+    let node = TestNode::start(Options::default()).await;
+    let topics = vec![orders("min.insync.replicas", "2")];
+    assert_eq!(create(&mut node.connect().await, 7, topics).await[0].error_code, 0);
+}
