@@ -174,7 +174,10 @@ impl SettingChanges {
             ))),
             ConfigMapping::Ignored(_) if row.kind == ConfigType::List => check_replicas(row, value),
             ConfigMapping::Ignored(_) | ConfigMapping::Segment(_) => Ok(()),
-            ConfigMapping::Quorum if (1..=quorum).contains(&value.parse().unwrap_or(0)) => Ok(()),
+            // Kafka caps the value at the number of replicas, so 2 holds with any number of them.
+            ConfigMapping::Quorum if (1..=quorum.max(2)).contains(&value.parse().unwrap_or(0)) => {
+                Ok(())
+            }
             ConfigMapping::Quorum => Err(invalid_config(format!(
                 "{}={value} is not supported: writes are acknowledged once stored on {quorum} \
                  replicas",
