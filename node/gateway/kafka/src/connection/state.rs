@@ -22,6 +22,8 @@ pub(crate) struct ConnectionState {
     pub(crate) failed_batches: Arc<FailedBatches>,
     /// Whether a batch of an idempotent producer has failed on this connection.
     pub(crate) has_failed_batch: AtomicBool,
+    /// Whether the client has identified itself as librdkafka in `ApiVersions`.
+    pub(crate) is_librdkafka: AtomicBool,
     /// Counts the times that `Produce` has submitted batches again, behind those of later requests.
     pub(crate) resubmissions: AtomicU64,
     /// The running requests.
@@ -39,6 +41,7 @@ impl ConnectionState {
             producers: Arc::clone(&gateway.producers),
             failed_batches: Arc::clone(&gateway.failed_batches),
             has_failed_batch: AtomicBool::new(false),
+            is_librdkafka: AtomicBool::new(false),
             resubmissions: AtomicU64::new(0),
             order: Arc::default(),
             added: Mutex::default(),

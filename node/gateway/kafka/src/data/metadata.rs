@@ -2,6 +2,7 @@
 //! allows it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -181,9 +182,11 @@ fn build_response(
     let (session, version) = (&call.session, call.version);
     let cluster = ClusterId::new(&found.cluster_id);
     let local_node = session.node().0;
+    let is_librdkafka = call.connection.is_librdkafka.load(Ordering::Relaxed);
+    let grace = broker_grace(is_librdkafka, request.topics.as_deref());
     let shown = TopicDescriber {
         cluster,
-        brokers: Brokers::of(session, &found),
+        brokers: Brokers::with_grace(session, &found, grace),
         session,
         operations: request.include_topic_authorized_operations,
     };
@@ -202,6 +205,21 @@ fn build_response(
         .with_brokers(nodes.map(node).collect())
         .with_topics(topics.chain(unknown.into_iter().map(unknown_topic_id)).collect())
         .with_cluster_authorized_operations(operations)
+}
+
+/// Returns how long an unreachable node stays in the broker list. Calls that ask every broker fail
+/// meanwhile, so only the clients that need it get such a time.
+///
+/// librdkafka stops reconnecting to a broker that is not listed, and only a failed reconnect makes
+/// it look up a group's new coordinator for `send_offsets_to_transaction`, which would otherwise
+/// hang.
+fn broker_grace(is_librdkafka: bool, topics: Option<&[MetadataRequestTopic]>) -> Duration {
+    match topics {
+        // An admin client, or a producer that has only sent offsets so far.
+        Some([]) if is_librdkafka => Duration::from_secs(2),
+        Some(_) if is_librdkafka => Duration::from_secs(15),
+        Some(_) | None => Duration::ZERO,
+    }
 }
 
 fn unknown_topic_id(id: Uuid) -> MetadataResponseTopic {
@@ -242,11 +260,11 @@ impl TopicDescriber<'_> {
         shown
             .with_name(Some(name))
             .with_topic_id(self.cluster.topic_id(number))
-            .with_partitions(partitions.iter().map(|it| self.partition(it)).collect())
+            .with_partitions(partitions.iter().map(|it| self.partition(number, it)).collect())
     }
 
-    fn partition(&self, partition: &PartitionInfo) -> MetadataResponsePartition {
-        let replicas = self.brokers.replicas_of(partition);
+    fn partition(&self, topic: u64, partition: &PartitionInfo) -> MetadataResponsePartition {
+        let replicas = self.brokers.replicas_of(topic, partition);
         MetadataResponsePartition::default()
             .with_error_code(replicas.error)
             .with_partition_index(partition.partition.cast_signed())
@@ -292,6 +310,14 @@ mod tests {
     fn addresses_split_into_host_and_port_without_brackets() {
         assert_eq!(host_and_port("[::1]:9092"), (StrBytes::from_static_str("::1"), 9092));
         assert_eq!(host_and_port("one:9093"), (StrBytes::from_static_str("one"), 9093));
+    }
+
+    #[test]
+    fn an_unreachable_node_stays_listed_only_for_librdkafka() {
+        let named = [MetadataRequestTopic::default()];
+        let requests = [Some(&named[..]), Some(&named[..0]), None];
+        assert_eq!(requests.map(|it| broker_grace(true, it).as_secs()), [15, 2, 0]);
+        assert_eq!(requests.map(|it| broker_grace(false, it).as_secs()), [0, 0, 0]);
     }
 
     #[test]

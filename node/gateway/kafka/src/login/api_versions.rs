@@ -3,6 +3,8 @@
 //! The ranges match a single Kafka release, 4.1, because clients infer the release from individual
 //! version numbers.
 
+use std::sync::atomic::Ordering;
+
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::{
@@ -12,12 +14,11 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Encodable as _, StrBytes};
 use kontiki_broker::FeatureLevel;
 
+use crate::admin::update_features::{TRANSACTION_FEATURE, TRANSACTION_VERSION};
 use crate::api::{Api, ApiEntry, RequestContext};
 use crate::frame::{EncodedResponse, Frame};
 use crate::table;
 
-/// The version of the transaction protocol that clients may use (KIP-890).
-const TRANSACTION_VERSION: i16 = 2;
 /// The first version in which a supported feature's range may start at 0.
 const FEATURE_ZERO_SINCE: i16 = 4;
 
@@ -37,6 +38,12 @@ impl Api for ApiVersions {
             version = %request.client_software_version,
             "Kafka client connected"
         );
+        // Wrappers of librdkafka send their own names.
+        let name = request.client_software_name.as_str();
+        let is_librdkafka = name.contains("rdkafka")
+            || name.starts_with("confluent-kafka")
+            || request.client_software_version.contains("rdkafka");
+        call.connection.is_librdkafka.store(is_librdkafka, Ordering::Relaxed);
         let response = ApiVersionsResponse::default()
             .with_api_keys(table::all().into_iter().map(version).collect())
             .with_throttle_time_ms(call.throttle_ms);
@@ -51,7 +58,7 @@ impl Api for ApiVersions {
 /// raised has not seen it, and uses version 1. That works, because the version ranges of the APIs
 /// do not depend on the level.
 fn with_transaction_feature(response: ApiVersionsResponse, version: i16) -> ApiVersionsResponse {
-    let name = StrBytes::from_static_str("transaction.version");
+    let name = StrBytes::from_static_str(TRANSACTION_FEATURE);
     let supported = SupportedFeatureKey::default()
         .with_name(name.clone())
         .with_min_version(if version >= FEATURE_ZERO_SINCE { 0 } else { 1 })
