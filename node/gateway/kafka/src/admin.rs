@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `acls` | the three ACL APIs, and the wire form of ACLs |
 //! | `scram`, `quotas` | the APIs that describe and alter SCRAM credentials and client quotas |
-//! | `configs` | topic and broker configs, under their Kafka names |
+//! | `configs` | topic, group and broker configs, under their Kafka names |
 //! | `placement` | validation of replication factors and replica assignments |
 
 mod acls;
@@ -24,11 +24,12 @@ mod quotas;
 mod reassign;
 mod scram;
 mod topic_partitions;
+pub(crate) mod update_features;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
-use kontiki_broker::access::Kind as ResourceKind;
-use kontiki_broker::{Code, Error, Kind};
+use kontiki_broker::access::{Kind as ResourceKind, Right};
+use kontiki_broker::{Code, Error, Kind, Session};
 
 use crate::api::ApiEntry;
 use crate::error;
@@ -52,6 +53,7 @@ pub(crate) const APIS: &[ApiEntry] = &[
     ApiEntry::of::<list_reassignments::ListPartitionReassignments>(),
     ApiEntry::of::<producers::DescribeProducers>(),
     ApiEntry::of::<describe_quorum::DescribeQuorum>(),
+    ApiEntry::of::<update_features::UpdateFeatures>(),
     ApiEntry::of::<acls::create::CreateAcls>(),
     ApiEntry::of::<acls::describe::DescribeAcls>(),
     ApiEntry::of::<acls::delete::DeleteAcls>(),
@@ -107,6 +109,16 @@ impl AdminError {
     fn of_cluster(error: Error) -> Self {
         Self::of(&error, ResourceKind::Cluster)
     }
+}
+
+/// Checks that the client may alter the cluster, for a request that may turn out to change nothing.
+/// A denial is audited under `verb`.
+fn authorize_cluster_change(session: &Session, verb: &'static str) -> Result<(), AdminError> {
+    let permitted = session.client().may(Right::Alter, ResourceKind::Cluster, "");
+    if permitted.as_ref().is_err_and(|error| error.kind == Kind::Denied) {
+        session.audit_denial(verb, ResourceKind::Cluster.name(), "");
+    }
+    permitted.map_err(AdminError::of_cluster)
 }
 
 /// Checks the number of items in a request against [`ITEMS_MAX`].

@@ -358,6 +358,8 @@ async fn elections_and_reassignments_are_validated_on_a_single_node() {
             (to(0, Some(vec![1])), 0),
             (to(0, Some(vec![2])), 39),
             (to(0, Some(vec![1, 2])), 38),
+            (to(0, Some(vec![1, 1])), 39),
+            (to(0, Some(vec![])), 39),
             (to(0, None), 85),
             (to(9, Some(vec![1])), 3),
         ] {
@@ -371,4 +373,24 @@ async fn elections_and_reassignments_are_validated_on_a_single_node() {
     }
     let request = ListPartitionReassignmentsRequest::default().with_topics(None);
     assert!(client.call(0, &request).await.topics.is_empty());
+}
+
+#[tokio::test]
+async fn a_feature_can_be_updated_only_to_its_current_level() {
+    use kafka_protocol::messages::UpdateFeaturesRequest;
+    use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    for version in 0..=2 {
+        for (name, level, code) in
+            [("transaction.version", 2, 0), ("transaction.version", 1, 95), ("other", 1, 95)]
+        {
+            let update =
+                FeatureUpdateKey::default().with_feature(text(name)).with_max_version_level(level);
+            let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+            let response = client.call(version, &request).await;
+            let results = usize::from(code == 0 && version < 2);
+            assert_eq!((response.error_code, response.results.len()), (code, results), "{name}");
+        }
+    }
 }
