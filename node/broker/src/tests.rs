@@ -63,6 +63,7 @@ mod reading;
 mod receiving;
 mod redaction;
 mod redrives;
+mod replica_order;
 mod requests;
 mod routes;
 mod row_cleanup;

@@ -8,6 +8,7 @@ use kontiki_cluster::{
     AddShards, AddedShards, ClusterDescription, DiskSpace, Rebalance, ReplicaState,
 };
 use kontiki_shards::{Error, Options};
+use kontiki_state::catalog::{ReplicaOrder, ReplicaOrders};
 use kontiki_storage::id::{NodeId, ShardId};
 use kontiki_topics::LocalTopicSize;
 
@@ -128,6 +129,23 @@ impl Session {
         let call = self.caller.start_with(Verb::MoveShard, "", detail)?;
         let result = self.cluster.move_shard(shard, nodes).await;
         call.finish(result)
+    }
+
+    /// Like [`move_shard`](Self::move_shard), and stores the order of the replicas.
+    ///
+    /// # Errors
+    /// As [`move_shard`](Self::move_shard).
+    pub async fn reassign_shard(&self, shard: ShardId, order: ReplicaOrder) -> Result<(), Error> {
+        let detail = || format!("shard={} nodes={:?}", shard.0, order.nodes);
+        let call = self.caller.start_with(Verb::MoveShard, "", detail)?;
+        let result = Box::pin(self.cluster.reassign_shard(shard, order)).await;
+        call.finish(result)
+    }
+
+    /// Returns the preferred leaders and replica orders. Like metadata, this needs no permission.
+    #[must_use]
+    pub fn replica_orders(&self) -> ReplicaOrders {
+        self.services.node.catalog.read(ReplicaOrders::of)
     }
 
     /// Transfers the leadership of a shard to another node.

@@ -5,15 +5,11 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
-use kontiki_broker::Session;
 use kontiki_broker::metadata::{Metadata, PartitionInfo};
+use kontiki_broker::{ReplicaOrders, Session};
+use kontiki_storage::id::{NodeId, ShardId, TopicId};
 
 use crate::data::metadata::broker_id;
-
-/// How long an unreachable node stays in the broker list; Kafka's takes 9 s by default. librdkafka
-/// stops reconnecting to a broker that is not listed, and only a failed reconnect makes it look up
-/// a group's new coordinator for `send_offsets_to_transaction`, which would otherwise hang.
-const LISTED_AFTER_LOSS: Duration = Duration::from_secs(15);
 
 /// Broker liveness and replica lag, as seen by this node.
 pub(crate) struct Brokers {
@@ -23,6 +19,7 @@ pub(crate) struct Brokers {
     down: BTreeSet<u32>,
     /// The shard and node of each replica that is catching up.
     lagging: BTreeSet<(u32, u32)>,
+    orders: ReplicaOrders,
 }
 
 /// The leader and replica sets of a partition.
@@ -37,13 +34,18 @@ pub(crate) struct PartitionReplicas {
 
 impl Brokers {
     pub(crate) fn of(session: &Session, found: &Metadata) -> Self {
+        Self::with_grace(session, found, Duration::ZERO)
+    }
+
+    /// Like [`of`](Self::of), but a node stays listed for `grace` after its connection is lost.
+    pub(crate) fn with_grace(session: &Session, found: &Metadata, grace: Duration) -> Self {
         let topics = found.topics.iter().filter_map(|topic| topic.outcome.as_ref().ok());
         let partitions = topics.flat_map(|(_, partitions)| partitions);
         let nodes = found.nodes.iter().map(|node| node.node).collect();
         let is_reachable = |node| session.is_reachable(node);
-        let since_loss = |node| session.since_connection_lost(node);
-        let brokers = Self::new(session.node().0, nodes, partitions, is_reachable, since_loss);
-        Self { lagging: session.lagging_replicas(), ..brokers }
+        let is_recent = |node| session.since_connection_lost(node).is_some_and(|it| it < grace);
+        let brokers = Self::new(session.node().0, nodes, partitions, is_reachable, is_recent);
+        Self { lagging: session.lagging_replicas(), orders: session.replica_orders(), ..brokers }
     }
 
     fn new<'a>(
@@ -51,7 +53,7 @@ impl Brokers {
         mut listed: BTreeSet<u32>,
         partitions: impl Iterator<Item = &'a PartitionInfo>,
         is_reachable: impl Fn(u32) -> bool,
-        since_loss: impl Fn(u32) -> Option<Duration>,
+        is_recent: impl Fn(u32) -> bool,
     ) -> Self {
         let (mut down, mut leaders) = (listed.clone(), BTreeSet::new());
         for partition in partitions {
@@ -66,10 +68,15 @@ impl Brokers {
         // Omit unreachable brokers, unless this node is the one that is cut off. Its clients need
         // the full broker list to switch to another node.
         if !is_isolated {
-            let is_recent = |node| since_loss(node).is_some_and(|time| time < LISTED_AFTER_LOSS);
             listed.retain(|node| !down.contains(node) || is_recent(*node));
         }
-        Self { local_node, listed, down, lagging: BTreeSet::new() }
+        Self {
+            local_node,
+            listed,
+            down,
+            lagging: BTreeSet::new(),
+            orders: ReplicaOrders::default(),
+        }
     }
 
     /// Whether `node` is included in the broker list.
@@ -77,9 +84,11 @@ impl Brokers {
         self.listed.contains(&node)
     }
 
-    pub(crate) fn replicas_of(&self, partition: &PartitionInfo) -> PartitionReplicas {
+    /// Describes a partition of the topic with the id `topic`.
+    pub(crate) fn replicas_of(&self, topic: u64, partition: &PartitionInfo) -> PartitionReplicas {
+        let nodes = ordered_replicas(&self.orders, topic, partition);
         let replicas_where = |is: &dyn Fn(u32) -> bool| {
-            partition.replicas.iter().copied().filter(|node| is(*node)).map(broker_id).collect()
+            nodes.iter().map(|node| node.0).filter(|node| is(*node)).map(broker_id).collect()
         };
         let is_lagging = |node: u32| {
             partition.leader != Some(node) && self.lagging.contains(&(partition.shard, node))
@@ -98,6 +107,17 @@ impl Brokers {
     }
 }
 
+/// Returns the nodes that host a partition, with its preferred leader first.
+pub(crate) fn ordered_replicas(
+    orders: &ReplicaOrders,
+    topic: u64,
+    partition: &PartitionInfo,
+) -> Vec<NodeId> {
+    let mut nodes: Vec<NodeId> = partition.replicas.iter().copied().map(NodeId).collect();
+    orders.sort(ShardId(partition.shard), TopicId(topic), partition.partition, &mut nodes);
+    nodes
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,9 +128,9 @@ mod tests {
         let partition = PartitionInfo { partition: 0, shard: 7, leader, leader_epoch: 1, replicas };
         let is_reachable = |node| reachable.contains(&node);
         let mut brokers =
-            Brokers::new(1, [1, 2, 3].into(), [&partition].into_iter(), is_reachable, |_| None);
+            Brokers::new(1, [1, 2, 3].into(), [&partition].into_iter(), is_reachable, |_| false);
         brokers.lagging.extend(lagging);
-        let result = brokers.replicas_of(&partition);
+        let result = brokers.replicas_of(1, &partition);
         let numbers = |ids: Vec<BrokerId>| ids.iter().map(|id| id.0.cast_unsigned()).collect();
         [Vec::from_iter(brokers.listed), numbers(result.in_sync), numbers(result.offline)]
     }
@@ -121,15 +141,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_stays_listed_for_a_while_after_its_connection_is_lost() {
-        let is_listed_after = |seconds| {
-            let since_loss = |_| Some(Duration::from_secs(seconds));
+    fn a_node_stays_listed_only_during_the_grace_period() {
+        let is_listed = |is_recent: bool| {
             let brokers =
-                Brokers::new(1, [1, 2, 3].into(), [].iter(), |node| node != 3, since_loss);
+                Brokers::new(1, [1, 2, 3].into(), [].iter(), |node| node != 3, |_| is_recent);
             assert_eq!(brokers.down, BTreeSet::from([3]));
             brokers.is_listed(3)
         };
-        assert_eq!([14, 15].map(is_listed_after), [true, false]);
+        assert_eq!([true, false].map(is_listed), [true, false]);
     }
 
     #[test]

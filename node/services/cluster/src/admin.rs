@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, InviteRequest};
 use kontiki_raft::ControlError;
-use kontiki_state::catalog::{Command, FeatureLevel, NodeState, plan};
+use kontiki_state::catalog::kafka::KafkaCommand;
+use kontiki_state::catalog::{Command, FeatureLevel, NodeState, ReplicaOrder, plan};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::{Cluster, is_follower};
@@ -147,6 +148,30 @@ impl Cluster {
         Ok(())
     }
 
+    /// Like [`move_shard`](Self::move_shard), and makes the first node the preferred leader if the
+    /// feature level allows it.
+    ///
+    /// # Errors
+    /// As [`move_shard`](Self::move_shard).
+    pub async fn reassign_shard(&self, shard: ShardId, order: ReplicaOrder) -> Result<(), Error> {
+        self.move_shard(shard, order.nodes.clone()).await?;
+        if self.0.shards.supports(FeatureLevel::REPLICA_ORDER) {
+            self.order_replicas(shard, Some(order)).await?;
+            // A tool verifies the order through any node.
+            Box::pin(self.0.shards.sync_catalog_all()).await;
+        }
+        Ok(())
+    }
+
+    async fn order_replicas(
+        &self,
+        shard: ShardId,
+        order: Option<ReplicaOrder>,
+    ) -> Result<(), Error> {
+        let command = KafkaCommand::OrderReplicas { shard, order };
+        self.propose(Command::Kafka(Box::new(command))).await.map(drop)
+    }
+
     /// Transfers the leadership of a shard to its replica on node `to`.
     ///
     /// # Errors
@@ -189,7 +214,8 @@ impl Cluster {
         }
     }
 
-    /// Balances replicas and leaders across the nodes. With `dry_run`, only returns the plan.
+    /// Balances replicas and leaders across the nodes, and forgets the preferred leaders of Kafka's
+    /// reassignments. With `dry_run`, only returns the plan.
     ///
     /// # Errors
     /// The catalog is unavailable.
@@ -206,7 +232,7 @@ impl Cluster {
                     to: plan.nodes.clone(),
                 })
                 .collect();
-            (plans, moves, plan::leader_preferences(catalog))
+            (plans, moves, plan::balanced_leaders(catalog))
         });
         let leaders = self.leaders().await;
         let transfers: Vec<Transfer> = preferred
@@ -217,6 +243,12 @@ impl Cluster {
             })
             .collect();
         if !dry_run {
+            let ordered: Vec<ShardId> = self.with_catalog(|catalog| {
+                catalog.placements().filter(|it| it.order.is_some()).map(|it| it.shard).collect()
+            });
+            for shard in ordered {
+                self.order_replicas(shard, None).await?;
+            }
             for plan in plans {
                 self.propose(plan.command()).await?;
             }

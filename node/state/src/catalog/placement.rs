@@ -4,10 +4,12 @@
 //! voters. A replica that lost its data is rebuilt under a new id, so it cannot vote twice.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use minicbor::{Decode, Encode};
 
+use super::ReplicaOrder;
 use crate::rejection::PlacementVersion;
 
 /// The stored placement of a shard.
@@ -41,6 +43,10 @@ pub struct Placement {
     /// leader could report it, so they belong to the shard until the move is complete.
     #[cbor(n(7), with = "crate::codec::id")]
     pub superseded: Option<Vec<ReplicaId>>,
+    /// The order of the replicas, if a Kafka reassignment has set one. It does not affect
+    /// `version`.
+    #[cbor(n(8), with = "crate::codec::shared", has_nil)]
+    pub order: Option<Arc<ReplicaOrder>>,
 }
 
 impl Placement {
@@ -55,6 +61,7 @@ impl Placement {
             lost: Vec::new(),
             incarnations: BTreeMap::new(),
             superseded: None,
+            order: None,
         };
         placement.voters = nodes.iter().map(|node| placement.issue(*node)).collect();
         placement.voters.sort_unstable();

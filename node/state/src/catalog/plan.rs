@@ -12,7 +12,7 @@ use kontiki_storage::id::{NodeId, ShardId};
 
 pub(super) use self::distribution::ReplicaDistribution;
 pub use self::drain::{DrainPlan, plan_drain};
-pub use self::leaders::leader_preferences;
+pub use self::leaders::{balanced_leaders, leader_preferences};
 pub use self::rebalance::plan_rebalance;
 pub use self::repair::plan_repair;
 pub use self::shards::{NewShard, plan_shards};

@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ApiKey, ElectLeadersRequest, ElectLeadersResponse};
-use kontiki_broker::Session;
 use kontiki_broker::metadata::{PartitionInfo, TopicSelector};
+use kontiki_broker::{ReplicaOrders, Session};
 use kontiki_storage::id::{NodeId, ShardId};
 
-use super::{AdminError, error_fields};
+use super::{AdminError, authorize_cluster_change, error_fields};
 use crate::api::{Api, RequestContext};
+use crate::brokers::ordered_replicas;
 use crate::groups::text;
 
 /// The unclean election type, which may elect a replica that lacks acknowledged records.
@@ -28,7 +29,7 @@ impl Api for ElectLeaders {
     async fn handle(call: RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
         let response = ElectLeadersResponse::default().with_throttle_time_ms(call.throttle_ms);
         let is_unclean = call.version >= 1 && request.election_type == UNCLEAN;
-        let (partitions, preferred) = match find(&call.session, &request).await {
+        let partitions = match find(&call.session, &request) {
             Ok(found) => found,
             // Version 0 has no top-level error code.
             Err(rejection) if call.version >= 1 => {
@@ -36,12 +37,12 @@ impl Api for ElectLeaders {
             }
             Err(_) => return response,
         };
-        let mut elections =
-            Elections { session: &call.session, preferred, outcomes: BTreeMap::new() };
+        let orders = call.session.replica_orders();
+        let mut elections = Elections { session: &call.session, orders, outcomes: BTreeMap::new() };
         let mut results: Vec<ReplicaElectionResult> = Vec::new();
         for (topic, number, partition) in partitions {
             let outcome = match partition {
-                Some(partition) => elections.elect(&partition, is_unclean).await,
+                Some((id, partition)) => elections.elect(id, &partition, is_unclean).await,
                 None => {
                     let code = ResponseError::UnknownTopicOrPartition;
                     Err(AdminError::new(code, "partition does not exist"))
@@ -70,51 +71,49 @@ impl Api for ElectLeaders {
     }
 }
 
-/// A requested partition: topic, partition number, and its metadata if it exists.
-type RequestedPartition = (String, i32, Option<PartitionInfo>);
+/// A requested partition: topic, partition number, and the topic id and metadata if it exists.
+type RequestedPartition = (String, i32, Option<(u64, PartitionInfo)>);
 
-/// Returns the requested partitions, and the preferred leader of each shard that is currently led
-/// by another node.
-async fn find(
+fn find(
     session: &Session,
     request: &ElectLeadersRequest,
-) -> Result<(Vec<RequestedPartition>, BTreeMap<u32, NodeId>), AdminError> {
-    let plan = session.rebalance(true).await.map_err(AdminError::of_cluster)?;
-    let preferred = plan.transfers.iter().map(|one| (one.shard.0, one.to)).collect();
+) -> Result<Vec<RequestedPartition>, AdminError> {
+    authorize_cluster_change(session, "transfer_leadership")?;
     let Some(topics) = &request.topic_partitions else {
         let all = session.metadata(TopicSelector::All).map_err(AdminError::of_cluster)?.topics;
         let all = all.into_iter().filter(|topic| !topic.is_queue).flat_map(|topic| {
-            let (_, partitions) = topic.outcome.unwrap_or_default();
+            let (id, partitions) = topic.outcome.unwrap_or_default();
             let name = topic.topic;
             partitions
                 .into_iter()
-                .map(move |one| (name.clone(), one.partition.cast_signed(), Some(one)))
+                .map(move |one| (name.clone(), one.partition.cast_signed(), Some((id, one))))
         });
-        return Ok((all.collect(), preferred));
+        return Ok(all.collect());
     };
     let names = topics.iter().map(|topic| topic.topic.to_string()).collect();
     let found =
         session.metadata(TopicSelector::ByName(names)).map_err(AdminError::of_cluster)?.topics;
     let requested = topics.iter().zip(found).flat_map(|(topic, found)| {
-        let (_, known) = found.outcome.unwrap_or_default();
+        let (id, known) = found.outcome.unwrap_or_default();
         topic.partitions.iter().map(move |number| {
             let partition = usize::try_from(*number).ok().and_then(|number| known.get(number));
-            (found.topic.clone(), *number, partition.cloned())
+            (found.topic.clone(), *number, partition.map(|it| (id, it.clone())))
         })
     });
-    Ok((requested.collect(), preferred))
+    Ok(requested.collect())
 }
 
 /// The elections of one request: at most one per shard.
 struct Elections<'a> {
     session: &'a Session,
-    preferred: BTreeMap<u32, NodeId>,
+    orders: ReplicaOrders,
     outcomes: BTreeMap<u32, Result<(), AdminError>>,
 }
 
 impl Elections<'_> {
     async fn elect(
         &mut self,
+        topic: u64,
         partition: &PartitionInfo,
         is_unclean: bool,
     ) -> Result<(), AdminError> {
@@ -130,14 +129,33 @@ impl Elections<'_> {
             return Err(AdminError::new(ResponseError::EligibleLeadersNotAvailable, reason));
         }
         let shard = partition.shard;
-        let Some(to) = self.preferred.get(&shard) else { return not_needed() };
+        let first = ordered_replicas(&self.orders, topic, partition).first().copied();
+        let Some(to) = first.filter(|it| partition.leader != Some(it.0)) else {
+            return not_needed();
+        };
+        if self.orders.preferred(ShardId(shard)) != Some(to) {
+            return Err(unavailable(format!(
+                "node {to} is not the preferred leader of shard {shard}, whose partitions have one \
+                 leader: reassign them with the same first replica, or run `kontiki cluster \
+                 rebalance`"
+            )));
+        }
         if !self.outcomes.contains_key(&shard) {
-            let done = self.session.transfer_leadership(ShardId(shard), *to).await;
-            let done = done.map_err(|error| {
-                AdminError::new(ResponseError::PreferredLeaderNotAvailable, error.to_string())
-            });
+            let done = transfer(self.session, ShardId(shard), to).await;
             self.outcomes.insert(shard, done);
         }
         self.outcomes[&shard].clone()
     }
+}
+
+async fn transfer(session: &Session, shard: ShardId, to: NodeId) -> Result<(), AdminError> {
+    // Otherwise each shard would wait for the node to catch up.
+    if !session.is_reachable(to.0) {
+        return Err(unavailable(format!("the preferred leader, node {to}, is unreachable")));
+    }
+    session.transfer_leadership(shard, to).await.map_err(|error| unavailable(error.to_string()))
+}
+
+fn unavailable(reason: String) -> AdminError {
+    AdminError::new(ResponseError::PreferredLeaderNotAvailable, reason)
 }

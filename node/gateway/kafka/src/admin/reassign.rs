@@ -1,5 +1,5 @@
 //! `AlterPartitionReassignments`: moves partitions to other nodes. All partitions of a shard move
-//! together.
+//! together, and the first of them in the request determines its preferred leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,18 +11,18 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ApiKey,
 };
-use kontiki_broker::Session;
 use kontiki_broker::cluster::ShardDescription;
 use kontiki_broker::metadata::TopicSelector;
-use kontiki_storage::id::NodeId;
+use kontiki_broker::{ReplicaOrder, Session};
+use kontiki_storage::id::{NodeId, TopicId};
 
 use super::{AdminError, error_fields};
 use crate::api::{Api, RequestContext};
 
 pub(crate) struct AlterPartitionReassignments;
 
-/// The target replicas of a partition; `None` cancels the reassignment in progress.
-type TargetReplicas = Option<BTreeSet<NodeId>>;
+/// A partition's topic, number and target replicas; `None` cancels the reassignment in progress.
+type Target = (TopicId, u32, Option<Vec<NodeId>>);
 
 impl Api for AlterPartitionReassignments {
     const KEY: ApiKey = ApiKey::AlterPartitionReassignments;
@@ -55,7 +55,7 @@ impl Api for AlterPartitionReassignments {
     }
 }
 
-fn target_replicas(partition: &ReassignablePartition) -> TargetReplicas {
+fn target_replicas(partition: &ReassignablePartition) -> Option<Vec<NodeId>> {
     let nodes = partition.replicas.as_ref()?;
     Some(nodes.iter().map(|node| NodeId(node.0.cast_unsigned())).collect())
 }
@@ -69,10 +69,10 @@ async fn move_shards(
     let topics =
         session.metadata(TopicSelector::ByName(names)).map_err(AdminError::of_cluster)?.topics;
     let shards = session.describe_cluster().await.map_err(AdminError::of_cluster)?.shards;
-    let mut targets: BTreeMap<u32, BTreeSet<TargetReplicas>> = BTreeMap::new();
+    let mut targets: BTreeMap<u32, Vec<Target>> = BTreeMap::new();
     let mut requested = Vec::with_capacity(topics.len());
     for (topic, found) in request.topics.iter().zip(topics) {
-        let (_, known) = found.outcome.unwrap_or_default();
+        let (id, known) = found.outcome.unwrap_or_default();
         let shard_of = |partition: &ReassignablePartition| {
             let number = usize::try_from(partition.partition_index).ok()?;
             Some(known.get(number)?.shard)
@@ -80,7 +80,9 @@ async fn move_shards(
         let of_topic: Vec<Option<u32>> = topic.partitions.iter().map(shard_of).collect();
         for (partition, shard) in topic.partitions.iter().zip(&of_topic) {
             if let Some(shard) = shard {
-                targets.entry(*shard).or_default().insert(target_replicas(partition));
+                let number = partition.partition_index.cast_unsigned();
+                let target = (TopicId(id), number, target_replicas(partition));
+                targets.entry(*shard).or_default().push(target);
             }
         }
         requested.push(of_topic);
@@ -106,39 +108,65 @@ fn unknown_partition() -> AdminError {
     AdminError::new(ResponseError::UnknownTopicOrPartition, "partition does not exist")
 }
 
+fn invalid_assignment(reason: String) -> AdminError {
+    AdminError::new(ResponseError::InvalidReplicaAssignment, reason)
+}
+
+/// Combines the targets of a shard's partitions. Returns `None` if they cancel the reassignment.
+fn order_of(
+    shard: &ShardDescription,
+    targets: Vec<Target>,
+) -> Result<Option<ReplicaOrder>, AdminError> {
+    let sorted = |(.., nodes): &Target| {
+        let mut nodes = nodes.clone()?;
+        nodes.sort_unstable();
+        Some(nodes)
+    };
+    let mut distinct = targets.iter().map(sorted).collect::<BTreeSet<_>>().into_iter();
+    let (Some(nodes), None) = (distinct.next(), distinct.next()) else {
+        return Err(invalid_assignment(format!(
+            "all partitions of shard {} move together: specify the same replicas for each of them",
+            shard.shard
+        )));
+    };
+    let Some(nodes) = nodes else { return Ok(None) };
+    if nodes.is_empty() || !nodes.is_sorted_by(|one, next| one < next) {
+        return Err(invalid_assignment("specify at least one replica, and none twice".to_owned()));
+    }
+    if nodes.len() != shard.replicas_wanted as usize {
+        let (requested, expected) = (nodes.len(), shard.replicas_wanted);
+        let reason = format!(
+            "invalid replica count {requested}: all partitions in this cluster have {expected} \
+             replicas"
+        );
+        return Err(AdminError::new(ResponseError::InvalidReplicationFactor, reason));
+    }
+    let mut order = ReplicaOrder::default();
+    for (topic, partition, nodes) in targets {
+        let nodes = nodes.unwrap_or_default();
+        if order.nodes.is_empty() {
+            order.nodes.clone_from(&nodes);
+        }
+        order.partitions.entry(topic).or_default().insert(partition, nodes);
+    }
+    Ok(Some(order))
+}
+
 async fn reassign_shard(
     session: &Session,
     shard: &ShardDescription,
-    targets: BTreeSet<TargetReplicas>,
+    targets: Vec<Target>,
 ) -> Result<(), AdminError> {
-    let number = shard.shard;
-    let invalid_assignment =
-        |reason: String| AdminError::new(ResponseError::InvalidReplicaAssignment, reason);
-    let mut targets = targets.into_iter();
-    let (Some(target), None) = (targets.next(), targets.next()) else {
-        return Err(invalid_assignment(format!(
-            "all partitions of shard {number} move together: specify the same replicas for each of \
-             them"
-        )));
-    };
-    let nodes: Vec<NodeId> = match target {
+    let (number, order) = (shard.shard, order_of(shard, targets)?);
+    let moved = match order {
+        Some(order) => session.reassign_shard(number, order).await,
         None if shard.moving.is_empty() => {
             let reason =
                 format!("no reassignment is in progress for this partition (shard {number})");
             return Err(AdminError::new(ResponseError::NoReassignmentInProgress, reason));
         }
-        None => shard.voters.clone(),
-        Some(nodes) if nodes.len() != shard.replicas_wanted as usize => {
-            let (requested, expected) = (nodes.len(), shard.replicas_wanted);
-            let reason = format!(
-                "invalid replica count {requested}: all partitions in this cluster have {expected} \
-                 replicas"
-            );
-            return Err(AdminError::new(ResponseError::InvalidReplicationFactor, reason));
-        }
-        Some(nodes) => nodes.into_iter().collect(),
+        None => session.move_shard(number, shard.voters.clone()).await,
     };
-    let moved = session.move_shard(number, nodes).await;
     moved.map_err(|error| {
         let rejection = AdminError::of_cluster(error);
         let node_errors = [ResponseError::InvalidRequest, ResponseError::UnknownTopicOrPartition];

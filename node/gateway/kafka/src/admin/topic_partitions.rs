@@ -152,14 +152,20 @@ impl<'a> TopicDescriber<'a> {
                 shown
                     .with_topic_id(self.cluster.topic_id(number))
                     .with_topic_authorized_operations(operations)
-                    .with_partitions(partitions.iter().map(|one| self.partition(one)).collect())
+                    .with_partitions(
+                        partitions.iter().map(|one| self.partition(number, one)).collect(),
+                    )
             }
             Err(error) => shown.with_error_code(code(&error, ResourceKind::Topic).code()),
         }
     }
 
-    fn partition(&self, partition: &PartitionInfo) -> DescribeTopicPartitionsResponsePartition {
-        let replicas = self.brokers.replicas_of(partition);
+    fn partition(
+        &self,
+        topic: u64,
+        partition: &PartitionInfo,
+    ) -> DescribeTopicPartitionsResponsePartition {
+        let replicas = self.brokers.replicas_of(topic, partition);
         DescribeTopicPartitionsResponsePartition::default()
             .with_error_code(replicas.error)
             .with_partition_index(partition.partition.cast_signed())

@@ -18,6 +18,7 @@ fn placement(bootstrapped: bool, voters: &[ReplicaId]) -> Placement {
         lost: Vec::new(),
         incarnations: BTreeMap::from([(NODE, 2), (NodeId(2), 1), (NodeId(3), 1)]),
         superseded: None,
+        order: None,
     }
 }
 

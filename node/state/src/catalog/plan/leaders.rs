@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kontiki_storage::id::{NodeId, ShardId};
 
-use crate::catalog::{Catalog, NodeState};
+use crate::catalog::{Catalog, NodeState, Placement};
 
 /// Maximum number of improvements of the first assignment. It bounds the time for thousands of
 /// shards, where the remaining imbalance is a small part of a node's leaderships.
@@ -13,20 +13,37 @@ const SHIFTS_MAX: usize = 64;
 /// The nodes that may lead each data shard.
 type Candidates = BTreeMap<ShardId, Vec<NodeId>>;
 
-/// Returns the preferred leader of each shard, chosen among its voters on active nodes so that
-/// leaderships are spread evenly. Omits shards that have no such voter.
+/// Returns the preferred leader of each shard: the first node of its assigned order if that may
+/// lead, and otherwise the one of [`balanced_leaders`].
 pub fn leader_preferences(catalog: &Catalog) -> BTreeMap<ShardId, NodeId> {
+    let mut preferred = balanced_leaders(catalog);
+    for placement in catalog.placements() {
+        let first = placement.order.as_ref().and_then(|order| order.nodes.first());
+        if let Some(first) = first.filter(|node| eligible(catalog, placement).contains(node)) {
+            preferred.insert(placement.shard, *first);
+        }
+    }
+    preferred
+}
+
+/// Returns the nodes that may lead a shard: those of its voters that stay, on active nodes.
+fn eligible(catalog: &Catalog, placement: &Placement) -> Vec<NodeId> {
+    let stays = |replica: &&_| {
+        !placement.lost.contains(replica) && placement.desired_voters().contains(replica)
+    };
+    let active =
+        |node: &NodeId| catalog.node(*node).is_some_and(|node| node.state == NodeState::Active);
+    placement.voters.iter().filter(stays).map(|replica| replica.node()).filter(active).collect()
+}
+
+/// Chooses a leader for each shard so that leaderships are spread evenly. Omits shards that no node
+/// may lead.
+pub fn balanced_leaders(catalog: &Catalog) -> BTreeMap<ShardId, NodeId> {
     let mut leads: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut preferred = BTreeMap::new();
     let mut candidates = Candidates::new();
     for placement in catalog.placements() {
-        let stays = |replica: &&_| {
-            !placement.lost.contains(replica) && placement.desired_voters().contains(replica)
-        };
-        let active =
-            |node: &NodeId| catalog.node(*node).is_some_and(|node| node.state == NodeState::Active);
-        let nodes = placement.voters.iter().filter(stays).map(|replica| replica.node());
-        let nodes: Vec<NodeId> = nodes.filter(active).collect();
+        let nodes = eligible(catalog, placement);
         let best = nodes.iter().min_by_key(|node| (leads.get(*node).copied().unwrap_or(0), **node));
         if let Some(node) = best.copied() {
             *leads.entry(node).or_insert(0) += 1;

@@ -25,6 +25,7 @@ fn placement(shard: u32) -> Placement {
         lost: Vec::new(),
         incarnations: BTreeMap::from([(NodeId(1), 1), (NodeId(2), 1), (OWN, 1)]),
         superseded: None,
+        order: None,
     }
 }
 
