@@ -61,6 +61,11 @@ impl RaftNode {
         self.0.source.allow_ranges();
     }
 
+    /// Limits the bytes per second of this node's copies further than its options do.
+    pub fn throttle_copies(&self, bytes_per_second: Option<u64>) {
+        self.0.source.throttle(bytes_per_second);
+    }
+
     /// Pauses writes to a shard that this node leads, so that it can be copied for a backup. The
     /// pause ends at `until` at the latest.
     ///

@@ -47,6 +47,7 @@
 //!   31 floor       [] no partition with a lower id can be created any more
 //!   32 to 51: message state of a queue, see [`queue`]; each [partition u64]...
 //!   52 to 59: transactions, their parts and idempotency keys, see [`transaction`]
+//!   60 configs     [resource type u8][name] the configs of a group or broker
 //!   62 consumer    [partition u64][key u64] a consumer of a queue
 //!   63 refused     [name] a topic that is not created automatically for a time
 //!   shard u32::MAX, generation 0: node-local rows
@@ -77,8 +78,9 @@ pub mod writer;
 use bytes::{BufMut, Bytes, BytesMut};
 
 pub use self::catalog::{
-    binding, bindings, cluster, counters, exchange, exchanges, node, nodes, placement, placements,
-    refused_topic, refused_topics, subscription, subscriptions, topic, topics,
+    all_configs, binding, bindings, cluster, configs, counters, exchange, exchanges, node, nodes,
+    placement, placements, refused_topic, refused_topics, subscription, subscriptions, topic,
+    topics,
 };
 pub use self::local::{
     erasure, identity, payload_ref, payload_ref_of, payload_refs, promise, replica, replica_shard,
@@ -132,6 +134,7 @@ const PENDING: u8 = 27;
 const ABORTED: u8 = 28;
 const CLIENT_QUOTA: u8 = 30;
 const FLOOR: u8 = 31;
+const CONFIGS: u8 = 60;
 const REFUSED: u8 = 63;
 
 const IDENTITY: u8 = 64;

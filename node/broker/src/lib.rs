@@ -57,7 +57,9 @@ pub use kontiki_shards::{
     options, trace, validation,
 };
 pub use kontiki_state::accounting;
-pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKey, host};
+pub use kontiki_state::catalog::{
+    Component, FeatureLevel, Parameter, ParameterKey, ReplicaOrder, ReplicaOrders, configs, host,
+};
 pub use kontiki_state::partition::ProducerEpoch;
 pub use kontiki_topics as topics;
 pub use kontiki_topics::metadata;

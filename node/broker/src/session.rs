@@ -22,6 +22,7 @@
 //! | `connections` | client connections |
 //! | `access` | users, roles and rules |
 //! | `kafka_access` | Kafka's ACLs, SCRAM credentials and client quotas |
+//! | `kafka_configs` | Kafka's configs of groups and brokers |
 //! | `backup` | backup and restore |
 //! | `activity`, `history` | statistics that the console polls |
 //!
@@ -47,6 +48,7 @@ mod history;
 mod hosts;
 mod inspection;
 mod kafka_access;
+mod kafka_configs;
 mod log;
 mod lookups;
 mod queues;

@@ -1,7 +1,7 @@
 //! The storage and the rate limit that all snapshots and range copies of a sending node share.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::snapshot::{LiveSnapshot, RowReader, Staging};
 
-/// How often a delayed part checks whether its copy has become urgent.
+/// How often a delayed part checks whether its copy has become urgent, or the rate has changed.
 const URGENCY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The limits of the pause after a copy has failed for a reason that lasts.
@@ -27,7 +27,10 @@ pub(crate) struct CopySource {
     pub(crate) staging: Staging,
     pub(crate) damage: Arc<DamageMonitor>,
     part_bytes: usize,
-    bytes_per_second: u64,
+    /// The configured rate limit; 0 if there is none.
+    configured_rate: u64,
+    /// The rate limit in effect, which a throttle may have lowered.
+    bytes_per_second: AtomicU64,
     /// When the rate limit allows the next part.
     next_part_at: Mutex<Instant>,
     /// When copies to each node may start again.
@@ -47,7 +50,8 @@ impl CopySource {
             staging,
             damage,
             part_bytes: options.snapshot_part_bytes,
-            bytes_per_second: options.copy_bytes_per_second,
+            configured_rate: options.copy_bytes_per_second,
+            bytes_per_second: AtomicU64::new(options.copy_bytes_per_second),
             next_part_at: Mutex::new(Instant::now()),
             paused_until: Mutex::default(),
             allows_ranges: AtomicBool::new(false),
@@ -61,6 +65,17 @@ impl CopySource {
 
     pub(crate) fn allows_ranges(&self) -> bool {
         self.allows_ranges.load(Ordering::Relaxed)
+    }
+
+    /// Lowers the rate limit to `throttle`, or restores the configured one.
+    pub(crate) fn throttle(&self, throttle: Option<u64>) {
+        let configured = Some(self.configured_rate).filter(|rate| *rate > 0);
+        let rate =
+            throttle.map(|rate| rate.max(1)).into_iter().chain(configured).min().unwrap_or(0);
+        let mut next = self.next_part_at.lock().expect("nothing panics under this lock");
+        if self.bytes_per_second.swap(rate, Ordering::Relaxed) != rate {
+            *next = Instant::now();
+        }
     }
 
     /// Delays the next copies of all shards to `node`, after one has failed that took `attempt`.
@@ -84,15 +99,18 @@ impl CopySource {
 
     /// Waits until the rate limit allows a part of `bytes`, and counts it as sent.
     pub(crate) async fn admit(&self, transfer: &Transfer, bytes: u64) {
-        if self.bytes_per_second > 0 && !transfer.is_urgent() {
-            let duration = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
+        let rate = self.bytes_per_second.load(Ordering::Relaxed);
+        let is_limited =
+            || self.bytes_per_second.load(Ordering::Relaxed) == rate && !transfer.is_urgent();
+        if rate > 0 && is_limited() {
+            let duration = Duration::from_secs_f64(bytes as f64 / rate as f64);
             let due = {
                 let mut next = self.next_part_at.lock().expect("nothing panics under this lock");
                 let due = (*next).max(Instant::now());
                 *next = due + duration;
                 due
             };
-            while Instant::now() < due && !transfer.is_urgent() {
+            while Instant::now() < due && is_limited() {
                 transfer.advance(0);
                 tokio::time::sleep_until(due.min(Instant::now() + URGENCY_CHECK_INTERVAL)).await;
             }

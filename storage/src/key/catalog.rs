@@ -3,8 +3,8 @@
 use bytes::{BufMut as _, Bytes};
 
 use super::{
-    BINDING, CLUSTER, COUNTERS, EXCHANGE, NODE, PLACEMENT, REFUSED, SUBSCRIPTION, Space, TOPIC,
-    state_key,
+    BINDING, CLUSTER, CONFIGS, COUNTERS, EXCHANGE, NODE, PLACEMENT, REFUSED, SUBSCRIPTION, Space,
+    TOPIC, state_key,
 };
 use crate::engine::KeyRange;
 use crate::id::{NodeId, ShardId, SubscriptionId, TopicId};
@@ -103,6 +103,21 @@ pub fn subscription(space: Space, subscription: SubscriptionId) -> Bytes {
 #[must_use]
 pub fn subscriptions(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, SUBSCRIPTION, 0))
+}
+
+/// Key of the configs of a group or broker.
+#[must_use]
+pub fn configs(space: Space, resource: u8, name: &str) -> Bytes {
+    let mut key = state_key(space, CONFIGS, 1 + name.len());
+    key.put_u8(resource);
+    key.put_slice(name.as_bytes());
+    key.freeze()
+}
+
+/// Key range of the configs of all groups and brokers.
+#[must_use]
+pub fn all_configs(space: Space) -> KeyRange {
+    KeyRange::prefix(&state_key(space, CONFIGS, 0))
 }
 
 /// Key of a topic name whose creation was refused.

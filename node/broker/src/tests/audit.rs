@@ -14,6 +14,7 @@ use super::node::at;
 use super::routes::{create, rule};
 use super::transactions::pipeline::keyed;
 use crate::backup::{BackupContents, BackupId};
+use crate::configs::ConfigResource;
 use crate::counters::Verb;
 use crate::events::request::{Expected, LimitChanges, Poll, Read};
 use crate::exchanges::{AlterExchange, CreateExchange, ExchangeKind, Publish};
@@ -122,6 +123,8 @@ async fn skip_batches(session: &Session) {
 async fn change_cluster(session: &Session) {
     let (node, shard) = (NodeId(9), ShardId(9));
     call! {
+        session.alter_kafka_configs(ConfigResource::Group, "x", BTreeMap::new(), false);
+        session.alter_kafka_configs(ConfigResource::Broker, "", BTreeMap::new(), false);
         session.remove_node(node);
         session.keep_node(node);
         session.move_shard(shard, vec![node]);
@@ -282,10 +285,10 @@ async fn every_denial_is_logged_once_in_every_protocol() {
         Box::pin(change_data(&session)).await;
         Box::pin(change_cluster(&session)).await;
         Box::pin(read_and_write(&session)).await;
-        Box::pin(use_transactions(&session, prepared)).await;
-        Box::pin(use_events(&session)).await;
         // All calls together exceed the number of denials that are logged per second.
         tokio::time::sleep(Duration::from_secs(1)).await;
+        Box::pin(use_transactions(&session, prepared)).await;
+        Box::pin(use_events(&session)).await;
         Box::pin(use_schemas(&session)).await;
         Box::pin(skip_batches(&session)).await;
         assert!(Box::pin(session.preview_route("x", publication("", ""))).await.is_err());

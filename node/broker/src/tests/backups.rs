@@ -239,6 +239,18 @@ async fn acls_and_client_quotas_are_restored() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_configs_of_groups_are_restored_but_not_those_of_brokers() {
+    use crate::configs::ConfigResource::{Broker, Group};
+    let (old, new) = (node().await, node().await);
+    for resource in [Group, Broker] {
+        let changes = [("name".to_owned(), Some("value".to_owned()))].into();
+        old.session.alter_kafka_configs(resource, "1", changes, false).await.unwrap();
+    }
+    back_up(&old.session).await.restore(&new.session).await;
+    assert_eq!([Group, Broker].map(|it| new.session.kafka_configs(it, "1").unwrap().len()), [1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restore_cannot_escalate_permissions() {
     let (old, new) = (node().await, node().await);
     old.session.create_user(user("ann", "administrator")).await.unwrap();

@@ -5,6 +5,7 @@ mod admin;
 mod auto_creation;
 mod basics;
 mod configs;
+mod dynamic_configs;
 mod group_members;
 mod groups;
 mod logins;

@@ -35,7 +35,7 @@ pub(crate) fn resource_rights(acl: &Acl) -> Rights {
 
 /// Returns the rights that an ACL allows or denies on the configs of its resource.
 pub(crate) fn config_rights(acl: &Acl) -> Rights {
-    let has_configs = matches!(acl.kind, Kind::Topic | Kind::Cluster);
+    let has_configs = matches!(acl.kind, Kind::Topic | Kind::Group | Kind::Cluster);
     let operations = [
         (AclOperation::AlterConfigs, Right::Alter),
         (AclOperation::DescribeConfigs, Right::Describe),

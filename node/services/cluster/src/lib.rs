@@ -312,6 +312,7 @@ impl Cluster {
         if self.0.shards.supports(FeatureLevel::RANGE_COPY) {
             self.0.raft.allow_range_copy();
         }
+        self.0.raft.throttle_copies(self.with_catalog(|it| it.copy_throttle(self.0.node)));
         self.record_feature_level().await;
         self.update_peers(peers);
         self.store_members().await;

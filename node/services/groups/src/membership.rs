@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::configs::SESSION_TIMEOUT;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::Instant;
 
@@ -151,7 +152,10 @@ impl Groups {
             Some((at, TopicPartition { topic, partition }))
         };
         let owned = std::mem::take(&mut join.owned).into_iter().filter_map(resolve).collect();
-        let session_ms = join.session_ms.unwrap_or(self.node.options.groups.session_ms);
+        let configured =
+            || self.node.catalog.read(|it| it.group_config_ms(&join.group, SESSION_TIMEOUT));
+        let session_ms =
+            join.session_ms.or_else(configured).unwrap_or(self.node.options.groups.session_ms);
         let attached = self.metrics.attached.clone();
         attached.inc();
         Ok(Membership {

@@ -13,6 +13,7 @@ use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::options::GroupOptions;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::catalog::configs::{HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
 use kontiki_state::group::{Command, PartitionCommit, Reply, SaveGroup, TopicPartition, read};
 use kontiki_storage::View;
 use kontiki_storage::id::ShardId;
@@ -337,10 +338,20 @@ impl GroupTask {
         self.save(saved).await
     }
 
-    fn handle_batch(&mut self, batch: &mut Vec<QueuedRequest>) -> Step {
+    /// Gives the coordinator the group's configs, or else this node's defaults.
+    fn refresh_timeouts(&mut self) {
+        let node = &self.groups.node;
+        let [session_ms, heartbeat_ms] = node.catalog.read(|catalog| {
+            [SESSION_TIMEOUT, HEARTBEAT_INTERVAL].map(|it| catalog.group_config_ms(&self.name, it))
+        });
         let interval = u32::try_from(self.groups.active_count()).unwrap_or(u32::MAX);
-        self.coordinator
-            .set_heartbeat_interval(interval.clamp(*HEARTBEAT_MS.start(), *HEARTBEAT_MS.end()));
+        let interval = interval.clamp(*HEARTBEAT_MS.start(), *HEARTBEAT_MS.end());
+        let session_ms = session_ms.unwrap_or(node.options.groups.session_ms);
+        self.coordinator.set_timeouts(session_ms, heartbeat_ms.unwrap_or(interval));
+    }
+
+    fn handle_batch(&mut self, batch: &mut Vec<QueuedRequest>) -> Step {
+        self.refresh_timeouts();
         let now_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let node = Arc::clone(&self.groups.node);
         let groups = Arc::clone(&self.groups);

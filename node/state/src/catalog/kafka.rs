@@ -1,12 +1,15 @@
-//! Kafka's ACLs as a form of rules, and the commands of Kafka's security administration.
+//! Kafka's ACLs as a form of rules, and the commands of Kafka's admin clients.
 
+use kontiki_storage::id::ShardId;
 use minicbor::{Decode, Encode};
 
+use super::ReplicaOrder;
 use super::access::{
     AclOperation, Kind, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject, ScramHash,
     ScramKeys,
 };
 use super::client_quota::{QuotaEntity, RateChange};
+use super::configs::{ConfigChanges, ConfigResource};
 
 /// The operations that have a right of the same name.
 const RIGHTS: [(AclOperation, Right); 6] = [
@@ -117,5 +120,30 @@ pub enum KafkaCommand {
         /// The rates to change.
         #[n(1)]
         changes: Vec<RateChange>,
+    },
+    /// Sets and deletes configs. Requires feature level
+    /// [`KAFKA_CONFIGS`](super::FeatureLevel::KAFKA_CONFIGS).
+    #[n(4)]
+    AlterConfigs {
+        /// The type of the resource.
+        #[n(0)]
+        resource: ConfigResource,
+        /// The name of the group or broker.
+        #[n(1)]
+        name: String,
+        /// The configs to change.
+        #[n(2)]
+        changes: ConfigChanges,
+    },
+    /// Sets the order of a shard's replicas. Requires feature level
+    /// [`REPLICA_ORDER`](super::FeatureLevel::REPLICA_ORDER).
+    #[n(5)]
+    OrderReplicas {
+        /// The shard.
+        #[cbor(n(0), with = "crate::codec::id")]
+        shard: ShardId,
+        /// The new order; partitions that it omits keep theirs. `None` removes all orders.
+        #[n(1)]
+        order: Option<ReplicaOrder>,
     },
 }

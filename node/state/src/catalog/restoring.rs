@@ -12,6 +12,7 @@ use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View};
 use minicbor::Decode;
 
+use super::configs::ConfigRow;
 use super::exchange::{Binding, BindingId, Exchange};
 use super::state::Counters;
 use super::{Catalog, Cluster, Parameter, ParameterKey, Subscription, Topic, schemas};
@@ -70,6 +71,7 @@ pub(super) struct BackupCatalog {
     pub bindings: BTreeMap<BindingId, Binding>,
     pub subscriptions: BTreeMap<SubscriptionId, Subscription>,
     pub parameters: BTreeMap<ParameterKey, Parameter>,
+    pub configs: Vec<ConfigRow>,
     /// The rows of the schema registry, by key.
     pub schemas: BTreeMap<Bytes, schemas::Row>,
 }
@@ -93,6 +95,7 @@ impl BackupCatalog {
         ];
         let [topics, exchanges, bindings, subscriptions, parameters, registry] = &ranges;
         let (counters, cluster) = (key::counters(space), key::cluster(space));
+        let configs = key::all_configs(space);
         let mut contents = Self::default();
         for RestoredRow { key: stripped, value, .. } in rows {
             let full_key = key::with_space(space, stripped);
@@ -118,6 +121,9 @@ impl BackupCatalog {
             } else if registry.contains(&full_key) {
                 let row: schemas::Row = decode("schema", value)?;
                 contents.schemas.insert(row.key(space), row).is_some()
+            } else if configs.contains(&full_key) {
+                contents.configs.push(decode("configs", value)?);
+                false
             } else {
                 false
             };

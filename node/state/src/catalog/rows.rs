@@ -79,6 +79,10 @@ impl Catalog {
             catalog.refused.insert(decode(space, "refused topic", row)?);
             Ok(())
         })?;
+        for_each_row(view, key::all_configs(space), |row| {
+            catalog.configs.insert(decode(space, "configs", row)?);
+            Ok(())
+        })?;
         catalog.restoring = RestoreState::load(view, space)?;
         *catalog.topic_changes = TopicChanges::after(catalog.counters.version);
         Ok(catalog)

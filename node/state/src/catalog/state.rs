@@ -14,6 +14,7 @@ use minicbor::{Decode, Encode};
 use super::access::Access;
 use super::changes::TopicChanges;
 use super::cluster::{CatalogVersion, Cluster};
+use super::configs::StoredConfigs;
 use super::exchange::{Binding, BindingId, Destination, Exchange};
 use super::host;
 use super::node::Node;
@@ -101,6 +102,7 @@ pub struct Catalog {
     pub(super) parameters: Box<Parameters>,
     pub(super) schemas: Box<Registry>,
     pub(super) refused: Box<RefusedTopics>,
+    pub(super) configs: Box<StoredConfigs>,
     /// Exchange and binding changes made by the command being applied.
     pub(super) routing_changes: Vec<RoutingChange>,
     /// The state of the current or last restore from a backup, if any.
@@ -134,6 +136,7 @@ impl Catalog {
             parameters: Box::default(),
             schemas: Box::default(),
             refused: Box::default(),
+            configs: Box::default(),
             routing_changes: Vec::new(),
             restoring: None,
             changed: false,

@@ -2,6 +2,7 @@
 
 mod any_order;
 mod balance;
+mod kafka;
 mod refused;
 mod verbs;
 

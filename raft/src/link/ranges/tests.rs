@@ -58,6 +58,22 @@ async fn parts_are_limited_in_bytes_in_a_range_copy_and_in_a_backup() {
 }
 
 #[tokio::test]
+async fn a_throttled_copy_waits_until_the_throttle_is_removed() {
+    let mut cluster = Cluster::new(Cluster::options()).await;
+    cluster.crash(2).await;
+    cluster.store(0..400, PAYLOAD_BYTES).await;
+    cluster.wait_purged(0).await;
+    cluster.nodes[0].throttle_copies(Some(1));
+    cluster.start(2).await;
+    let leader = cluster.shard(0);
+    until("the start of the copy", || !leader.copies().is_empty()).await;
+    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    assert!(cluster.location(2, 399).is_none());
+    cluster.nodes[0].throttle_copies(None);
+    cluster.wait_equal(2, 0).await;
+}
+
+#[tokio::test]
 async fn an_interrupted_copy_continues_under_a_leader_that_has_the_entries() {
     let slow = Options { copy_bytes_per_second: 4 << 20, ..Cluster::options() };
     let mut cluster = Cluster::new(slow).await;

@@ -1,12 +1,13 @@
 //! Configs of topics, brokers and groups, under their Kafka names.
 //!
 //! `table` maps every Kafka topic config to its Kontiki equivalent. `entry` uses the table to
-//! describe configs, `changes` to alter them. `node` has the broker configs, which come from the
-//! configuration file and are read-only.
+//! describe configs, `changes` to alter them. `node` has the broker configs that come from the
+//! configuration file and are read-only, `dynamic` the other configs of brokers and groups.
 
 pub(super) mod alter;
 pub(super) mod changes;
 pub(super) mod describe;
+mod dynamic;
 pub(super) mod entry;
 pub(super) mod incremental_alter;
 pub(super) mod list;

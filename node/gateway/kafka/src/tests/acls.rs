@@ -58,7 +58,7 @@ fn acl(line: &str) -> AclCreation {
         .with_host(text(words.get(6).copied().unwrap_or("*")))
 }
 
-async fn add(client: &mut Client, lines: &[&str]) -> Vec<i16> {
+pub(super) async fn add(client: &mut Client, lines: &[&str]) -> Vec<i16> {
     let creations = lines.iter().map(|line| acl(line)).collect();
     let response = client.call(3, &CreateAclsRequest::default().with_creations(creations)).await;
     response.results.iter().map(|result| result.error_code).collect()

@@ -17,7 +17,7 @@ use crate::groups::text;
 const TOPIC: i8 = 2;
 const NODE: i8 = 4;
 
-async fn describe(
+pub(super) async fn describe(
     client: &mut Client,
     version: i16,
     kind: i8,
@@ -233,7 +233,7 @@ async fn topics_of_kafka_clients_spare_recent_records_also_after_a_reset() {
 }
 
 #[tokio::test]
-async fn broker_configs_are_read_only() {
+async fn broker_configs_from_the_configuration_file_are_read_only() {
     let node = TestNode::start(Options { partitions: 6, ..Options::default() }).await;
     let mut client = node.connect().await;
     let configs = describe(&mut client, 4, NODE, "1").await;
@@ -254,7 +254,8 @@ async fn broker_configs_are_read_only() {
         let (value, from, _) = value(&configs, name);
         assert_eq!((value, from), (expected, source), "{name}");
     }
-    assert!(configs.iter().all(|one| one.read_only));
+    assert!(configs.iter().all(|one| one.read_only || one.config_source == 5));
+    assert!(configs.iter().any(|one| one.read_only && *one.name == *"log.retention.ms"));
     assert!(describe(&mut client, 4, NODE, "").await.is_empty());
     for (value, code) in [("6", 0), ("7", 40)] {
         let config = incremental_alter_configs_request::AlterableConfig::default()

@@ -86,8 +86,10 @@ impl Coordinator {
         Ok(Self { limits, epoch, members, ..Self::default() })
     }
 
-    /// Sets the heartbeat interval that later responses return to members.
-    pub fn set_heartbeat_interval(&mut self, heartbeat_ms: u32) {
+    /// Sets the session timeout of members that request none, and the heartbeat interval. They
+    /// apply to a member from its next heartbeat.
+    pub fn set_timeouts(&mut self, session_ms: u32, heartbeat_ms: u32) {
+        self.limits.session_ms = session_ms;
         self.limits.heartbeat_ms = heartbeat_ms;
     }
 

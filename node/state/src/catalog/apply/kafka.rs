@@ -1,8 +1,11 @@
-//! Applies the commands for Kafka's ACLs, SCRAM credentials and client quotas.
+//! Applies the commands for Kafka's ACLs, SCRAM credentials, client quotas, configs and replica
+//! orders.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use kontiki_storage::batch::WriteBatch;
+use kontiki_storage::id::ShardId;
 
 use super::access::{check_count, check_password_owner, check_user, not_found, require_level};
 use crate::catalog::access::{
@@ -11,8 +14,10 @@ use crate::catalog::access::{
 use crate::catalog::client_quota::{
     CLIENT_QUOTAS_MAX, ClientQuota, QuotaEntity, RateChange, Traffic,
 };
+use crate::catalog::configs::{CONFIGURED_GROUPS_MAX, ConfigChanges, ConfigResource};
 use crate::catalog::kafka::{Acl, KafkaCommand};
-use crate::catalog::{Catalog, FeatureLevel, Reply};
+use crate::catalog::replica_order::is_permutation;
+use crate::catalog::{Catalog, FeatureLevel, ReplicaOrder, Reply, Topic};
 use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 
@@ -31,6 +36,12 @@ pub(super) fn apply(
         }
         KafkaCommand::AlterClientQuota { entity, changes } => {
             alter_client_quota(catalog, entity, changes, batch)?;
+        }
+        KafkaCommand::AlterConfigs { resource, name, changes } => {
+            alter_configs(catalog, *resource, name, changes, batch)?;
+        }
+        KafkaCommand::OrderReplicas { shard, order } => {
+            order_replicas(catalog, *shard, order.clone(), batch)?;
         }
     }
     Ok(Reply::Done)
@@ -168,6 +179,60 @@ fn alter_client_quota(
         catalog.remove_client_quota(entity, batch);
     } else {
         catalog.put_client_quota(quota, batch);
+    }
+    Ok(())
+}
+
+fn alter_configs(
+    catalog: &mut Catalog,
+    resource: ConfigResource,
+    name: &str,
+    changes: &ConfigChanges,
+    batch: &mut WriteBatch,
+) -> Result<(), Rejection> {
+    require_level(catalog, FeatureLevel::KAFKA_CONFIGS)?;
+    let current = catalog.configs(resource).get(name).cloned().unwrap_or_default();
+    let mut configs = current.clone();
+    for (config, value) in changes {
+        match value {
+            Some(value) => configs.insert(config.clone(), value.clone()),
+            None => configs.remove(config),
+        };
+    }
+    if configs == current {
+        return Ok(());
+    }
+    if current.is_empty() && resource == ConfigResource::Group {
+        check_count("groups with configs", catalog.configs(resource).len(), CONFIGURED_GROUPS_MAX)?;
+    }
+    catalog.put_configs((resource, name.to_owned(), configs), batch);
+    Ok(())
+}
+
+fn order_replicas(
+    catalog: &mut Catalog,
+    shard: ShardId,
+    mut order: Option<ReplicaOrder>,
+    batch: &mut WriteBatch,
+) -> Result<(), Rejection> {
+    require_level(catalog, FeatureLevel::REPLICA_ORDER)?;
+    let mut placement = catalog.require_placement(shard)?.clone();
+    if let (Some(order), Some(earlier)) = (&mut order, &placement.order)
+        && is_permutation(&order.nodes, &earlier.nodes)
+    {
+        // Dropping deleted topics here bounds the row by the shard's partitions.
+        for (topic, partitions) in &earlier.partitions {
+            if catalog.topic(*topic).is_some_and(Topic::is_active) {
+                let merged = order.partitions.entry(*topic).or_default();
+                for (partition, nodes) in partitions {
+                    merged.entry(*partition).or_insert_with(|| nodes.clone());
+                }
+            }
+        }
+    }
+    if placement.order.as_deref() != order.as_ref() {
+        placement.order = order.map(Arc::new);
+        catalog.put_placement(placement, batch);
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use kontiki_storage::id::{Offset, ShardId};
 use kontiki_storage::{Family, key};
 
 use super::restore_access::AccessRows;
+use crate::catalog::configs::ConfigResource;
 use crate::catalog::restoring::{BackupCatalog, RestoreState, VERSION};
 use crate::catalog::schemas::Row;
 use crate::catalog::state::Counters;
@@ -145,6 +146,9 @@ fn finish(
     contents.subscriptions.into_values().for_each(|row| catalog.put_subscription(row, batch));
     access.add_to(catalog, batch);
     contents.parameters.into_values().for_each(|row| catalog.put_parameter(row, batch));
+    // The configs of brokers belong to the nodes of the original cluster.
+    let groups = contents.configs.into_iter().filter(|row| row.0 == ConfigResource::Group);
+    groups.for_each(|row| catalog.put_configs(row, batch));
     if let Some(restoring) = &mut catalog.restoring {
         restoring.parts.clear();
     }

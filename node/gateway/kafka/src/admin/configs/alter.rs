@@ -7,9 +7,10 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse, ApiKey};
 use kontiki_broker::Kind as ErrorKind;
 use kontiki_broker::access::{Kind, Right};
+use kontiki_broker::configs::{ConfigChanges, ConfigResource};
 
 use super::changes::{ConfigChange, SettingChanges};
-use super::{entry, node, resource};
+use super::{dynamic, entry, node, resource};
 use crate::admin::placement::Placement;
 use crate::admin::{AdminError, error_fields};
 use crate::api::{Api, RequestContext};
@@ -56,7 +57,7 @@ pub(super) enum UnlistedConfigs {
     Reset,
 }
 
-/// A config change for one topic or broker.
+/// A config change for one topic, broker or group.
 pub(super) struct ConfigAlteration<'a> {
     pub(super) kind: i8,
     pub(super) name: &'a str,
@@ -79,7 +80,8 @@ impl ConfigAlteration<'_> {
         match self.kind {
             // Box the large future, to keep the enclosing futures small.
             resource::TOPIC => Box::pin(self.alter_topic(call, requested)).await,
-            resource::NODE => self.alter_broker(call, &requested),
+            resource::NODE => Box::pin(self.alter_broker(call, requested)).await,
+            resource::GROUP => Box::pin(self.alter_group(call, requested)).await,
             kind => {
                 let reason = format!("resource type {kind} has no configs");
                 Err(AdminError::new(ResponseError::InvalidConfig, reason))
@@ -119,19 +121,28 @@ impl ConfigAlteration<'_> {
         altered.map(drop).map_err(|error| changes.to_admin_error(&error))
     }
 
-    /// Broker configs come from the configuration file, so only no-op changes are accepted.
-    fn alter_broker(
+    async fn alter_group(
         &self,
         call: &RequestContext,
-        requested: &BTreeMap<&str, ConfigChange<'_>>,
+        requested: BTreeMap<&str, ConfigChange<'_>>,
     ) -> Result<(), AdminError> {
-        let permitted = call.session.client().may_on_configs(Right::Alter, Kind::Cluster, "");
-        if permitted.as_ref().is_err_and(|error| error.kind == ErrorKind::Denied) {
-            call.session.audit_denial("alter_configs", Kind::Cluster.name(), "");
-        }
-        permitted.map_err(AdminError::of_cluster)?;
+        authorize(call, "alter_group_configs", Kind::Group, self.name)?;
+        let (session, group) = (&call.session, ConfigResource::Group);
+        let changes = self.dynamic_changes(group, &requested)?;
+        dynamic::check_timeouts(session, self.name, &changes)?;
+        let altered = session.alter_kafka_configs(group, self.name, changes, self.validate_only);
+        altered.await.map_err(|error| AdminError::of(&error, Kind::Group))
+    }
+
+    /// Most broker configs come from the configuration file, and accept only no-op changes.
+    async fn alter_broker(
+        &self,
+        call: &RequestContext,
+        mut requested: BTreeMap<&str, ConfigChange<'_>>,
+    ) -> Result<(), AdminError> {
+        authorize(call, "alter_configs", Kind::Cluster, "")?;
         let settings = node::settings(call, self.name)?;
-        for (name, change) in requested {
+        for (name, change) in &requested {
             let is_unchanged = match change {
                 ConfigChange::Set(value) => {
                     settings.iter().any(|one| one.name == *name && one.value == *value)
@@ -139,13 +150,45 @@ impl ConfigAlteration<'_> {
                 ConfigChange::Reset | ConfigChange::Subtract(_) => true,
                 ConfigChange::Append(_) => false,
             };
-            if !is_unchanged {
+            if !is_unchanged && !dynamic::is_alterable(name) {
                 let reason = format!(
                     "cannot alter broker config {name}: change it in the node's configuration file"
                 );
                 return Err(AdminError::new(ResponseError::InvalidConfig, reason));
             }
         }
-        Ok(())
+        requested.retain(|name, _| dynamic::is_alterable(name));
+        let (session, broker) = (&call.session, ConfigResource::Broker);
+        let changes = self.dynamic_changes(broker, &requested)?;
+        let altered = session.alter_kafka_configs(broker, self.name, changes, self.validate_only);
+        altered.await.map_err(AdminError::of_cluster)
     }
+
+    fn dynamic_changes(
+        &self,
+        resource: ConfigResource,
+        requested: &BTreeMap<&str, ConfigChange<'_>>,
+    ) -> Result<ConfigChanges, AdminError> {
+        let mut changes = match self.unlisted {
+            UnlistedConfigs::Keep => ConfigChanges::new(),
+            UnlistedConfigs::Reset => dynamic::deletions(resource),
+        };
+        changes.extend(dynamic::parse(resource, requested)?);
+        Ok(changes)
+    }
+}
+
+/// Checks that the client may alter the configs of a resource. A denial takes precedence over an
+/// invalid value, and is audited under `verb`.
+fn authorize(
+    call: &RequestContext,
+    verb: &'static str,
+    kind: Kind,
+    name: &str,
+) -> Result<(), AdminError> {
+    let permitted = call.session.client().may_on_configs(Right::Alter, kind, name);
+    if permitted.as_ref().is_err_and(|error| error.kind == ErrorKind::Denied) {
+        call.session.audit_denial(verb, kind.name(), name);
+    }
+    permitted.map_err(|error| AdminError::of(&error, kind))
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::entry::{self, ConfigEntry, ConfigSource};
-use super::{node, resource};
+use super::{dynamic, node, resource};
 use crate::admin::placement::Placement;
 use crate::admin::{AdminError, error_fields};
 use crate::api::{Api, RequestContext};
@@ -37,7 +37,10 @@ impl Api for DescribeConfigs {
                 found.retain(|one| names.iter().any(|name| **name == *one.name));
             }
             let configs = found.into_iter().map(|one| {
-                let is_read_only = requested.resource_type != resource::TOPIC || one.is_role();
+                let is_read_only = match requested.resource_type {
+                    resource::NODE => !dynamic::is_alterable(one.name),
+                    _ => one.is_role(),
+                };
                 let documentation = documentation.then(|| text(one.documentation));
                 let shown = if synonyms { self::synonyms(&one) } else { Vec::new() };
                 DescribeConfigsResourceResult::default()
@@ -72,8 +75,8 @@ async fn settings(
             Ok(entry::of_topic(&settings, &given, Placement::of(&call.session)?.quorum()))
         }
         resource::NODE => node::settings(call, name),
-        // These resources have no configurable values.
-        resource::GROUP | resource::CLIENT_METRICS => Ok(Vec::new()),
+        resource::GROUP => dynamic::of_group(&call.session, name),
+        resource::CLIENT_METRICS => Ok(Vec::new()),
         kind => {
             let reason = format!("resource type {kind} has no configs");
             Err(AdminError::new(ResponseError::InvalidRequest, reason))

@@ -10,10 +10,16 @@ use super::table::{self, ConfigMapping, ConfigType, ROLE_SETTINGS};
 pub(in crate::admin) enum ConfigSource {
     /// Set explicitly on the topic.
     Topic = 1,
+    /// Set by a client for one broker.
+    Broker = 2,
+    /// Set by a client as the default of all brokers.
+    AllBrokers = 3,
     /// Set in the node's configuration.
     Node = 4,
     /// Not set: the default applies.
     Default = 5,
+    /// Set explicitly on the group.
+    Group = 8,
 }
 
 /// A config with its current value.

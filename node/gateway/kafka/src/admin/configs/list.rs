@@ -1,4 +1,4 @@
-//! `ListConfigResources`: the topics and brokers that have configs.
+//! `ListConfigResources`: the topics, brokers and groups that have configs.
 
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ApiKey, ListConfigResourcesRequest, ListConfigResourcesResponse};
@@ -36,7 +36,8 @@ impl Api for ListConfigResources {
         let topics = topics.map(|topic| (resource::TOPIC, topic.topic));
         let nodes = found.nodes.into_iter().map(|node| (resource::NODE, node.node.to_string()));
         let requested = request.resource_types;
-        let all = topics.chain(nodes);
+        let groups = call.session.configured_groups().into_iter().map(|it| (resource::GROUP, it));
+        let all = topics.chain(nodes).chain(groups);
         let all = all.filter(|(kind, _)| requested.is_empty() || requested.contains(kind));
         let resources = all.map(|(kind, name)| {
             ConfigResource::default().with_resource_type(kind).with_resource_name(text(name))

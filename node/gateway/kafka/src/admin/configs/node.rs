@@ -8,6 +8,7 @@ use kontiki_broker::metadata::TopicSelector;
 use kontiki_broker::options::{GroupOptions, TransactionOptions};
 use kontiki_broker::topics::settings;
 
+use super::dynamic;
 use super::entry::{self, ConfigEntry, ConfigSource};
 use super::table::ConfigType;
 use crate::Options;
@@ -15,15 +16,15 @@ use crate::admin::AdminError;
 use crate::admin::placement::Placement;
 use crate::api::RequestContext;
 
-/// Returns the configs of the broker whose ID is `name`. An empty name means the cluster-wide
-/// dynamic defaults, which cannot be set and are always empty.
+/// Returns the configs of the broker whose ID is `name`. An empty name means the defaults that
+/// clients have set for all brokers.
 ///
 /// Clients send this request to the broker in question. If all nodes share one address, another
 /// node may respond with its own configuration.
 pub(super) fn settings(call: &RequestContext, name: &str) -> Result<Vec<ConfigEntry>, AdminError> {
     let options = call.session.node_options().map_err(AdminError::of_cluster)?;
     if name.is_empty() {
-        return Ok(Vec::new());
+        return dynamic::of_broker(&call.session, name);
     }
     let found =
         call.session.metadata(TopicSelector::ByName(Vec::new())).map_err(AdminError::of_cluster)?;
@@ -53,6 +54,7 @@ pub(super) fn settings(call: &RequestContext, name: &str) -> Result<Vec<ConfigEn
         all.extend(transaction_configs(&options.transactions, &placement));
     }
     all.extend(topic_defaults(placement.quorum())?);
+    all.extend(dynamic::of_broker(&call.session, name)?);
     all.sort_unstable_by_key(|one| one.name);
     Ok(all)
 }

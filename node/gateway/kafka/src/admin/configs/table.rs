@@ -83,7 +83,7 @@ pub(super) const NO_CLEANUP: &str = "none";
 pub(super) const ROLE_SETTINGS: [&str; 3] = ["event_store", "lookups", "schema_subject"];
 
 /// Kafka uses `Long.MAX_VALUE` for "unlimited".
-const NO_LIMIT: &str = "9223372036854775807";
+pub(super) const NO_LIMIT: &str = "9223372036854775807";
 const LIMITS: &[ValueMapping] = &[(NO_LIMIT, "-1")];
 const COMPRESSIONS: &[ValueMapping] = &[
     ("producer", "producer"),
@@ -105,7 +105,7 @@ const RECENT_MS: &str =
 const NO_FLUSH: &str = "No effect: kontiki.durability determines when a write is acknowledged.";
 const NO_COMPRESSION_LEVEL: &str = "No effect: nodes compress at a fixed level.";
 const NO_TIERED_STORAGE: &str = "No effect: tiered storage is not supported.";
-const UNTHROTTLED: &str = "No effect: replication is not throttled per topic.";
+const UNTHROTTLED: &str = "No effect: a broker's throttled rate applies to all moving shards.";
 
 use ConfigMapping::{Fixed, Ignored, Limit, Native, Quorum, Segment};
 use ConfigType::{Boolean, Double, Int, List, Long, String};

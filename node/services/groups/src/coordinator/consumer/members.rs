@@ -125,7 +125,9 @@ impl Member {
     /// Applies a heartbeat's settings. Returns whether the group needs a new assignment.
     pub(super) fn update(&mut self, context: &mut Context<'_>, request: Heartbeat) -> bool {
         let row = &mut self.row;
-        row.session_ms = request.session_ms.unwrap_or(row.session_ms);
+        let session_ms = request.session_ms.unwrap_or(context.limits.session_ms);
+        *context.changed |= row.session_ms != session_ms;
+        row.session_ms = session_ms;
         row.rebalance_ms = request.rebalance_ms.unwrap_or(row.rebalance_ms);
         if request.connection == Some(0) {
             // A removed member rejoins with the same id but a new row. A random first number keeps

@@ -383,6 +383,19 @@ fn a_member_that_misses_several_epochs_stays_and_keeps_its_partitions() {
 }
 
 #[test]
+fn a_new_session_timeout_applies_from_the_next_heartbeat_and_after_a_failover() {
+    let (mut group, mut ann) = (Group::new(), Client::default());
+    send_heartbeat(&mut group, &mut ann);
+    group.coordinator.set_timeouts(60_000, 1_000);
+    send_heartbeat(&mut group, &mut ann);
+    group.fail_over();
+    group.advance(59_000);
+    assert!(!group.coordinator.is_empty());
+    group.advance(2_000);
+    assert!(group.coordinator.is_empty());
+}
+
+#[test]
 fn rejected_member_is_not_added() {
     let mut group = Group::new();
     let too_short = Heartbeat {

@@ -1,0 +1,197 @@
+//! The configs of groups and brokers that clients can change. The catalog stores them.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::ResponseError;
+use kontiki_broker::Session;
+use kontiki_broker::access::Kind;
+use kontiki_broker::configs::{
+    ConfigChanges, ConfigResource, Configs, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, THROTTLED_RATE,
+};
+
+use super::changes::ConfigChange;
+use super::entry::{ConfigEntry, ConfigSource};
+use super::table::ConfigType::{self, Boolean, Int, Long};
+use super::table::NO_LIMIT;
+use crate::admin::AdminError;
+
+/// A config's name, type, default, minimum (if it is a number) and documentation.
+type Definition = (&'static str, ConfigType, &'static str, i64, &'static str);
+
+const NO_COUNTERPART: &str = "No effect: it tunes a mechanism that only Kafka has.";
+
+/// The configs of a consumer group. The node's settings have the session timeout's default and
+/// range.
+const GROUP: &[Definition] = &[
+    ("consumer.assignment.interval.ms", Int, "0", -1, NO_COUNTERPART),
+    ("consumer.assignor.offload.enable", Boolean, "false", 0, NO_COUNTERPART),
+    (
+        HEARTBEAT_INTERVAL,
+        Int,
+        "5000",
+        100,
+        "The heartbeat interval, at most a third of the session timeout. If it is not set, it is \
+         500 to 5000, depending on the number of groups.",
+    ),
+    (SESSION_TIMEOUT, Int, "", 1, "The time without a heartbeat after which a member is removed."),
+];
+
+/// The broker configs that can be changed. Those without an effect only tune performance in Kafka.
+const BROKER: &[Definition] = &[
+    (
+        THROTTLED_RATE,
+        Long,
+        NO_LIMIT,
+        0,
+        "The bytes per second at which a node sends moving shards.",
+    ),
+    (
+        "follower.replication.throttled.rate",
+        Long,
+        NO_LIMIT,
+        0,
+        "No effect: only the sending node limits a copy.",
+    ),
+    ("replica.alter.log.dirs.io.max.bytes.per.second", Long, NO_LIMIT, 0, NO_COUNTERPART),
+    ("background.threads", Int, "10", 1, NO_COUNTERPART),
+    ("log.cleaner.backoff.ms", Long, "15000", 0, NO_COUNTERPART),
+    ("log.cleaner.dedupe.buffer.size", Long, "134217728", 1, NO_COUNTERPART),
+    ("log.cleaner.io.buffer.size", Int, "524288", 0, NO_COUNTERPART),
+    ("log.cleaner.threads", Int, "1", 1, NO_COUNTERPART),
+    ("num.io.threads", Int, "8", 1, NO_COUNTERPART),
+    ("num.network.threads", Int, "3", 1, NO_COUNTERPART),
+    ("num.recovery.threads.per.data.dir", Int, "2", 1, NO_COUNTERPART),
+    ("num.replica.fetchers", Int, "1", 1, NO_COUNTERPART),
+];
+
+fn definitions(resource: ConfigResource) -> &'static [Definition] {
+    match resource {
+        ConfigResource::Group => GROUP,
+        ConfigResource::Broker => BROKER,
+    }
+}
+
+/// Whether clients can change a broker config.
+pub(super) fn is_alterable(name: &str) -> bool {
+    BROKER.iter().any(|it| it.0 == name)
+}
+
+/// Returns the changes that delete all configs of a resource.
+pub(super) fn deletions(resource: ConfigResource) -> ConfigChanges {
+    definitions(resource).iter().map(|it| (it.0.to_owned(), None)).collect()
+}
+
+/// Returns the entry of a config, with its value in the first of `layers` that has one.
+fn entry(
+    definition: &Definition,
+    default: &str,
+    layers: &[(Configs, ConfigSource)],
+) -> ConfigEntry {
+    let (name, kind, _, _, documentation) = *definition;
+    let set = layers.iter().find_map(|(all, source)| Some((all.get(name)?.as_str(), *source)));
+    let (value, source) = set.unwrap_or((default, ConfigSource::Default));
+    let (value, default) = (value.to_owned(), (name, default.to_owned()));
+    ConfigEntry { name, value, source, default, kind, documentation }
+}
+
+/// Returns the configs of a group, which need not exist.
+pub(super) fn of_group(session: &Session, group: &str) -> Result<Vec<ConfigEntry>, AdminError> {
+    let set = session.kafka_configs(ConfigResource::Group, group);
+    let layers = [(set.map_err(|it| AdminError::of(&it, Kind::Group))?, ConfigSource::Group)];
+    if group.is_empty() {
+        return Err(AdminError::invalid_request("the group name is empty: name a group"));
+    }
+    let session_ms = session.group_options().session_ms.to_string();
+    let entries = GROUP.iter().map(|it| {
+        let default = if it.0 == SESSION_TIMEOUT { session_ms.as_str() } else { it.2 };
+        entry(it, default, &layers)
+    });
+    Ok(entries.collect())
+}
+
+/// Returns the alterable configs of a broker. For the empty name, returns the defaults that are set
+/// for all brokers.
+pub(super) fn of_broker(session: &Session, name: &str) -> Result<Vec<ConfigEntry>, AdminError> {
+    let set = |name: &str| {
+        session.kafka_configs(ConfigResource::Broker, name).map_err(AdminError::of_cluster)
+    };
+    let own = if name.is_empty() { Configs::new() } else { set(name)? };
+    let layers = [(own, ConfigSource::Broker), (set("")?, ConfigSource::AllBrokers)];
+    let entries = BROKER.iter().map(|it| entry(it, it.2, &layers));
+    Ok(entries.filter(|it| !name.is_empty() || it.source != ConfigSource::Default).collect())
+}
+
+/// Validates the requested changes, and returns them with their values in canonical form.
+pub(super) fn parse(
+    resource: ConfigResource,
+    requested: &BTreeMap<&str, ConfigChange<'_>>,
+) -> Result<ConfigChanges, AdminError> {
+    let mut changes = ConfigChanges::new();
+    for (name, change) in requested {
+        let definition = definitions(resource).iter().find(|it| it.0 == *name);
+        let value = match (definition, change) {
+            (None, ConfigChange::Reset) => continue,
+            (None, _) => return Err(unknown(name)),
+            (Some(_), ConfigChange::Reset) => None,
+            (Some(it), ConfigChange::Set(value)) => Some(parse_value(it, value.trim())?),
+            (Some(_), ConfigChange::Append(_) | ConfigChange::Subtract(_)) => {
+                return Err(invalid(format!("config {name} is not a list: use the SET operation")));
+            }
+        };
+        changes.insert((*name).to_owned(), value);
+    }
+    Ok(changes)
+}
+
+fn parse_value(definition: &Definition, value: &str) -> Result<String, AdminError> {
+    let (name, kind, _, min, _) = *definition;
+    let expected = match value.parse::<i64>() {
+        _ if !kind.accepts(value) => format!("type {kind:?}"),
+        Ok(number) if number < min => format!("at least {min}"),
+        Ok(number) => return Ok(number.to_string()),
+        Err(_) => return Ok(value.to_ascii_lowercase()),
+    };
+    Err(invalid(format!("invalid value for config {name}={value}: expected {expected}")))
+}
+
+/// Checks the session timeout and heartbeat interval that a group has after `changes`.
+pub(super) fn check_timeouts(
+    session: &Session,
+    group: &str,
+    changes: &ConfigChanges,
+) -> Result<(), AdminError> {
+    let (current, options) = (of_group(session, group)?, session.group_options());
+    let value_of = |name: &str| {
+        let stored = current.iter().find(|it| it.name == name && it.source == ConfigSource::Group);
+        let value = changes.get(name).map_or(stored.map(|it| &it.value), Option::as_ref);
+        value.and_then(|value| value.parse::<u32>().ok())
+    };
+    let (min, max) = (options.session_min_ms, options.session_max_ms);
+    let session_ms = value_of(SESSION_TIMEOUT);
+    if let Some(ms) = session_ms.filter(|ms| !(min..=max).contains(ms)) {
+        return Err(invalid(format!(
+            "invalid value for config {SESSION_TIMEOUT}={ms}: expected {min} to {max} \
+             (broker.groups.session_min_ms and session_max_ms)"
+        )));
+    }
+    let session_ms = session_ms.unwrap_or(options.session_ms);
+    match value_of(HEARTBEAT_INTERVAL) {
+        Some(ms) if ms >= session_ms => Err(invalid(format!(
+            "{HEARTBEAT_INTERVAL}={ms} must be less than {SESSION_TIMEOUT}={session_ms}"
+        ))),
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn unknown(name: &str) -> AdminError {
+    let reason = match name.split('.').next() {
+        Some("share" | "errors") => "share groups are not supported",
+        Some("streams") => "group.protocol=streams is not supported",
+        Some(_) | None => "it is unknown; DescribeConfigs lists the valid names",
+    };
+    invalid(format!("cannot set config {name}: {reason}"))
+}
+
+fn invalid(reason: String) -> AdminError {
+    AdminError::new(ResponseError::InvalidConfig, reason)
+}
