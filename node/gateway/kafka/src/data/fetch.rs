@@ -45,7 +45,8 @@ impl Api for Fetch {
             read_committed: request.isolation_level == READ_COMMITTED,
             ..FetchResult::default()
         };
-        if request.session_id != 0 {
+        // With epoch 0 or -1, a request lists all its partitions, whatever its id (KIP-227).
+        if request.session_id != 0 && !matches!(request.session_epoch, -1 | 0) {
             return FetchResult { error: ResponseError::FetchSessionIdNotFound.code(), ..response };
         }
         let client_id = call.client_id.as_deref().unwrap_or_default();
