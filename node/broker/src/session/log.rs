@@ -2,13 +2,14 @@
 
 use std::pin::pin;
 
+use bytes::Bytes;
 use kontiki_access::{Kind, Right};
 use kontiki_events::skip::{self, Skipped};
 use kontiki_log::ProducerInfo;
 use kontiki_log::browse::{Browse, BrowsePage};
 use kontiki_log::fetch::{self, FetchPartition, FetchedPartition, ReaderControl, ReaderOutput};
 use kontiki_log::offsets::{FoundOffset, Query};
-use kontiki_log::produce::{self, ProduceAck, Resumption, Semantics};
+use kontiki_log::produce::{self, ProduceAck, RecordFault, Resumption, Semantics};
 use kontiki_log::records::DeleteTarget;
 use kontiki_log::subscriptions::{
     NewSubscription, SubscribeParams, SubscriptionPage, SubscriptionStream,
@@ -38,6 +39,19 @@ impl Session {
     #[must_use]
     pub fn resumption(&self, topic: &str, partition: u32) -> Resumption {
         self.services.log.resumption(topic, partition)
+    }
+
+    /// Returns the index and fault of the first `limit` invalid records of a Kafka batch. Call it
+    /// only for a partition that has refused an authorized write.
+    #[must_use]
+    pub fn invalid_records(
+        &self,
+        topic: &str,
+        partition: u32,
+        batch: Bytes,
+        limit: usize,
+    ) -> Vec<(i32, RecordFault)> {
+        self.services.log.invalid_records(topic, partition, batch, limit)
     }
 
     /// Whether this node can confirm that a position has this leader epoch. Call it only for a

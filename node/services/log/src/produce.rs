@@ -3,6 +3,7 @@
 
 mod batcher;
 mod check;
+mod invalid;
 mod semantics;
 
 use std::fmt;
@@ -26,6 +27,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::batcher::Batcher;
 use self::batcher::{CoalescedWrite, InFlightGuard, SmallWrite};
+pub use self::invalid::RecordFault;
 pub use self::semantics::{Resumption, Semantics};
 use crate::Log;
 pub use kontiki_shards::batch::Record;

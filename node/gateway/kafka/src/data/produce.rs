@@ -1,6 +1,7 @@
 //! `Produce`: appends record batches, which are stored as received.
 
 mod idempotent;
+mod invalid;
 mod transactional;
 
 use std::collections::BTreeSet;
@@ -22,7 +23,7 @@ use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::options::bounds;
 use kontiki_broker::produce::{self, Acks, Data, PartitionRecords, ProduceAck, Semantics};
 use kontiki_broker::validation::refused_index;
-use kontiki_broker::{Error, Kind, Routing, Session};
+use kontiki_broker::{Code, Error, Kind, Routing, Session};
 use uuid::Uuid;
 
 use super::leaders::{Endpoint, Leaders};
@@ -137,13 +138,15 @@ fn split<T>(mut all: Vec<T>, max: usize) -> Vec<Vec<T>> {
 struct PartitionError {
     code: ResponseError,
     message: String,
-    /// The index of the record that made the batch fail, if it is known.
-    record: Option<i32>,
+    /// The index of each record that made the batch fail, with the reason.
+    records: Vec<(i32, StrBytes)>,
+    /// Whether the partition has refused the batch for a reason that some of its records may cause.
+    may_have_invalid_records: bool,
 }
 
 impl PartitionError {
     fn new(code: ResponseError, text: impl Into<String>) -> Self {
-        Self { code, message: text.into(), record: None }
+        Self { code, message: text.into(), records: Vec::new(), may_have_invalid_records: false }
     }
 }
 
@@ -158,7 +161,16 @@ impl From<Error> for PartitionError {
             code(&error, ResourceKind::Topic)
         };
         let record = refused_index(&error).and_then(|index| i32::try_from(index).ok());
-        Self { code, message: error.detail, record }
+        let records = record.map(|index| (index, StrBytes::from_string(error.detail.clone())));
+        Self {
+            code,
+            records: records.into_iter().collect(),
+            may_have_invalid_records: matches!(
+                error.code,
+                Code::INVALID_BATCH | Code::INVALID_TIMESTAMP
+            ),
+            message: error.detail,
+        }
     }
 }
 
@@ -212,11 +224,11 @@ impl ProducePlan {
                 let text = "topic with this id does not exist: it may have been deleted";
                 return Some(PartitionError::new(ResponseError::UnknownTopicId, text));
             }
-            let (Ok(partition), Some(batch)) = (u32::try_from(data.index), data.records) else {
-                let text = "records are missing or the partition index is negative";
-                return Some(PartitionError::new(ResponseError::InvalidRecord, text));
+            let Ok(partition) = u32::try_from(data.index) else {
+                let text = "the partition index is negative: partitions are numbered from 0";
+                return Some(PartitionError::new(ResponseError::UnknownTopicOrPartition, text));
             };
-            let data = Data::Batch(batch);
+            let data = Data::Batch(data.records.unwrap_or_default());
             self.records.push(PartitionRecords { topic: topic.clone(), partition, data });
             None
         };
@@ -245,7 +257,7 @@ impl ProducePlan {
         topics
     }
 
-    fn outcome(&self, call: &RequestContext, topics: Vec<TopicOutcomes>) -> ProduceOutcome {
+    fn outcome(&self, call: &RequestContext, mut topics: Vec<TopicOutcomes>) -> ProduceOutcome {
         if self.acks == 0 {
             let failed =
                 topics.into_iter().flat_map(|(_, outcomes)| outcomes).find_map(Result::err);
@@ -253,6 +265,7 @@ impl ProducePlan {
                 ProduceOutcome::Failed(rejection.message)
             });
         }
+        invalid::explain(&call.session, &mut topics);
         let leaders = leaders(&call.session, call.version, &topics);
         let mut leader_nodes = BTreeSet::new();
         let mut responses = Vec::with_capacity(topics.len());
@@ -330,13 +343,13 @@ fn response(
             }),
         Err(rejection) => {
             let text = StrBytes::from_string(rejection.message);
-            let record_error = rejection.record.map(|index| {
+            let record_errors = rejection.records.into_iter().map(|(index, reason)| {
                 BatchIndexAndErrorMessage::default()
                     .with_batch_index(index)
-                    .with_batch_index_error_message(Some(text.clone()))
+                    .with_batch_index_error_message(Some(reason))
             });
             response
-                .with_record_errors(record_error.into_iter().collect())
+                .with_record_errors(record_errors.collect())
                 .with_error_code(rejection.code.code())
                 .with_base_offset(-1)
                 .with_error_message((version >= ERROR_MESSAGE_SINCE).then_some(text))

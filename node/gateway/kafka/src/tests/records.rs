@@ -191,6 +191,12 @@ async fn invalid_batches_are_rejected_with_a_reason() {
     let response =
         produce_batch(&mut client, 9, batch(&[&large, "b"], Compression::None, None)).await;
     assert_eq!(response.error_code, 10);
+    for records in [Bytes::new(), Bytes::from(valid.repeat(2))] {
+        assert_eq!(produce_batch(&mut client, 9, records).await.error_code, 87, "not one batch");
+    }
+    let mut negative = produce(valid.clone());
+    negative.topic_data[0].partition_data[0].index = -1;
+    assert_eq!(client.call(9, &negative).await.responses[0].partition_responses[0].error_code, 3);
     let acks = produce(valid.clone()).with_acks(2);
     let response = client.call(9, &acks).await.responses.remove(0).partition_responses.remove(0);
     assert_eq!(response.error_code, 21);
@@ -275,6 +281,10 @@ async fn invalid_fetches_get_specific_error_codes() {
     assert_eq!(read(&mut client, 12, &unknown).await.error_code, 3);
     let session = client.call(12, &fetch(0).with_session_id(7).with_session_epoch(1)).await;
     assert_eq!(session.error_code, 70);
+    for (id, epoch) in [(-1, -1), (7, -1), (7, 0)] {
+        let full = fetch(0).with_session_id(id).with_session_epoch(epoch);
+        assert_eq!(values(&read(&mut client, 12, &full).await).len(), 1, "{id} {epoch}");
+    }
 }
 
 #[tokio::test]

@@ -42,6 +42,31 @@ async fn timestamp_limits_apply_to_each_record() {
 }
 
 #[tokio::test]
+async fn every_invalid_record_is_named() {
+    let (node, mut client) = setup().await;
+    let settings = [("cleanup_policy".to_owned(), "compact".to_owned())].into();
+    node.session().alter_topic(TOPIC, settings, Vec::new(), false).await.unwrap();
+    let (now, key) = (now_ms(), Some(&b"key"[..]));
+    let (valid, keyless, early) = ((now, key), (now, None), (now + 2 * HOUR_MS, key));
+    for compression in [Compression::None, Compression::Zstd] {
+        for (records, expected) in [
+            ([valid, keyless, valid, keyless], (87, vec![1, 3])),
+            ([early, valid, early, valid], (32, vec![0, 2])),
+            ([valid, keyless, early, valid], (32, vec![1, 2])),
+        ] {
+            let mut builder = BatchBuilder::new(Limits::default());
+            for (timestamp, key) in records {
+                builder.push(timestamp, key, Some(&[b'x'; 1_000]), &[]).expect("the record fits");
+            }
+            let bytes = builder.finish(compression, None).expect("a batch").into_bytes();
+            let response = produce_batch(&mut client, 9, bytes).await;
+            let named: Vec<i32> = response.record_errors.iter().map(|it| it.batch_index).collect();
+            assert_eq!((response.error_code, named), expected, "{compression}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn the_size_limit_counts_the_compressed_batch() {
     let (_node, mut client) = setup().await;
     let value = "x".repeat(12 << 20);
