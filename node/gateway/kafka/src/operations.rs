@@ -22,7 +22,22 @@ pub(crate) fn allowed(client: &Client, kind: Kind, name: &str) -> i32 {
     let on_resource = OPERATIONS.iter().filter(|(_, right)| client.allowed(*right, kind, name));
     let on_configs =
         CONFIG_OPERATIONS.iter().filter(|(_, right)| client.allowed_on_configs(*right, kind, name));
-    on_resource.chain(on_configs).fold(0, |all, (operation, _)| all | 1 << *operation as u32)
+    let granted = bits(on_resource.chain(on_configs).map(|(operation, _)| *operation));
+    // Kafka reports only the operations that exist for the kind of resource.
+    if kind == Kind::Group {
+        granted & !bits([AclOperation::Write, AclOperation::Create, AclOperation::Alter])
+    } else if kind == Kind::Cluster {
+        let unrestricted = client.may_do_everything().then_some(AclOperation::ClusterAction);
+        // Idempotence needs no permission of its own.
+        let implied = bits(unrestricted.into_iter().chain([AclOperation::IdempotentWrite]));
+        implied | (granted & !bits([AclOperation::Read, AclOperation::Write, AclOperation::Delete]))
+    } else {
+        granted
+    }
+}
+
+fn bits(operations: impl IntoIterator<Item = AclOperation>) -> i32 {
+    operations.into_iter().fold(0, |all, operation| all | 1 << operation as u32)
 }
 
 #[cfg(test)]
@@ -30,8 +45,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unrestricted_client_has_all_topic_operations() {
-        let all = allowed(&Client::anonymous(), Kind::Topic, "t");
-        assert_eq!(all, 0b1101_1111_1000);
+    fn an_unrestricted_client_has_the_operations_of_each_kind() {
+        let all = |kind| allowed(&Client::anonymous(), kind, "t");
+        assert_eq!(all(Kind::Topic), 0b1101_1111_1000);
+        assert_eq!(all(Kind::Group), 0b1101_0100_1000);
+        assert_eq!(all(Kind::Cluster), 0b1_1111_1010_0000);
     }
 }
