@@ -339,9 +339,7 @@ impl ClassicGroup {
             .get_mut(&sync.member)
             .expect("the member was checked above")
             .renew_session(now);
-        if matches!(self.phase, Phase::Joining { .. }) {
-            return Err(GroupRejection::Rebalancing);
-        }
+        self.check_not_joining(&sync.member, sync.generation, *context.epoch)?;
         if sync.generation != *context.epoch {
             return Err(GroupRejection::IllegalGeneration);
         }
@@ -388,14 +386,27 @@ impl ClassicGroup {
         self.check_member(&request.member, request.instance.as_deref())?;
         let member = self.members.get_mut(&request.member).expect("the member was checked above");
         member.renew_session(context.now());
-        if matches!(self.phase, Phase::Joining { .. }) {
-            return Err(GroupRejection::Rebalancing);
-        }
+        self.check_not_joining(&request.member, request.generation, *context.epoch)?;
         if request.generation == *context.epoch {
             Ok(())
         } else {
             Err(GroupRejection::IllegalGeneration)
         }
+    }
+
+    /// Makes a member rejoin during the join phase. One that has missed a generation must first
+    /// learn that it has lost its partitions.
+    fn check_not_joining(&self, id: &str, sent: u32, epoch: u32) -> Result<(), GroupRejection> {
+        if !matches!(self.phase, Phase::Joining { .. }) {
+            return Ok(());
+        }
+        let own = self.members.get(id).and_then(|member| member.row.generation);
+        let is_current = sent == own.unwrap_or(epoch);
+        Err(if is_current {
+            GroupRejection::Rebalancing
+        } else {
+            GroupRejection::IllegalGeneration
+        })
     }
 
     pub(crate) fn leave(

@@ -140,6 +140,10 @@ fn members_join_and_receive_the_leaders_assignments() {
     );
     let third = group.submit(CoordinatorRequest::Join(join("", None)));
     assert_eq!(group.call(heartbeat(&first)), Err(GroupRejection::Rebalancing));
+    let stale = JoinResponse { generation: first.generation - 1, ..first.clone() };
+    for request in [heartbeat(&stale), CoordinatorRequest::Sync(sync(&stale))] {
+        assert_eq!(group.call(request), Err(GroupRejection::IllegalGeneration));
+    }
     // A member may still commit before it rejoins.
     let by = |of: &JoinResponse| Committer {
         member: of.member.clone(),
