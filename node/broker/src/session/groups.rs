@@ -5,7 +5,7 @@ use std::pin::pin;
 use kontiki_access::{Client, Kind, Right};
 use kontiki_groups::admin::GroupPage;
 use kontiki_groups::coordinator::{
-    Committer, CoordinatorRequest, CoordinatorResponse, GroupDescription, Heartbeat,
+    Committer, CoordinatorRequest, CoordinatorResponse, GroupDescription, GroupState, Heartbeat,
     MemberDescription, PatternUser, Subscription,
 };
 use kontiki_groups::membership::{Join, Membership};
@@ -279,6 +279,15 @@ impl Session {
             self.services.groups.retain_topics(&mut found, &visible);
         }
         Ok(found)
+    }
+
+    /// Returns the state of a group that [`list_groups`](Self::list_groups) has returned, if its
+    /// coordinator responds. It is part of that request, so it does not count toward rate limits.
+    pub async fn group_state(&self, group: &str) -> Option<GroupState> {
+        if !self.client().allowed(Right::Describe, Kind::Group, group) {
+            return None;
+        }
+        Some(self.services.groups.describe(group, Routing::Forward).await.ok()?.state)
     }
 
     /// Returns the partitions assigned to a member, limited to topics that the client may see.

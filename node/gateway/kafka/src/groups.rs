@@ -41,6 +41,15 @@ pub(crate) const APIS: &[ApiEntry] = &[
     ApiEntry::of::<consumer_describe::ConsumerGroupDescribe>(),
 ];
 
+/// The name under which the group with the empty id is stored. Consumers that assign their own
+/// partitions can commit offsets in it; members cannot join it.
+const UNNAMED: &str = "(unnamed)";
+
+/// Returns the stored name of a group, for the APIs that accept an empty id.
+fn stored_name(id: &str) -> &str {
+    if id.is_empty() { UNNAMED } else { id }
+}
+
 /// Refuses a request whose topic names would take too much memory once each is copied for each of
 /// its partitions. An item is the length of a name and its number of partitions.
 pub(crate) fn check_name_bytes(topics: impl Iterator<Item = (usize, usize)>) -> Result<(), Error> {

@@ -11,8 +11,8 @@ use kontiki_broker::groups::coordinator::Committer;
 use kontiki_broker::groups::offsets::Offset;
 use kontiki_broker::{Error, Kind};
 
-use super::error::code;
-use super::{check_name_bytes, optional_string};
+use super::error::{code, offset_code};
+use super::{check_name_bytes, optional_string, stored_name};
 use crate::api::{Api, RequestContext};
 use crate::error;
 
@@ -30,7 +30,7 @@ impl Api for OffsetCommit {
         let committed = async {
             check_name_bytes(request.topics.iter().map(|it| (it.name.len(), it.partitions.len())))?;
             let offsets = request.topics.iter().flat_map(offsets).collect();
-            let group = &request.group_id.0;
+            let group = stored_name(&request.group_id.0);
             call.session.commit_offsets(group, committer, offsets, call.session.routing()).await
         };
         let mut outcomes = match committed.await {
@@ -39,7 +39,7 @@ impl Api for OffsetCommit {
             }
             Err(error) => {
                 let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-                vec![code(&error).code(); count].into_iter()
+                vec![offset_code(&error).code(); count].into_iter()
             }
         };
         let topics = request.topics.into_iter().map(|topic| {

@@ -33,7 +33,7 @@ impl Api for ConsumerGroupDescribe {
         let mut groups = Vec::with_capacity(request.group_ids.len());
         for group in request.group_ids {
             let entry = describe(&call, group).await;
-            groups.push(match request.include_authorized_operations {
+            groups.push(match request.include_authorized_operations && entry.error_code == 0 {
                 true => {
                     let client = call.session.client();
                     let allowed =
@@ -46,6 +46,15 @@ impl Api for ConsumerGroupDescribe {
         ConsumerGroupDescribeResponse::default()
             .with_throttle_time_ms(call.throttle_ms)
             .with_groups(groups)
+    }
+}
+
+/// Returns the consumer protocol's name for a group state.
+pub(super) fn state_name(state: GroupState) -> &'static str {
+    match state {
+        GroupState::Empty => "Empty",
+        GroupState::Joining | GroupState::Syncing | GroupState::Reconciling => "Reconciling",
+        GroupState::Stable => "Stable",
     }
 }
 
@@ -65,16 +74,11 @@ async fn describe(call: &RequestContext, group: GroupId) -> DescribedGroup {
         let failed = entry.with_error_code(ResponseError::GroupIdNotFound.code());
         return failed.with_error_message(Some(text(reason)));
     }
-    let state = match description.state {
-        GroupState::Empty => "Empty",
-        GroupState::Joining | GroupState::Syncing | GroupState::Reconciling => "Reconciling",
-        GroupState::Stable => "Stable",
-    };
     let epoch = description.epoch.cast_signed();
     let version = call.version;
     let members = description.members.into_iter();
     entry
-        .with_group_state(text(state))
+        .with_group_state(text(state_name(description.state)))
         .with_group_epoch(epoch)
         .with_assignment_epoch(epoch)
         .with_assignor_name(text(description.protocol))
@@ -96,7 +100,9 @@ fn member(
         .with_client_id(text(member.info.client))
         .with_client_host(text(format!("/{}", member.info.host)))
         .with_subscribed_topic_names(names.collect())
-        .with_subscribed_topic_regex(subscription.pattern.map(|pattern| text(pattern.text)))
+        .with_subscribed_topic_regex(Some(text(
+            subscription.pattern.map(|it| it.text).unwrap_or_default(),
+        )))
         .with_assignment(assignment(session, cluster, &member.assignment))
         .with_target_assignment(assignment(session, cluster, &member.target));
     // Type 0 is the classic protocol, and type 1 the consumer protocol of KIP-848.

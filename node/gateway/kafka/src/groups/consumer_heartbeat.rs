@@ -1,5 +1,6 @@
 //! `ConsumerGroupHeartbeat`: membership in a group that uses server-side assignment (KIP-848).
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions as OwnedPartitions;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{
@@ -30,22 +31,30 @@ impl Api for ConsumerGroupHeartbeat {
         call: RequestContext,
         request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
-        let response = ConsumerGroupHeartbeatResponse::default()
-            .with_throttle_time_ms(call.throttle_ms)
-            .with_member_id(Some(request.member_id.clone()))
-            .with_member_epoch(request.member_epoch);
+        let response =
+            ConsumerGroupHeartbeatResponse::default().with_throttle_time_ms(call.throttle_ms);
+        if let Some(reason) = malformation(&request) {
+            let failed = response.with_error_code(ResponseError::InvalidRequest.code());
+            return failed.with_error_message(Some(text(reason)));
+        }
         match send_heartbeat(&call, &request).await {
             Ok((cluster, outcome)) => {
                 // A heartbeat with all fields set comes from a member that is joining or has lost
                 // its state. Send it its assignment even if unchanged.
+                let subscribes = request.subscribed_topic_names.is_some()
+                    || request.subscribed_topic_regex.is_some();
                 let is_full_request = request.member_epoch == 0
-                    || request.rebalance_timeout_ms >= 0 && request.topic_partitions.is_some();
+                    || request.rebalance_timeout_ms >= 0
+                        && request.topic_partitions.is_some()
+                        && subscribes;
                 let assignment = (is_full_request || outcome.changed).then(|| {
                     let partitions = encode_assignment(cluster, &outcome.assignment);
                     Assignment::default().with_topic_partitions(partitions)
                 });
+                let member =
+                    if outcome.epoch < 0 { request.member_id } else { text(outcome.member) };
                 response
-                    .with_member_id(Some(text(outcome.member)))
+                    .with_member_id(Some(member))
                     .with_member_epoch(outcome.epoch)
                     .with_heartbeat_interval_ms(outcome.heartbeat_ms.cast_signed())
                     .with_assignment(assignment.filter(|_| outcome.epoch >= 0))
@@ -55,6 +64,21 @@ impl Api for ConsumerGroupHeartbeat {
                 failed.with_error_message(Some(text(error.to_string())))
             }
         }
+    }
+}
+
+/// Returns the reason why a request identifies no member or state of a member.
+fn malformation(request: &ConsumerGroupHeartbeatRequest) -> Option<&'static str> {
+    if request.group_id.0.is_empty() {
+        Some("the group id is empty: set group.id")
+    } else if request.instance_id.as_deref() == Some("") {
+        Some("the instance id is empty: set group.instance.id, or send null")
+    } else if request.member_id.is_empty() && request.member_epoch != 0 {
+        Some("the member id is empty: join with epoch 0 first")
+    } else if request.member_epoch < Heartbeat::STATIC_LEAVE_EPOCH {
+        Some("the member epoch is below -2: leave with -1, or with -2 as a static member")
+    } else {
+        None
     }
 }
 

@@ -17,7 +17,7 @@ use kontiki_broker::groups::coordinator::{
 use kontiki_broker::{Code, Session};
 
 use super::error::code;
-use super::text;
+use super::{stored_name, text};
 use crate::api::{Api, RequestContext};
 use crate::operations;
 
@@ -37,10 +37,13 @@ impl Api for DescribeGroups {
         for group in request.groups {
             let entry = describe(&call, group).await;
             let client = call.session.client();
-            groups.push(match request.include_authorized_operations && call.version >= 3 {
+            groups.push(match request.include_authorized_operations && entry.error_code == 0 {
                 true => {
-                    let allowed =
-                        operations::allowed(client, ResourceKind::Group, &entry.group_id.0);
+                    let allowed = operations::allowed(
+                        client,
+                        ResourceKind::Group,
+                        stored_name(&entry.group_id.0),
+                    );
                     entry.with_authorized_operations(allowed)
                 }
                 false => entry,
@@ -65,7 +68,9 @@ pub(super) fn state_name(state: GroupState) -> &'static str {
 
 async fn describe(call: &RequestContext, group: GroupId) -> DescribedGroup {
     let entry = DescribedGroup::default();
-    let description = match call.session.describe_group(&group.0, call.session.routing()).await {
+    let described =
+        call.session.describe_group(stored_name(&group.0), call.session.routing()).await;
+    let mut description = match described {
         Ok(description) => description,
         Err(error) if error.code == Code::UNKNOWN_GROUP => {
             let entry = entry.with_group_id(group).with_group_state(text("Dead"));
@@ -78,6 +83,14 @@ async fn describe(call: &RequestContext, group: GroupId) -> DescribedGroup {
         }
         Err(error) => return entry.with_group_id(group).with_error_code(code(&error).code()),
     };
+    if matches!(description.state, GroupState::Joining | GroupState::Syncing) {
+        // As in Kafka, because these belong to a generation that is ending or incomplete.
+        description.protocol.clear();
+        for member in &mut description.members {
+            member.metadata.clear();
+            member.encoded_assignment.clear();
+        }
+    }
     let GroupDescription { kind, protocol_type, protocol, members, .. } = description;
     let members = members.into_iter().map(|member| describe_member(&call.session, kind, member));
     entry

@@ -31,6 +31,15 @@ pub(super) fn code(failure: &Error) -> ResponseError {
     }
 }
 
+/// Like [`code`], for a request that commits or fetches offsets. Only a heartbeat fences a member.
+pub(super) fn offset_code(failure: &Error) -> ResponseError {
+    if failure.code == Code::GROUP_EPOCH_FENCED {
+        ResponseError::StaleMemberEpoch
+    } else {
+        code(failure)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

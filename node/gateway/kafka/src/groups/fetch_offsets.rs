@@ -10,12 +10,12 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{ApiKey, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use kontiki_broker::groups::coordinator::{Committer, CoordinatorRequest, Partitions};
+use kontiki_broker::groups::coordinator::{Committer, CoordinatorRequest, GroupKind, Partitions};
 use kontiki_broker::groups::offsets::Position;
-use kontiki_broker::{Error, Session};
+use kontiki_broker::{Code, Error, Session};
 
-use super::error::code;
-use super::{optional_string, text};
+use super::error::{code, offset_code};
+use super::{optional_string, stored_name, text};
 use crate::api::{Api, RequestContext};
 
 pub(crate) struct OffsetFetch;
@@ -85,17 +85,9 @@ async fn fetch_group(
     let requested = group.topics.map(|topics| {
         topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect()
     });
-    if let Ok(epoch) = u32::try_from(group.member_epoch) {
-        // Check the member's epoch by committing an empty list of offsets, so that a stale member
-        // gets an error.
-        let member = optional_string(&group.member_id).unwrap_or_default();
-        let by = Committer { member, epoch: Some(epoch), ..Committer::default() };
-        let request = CoordinatorRequest::Commit { by, partitions: Partitions::default() };
-        if let Err(error) =
-            call.session.group_request(&group.group_id.0, request, call.session.routing()).await
-        {
-            return response.with_error_code(code(&error).code());
-        }
+    let member = optional_string(&group.member_id).unwrap_or_default();
+    if let Err(error) = check_member(call, &group.group_id.0, member, group.member_epoch).await {
+        return response.with_error_code(offset_code(&error).code());
     }
     match read(call, &group.group_id.0, &requested, require_stable).await {
         Ok(found) => {
@@ -106,6 +98,31 @@ async fn fetch_group(
             response.with_topics(topics.collect())
         }
         Err(error) => response.with_error_code(code(&error).code()),
+    }
+}
+
+/// Refuses a stale member of a group with server-side assignment. Other groups ignore the member
+/// fields, and a client that names no member may leave the epoch at 0.
+async fn check_member(
+    call: &RequestContext,
+    group: &str,
+    member: String,
+    epoch: i32,
+) -> Result<(), Error> {
+    if member.is_empty() || epoch < 0 {
+        return Ok(());
+    }
+    let (session, group) = (&call.session, stored_name(group));
+    // A commit without offsets only checks the member.
+    let by = Committer { member, epoch: Some(epoch.cast_unsigned()), ..Committer::default() };
+    let request = CoordinatorRequest::Commit { by, partitions: Partitions::default() };
+    let Err(refusal) = session.group_request(group, request, session.routing()).await else {
+        return Ok(());
+    };
+    match Box::pin(session.describe_group(group, session.routing())).await {
+        Ok(found) if found.kind != GroupKind::Consumer => Ok(()),
+        Err(error) if error.code == Code::UNKNOWN_GROUP => Ok(()),
+        Ok(_) | Err(_) => Err(refusal),
     }
 }
 
@@ -123,7 +140,7 @@ async fn read(
         });
         each.collect()
     });
-    let (session, routing) = (&call.session, call.session.routing());
+    let (session, routing, group) = (&call.session, call.session.routing(), stored_name(group));
     let mut found: Vec<Fetched> = if require_stable {
         session.fetch_stable_offsets(group, named, routing).await?
     } else {

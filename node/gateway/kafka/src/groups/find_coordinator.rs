@@ -7,7 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::{Code, Error};
 
 use super::error::code;
-use super::text;
+use super::{stored_name, text};
 use crate::api::{Api, RequestContext};
 use crate::data::metadata::{broker_id, host_and_port};
 use crate::transactions;
@@ -47,7 +47,9 @@ impl Api for FindCoordinator {
 fn find(call: &RequestContext, key_type: i8, key: StrBytes) -> Coordinator {
     let session = &call.session;
     let found = match key_type {
-        GROUP => session.group_coordinator(&key).map_err(|error| (code(&error), error.to_string())),
+        GROUP => session
+            .group_coordinator(stored_name(&key))
+            .map_err(|error| (code(&error), error.to_string())),
         TRANSACTION => session
             .transaction_coordinator(&key)
             .map_err(|error| (transaction_code(&error, call.version), error.to_string())),

@@ -3,6 +3,7 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{ApiKey, JoinGroupRequest, JoinGroupResponse};
+use kontiki_broker::Code;
 use kontiki_broker::groups::coordinator::{
     CoordinatorRequest, CoordinatorResponse, JoinRequest, JoinResponse, JoinedMember, Protocol,
 };
@@ -10,6 +11,9 @@ use kontiki_broker::groups::coordinator::{
 use super::error::code;
 use super::{member_info, text};
 use crate::api::{Api, RequestContext};
+
+/// Kafka's default `group.min.session.timeout.ms`. Nodes accept shorter sessions.
+const KAFKA_SESSION_MS_MIN: i32 = 6_000;
 
 pub(crate) struct JoinGroup;
 
@@ -28,6 +32,9 @@ impl Api for JoinGroup {
             .with_protocol_name((version < 7).then(|| text("")))
             .with_member_id(member);
         let group = request.group_id.0.clone();
+        // A join without protocols never succeeds. Kafka reports its session timeout first.
+        let reports_session =
+            request.protocols.is_empty() && request.session_timeout_ms < KAFKA_SESSION_MS_MIN;
         let join_request = CoordinatorRequest::Join(join(&call, request));
         match call.session.group_request(&group, join_request, call.session.routing()).await {
             Ok(CoordinatorResponse::Joined(joined)) => build_response(response, joined),
@@ -35,6 +42,9 @@ impl Api for JoinGroup {
                 .with_member_id(text(id))
                 .with_error_code(ResponseError::MemberIdRequired.code()),
             Ok(_) => response.with_error_code(ResponseError::UnknownServerError.code()),
+            Err(error) if reports_session && error.code == Code::GROUP_OTHER_PROTOCOL => {
+                response.with_error_code(ResponseError::InvalidSessionTimeout.code())
+            }
             Err(error) => response.with_error_code(code(&error).code()),
         }
     }

@@ -3,14 +3,16 @@
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{ApiKey, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
-use kontiki_broker::groups::coordinator::GroupKind;
+use kontiki_broker::groups::coordinator::{GroupKind, GroupState};
 
 use super::error::code;
-use super::text;
+use super::{UNNAMED, consumer_describe, describe, text};
 use crate::api::{Api, RequestContext};
 
 /// Number of groups to read from the broker per call.
 const PAGE: u32 = 1_000;
+/// The first version that reports and filters states.
+const STATES_SINCE: i16 = 4;
 
 pub(crate) struct ListGroups;
 
@@ -36,10 +38,18 @@ impl Api for ListGroups {
                 if !call.session.coordinates(&name) {
                     continue;
                 }
-                let state = if head.members == 0 { "Empty" } else { "Stable" };
-                let kind = match head.kind {
-                    GroupKind::Offsets | GroupKind::Classic => "classic",
-                    GroupKind::Consumer => "consumer",
+                // Only the coordinator's memory shows a rebalance.
+                let state = match (head.members, call.version) {
+                    (0, _) | (_, ..STATES_SINCE) => GroupState::Empty,
+                    _ => Box::pin(call.session.group_state(&name))
+                        .await
+                        .unwrap_or(GroupState::Stable),
+                };
+                let (kind, state) = match head.kind {
+                    GroupKind::Offsets | GroupKind::Classic => {
+                        ("classic", describe::state_name(state))
+                    }
+                    GroupKind::Consumer => ("consumer", consumer_describe::state_name(state)),
                 };
                 if !matches_filter(&request.states_filter, state)
                     || !matches_filter(&request.types_filter, kind)
@@ -47,10 +57,13 @@ impl Api for ListGroups {
                     continue;
                 }
                 let entry = ListedGroup::default()
-                    .with_group_id(text(name).into())
+                    .with_group_id(text(if name == UNNAMED { String::new() } else { name }).into())
                     .with_protocol_type(text(head.protocol));
-                let entry =
-                    if call.version >= 4 { entry.with_group_state(text(state)) } else { entry };
+                let entry = if call.version >= STATES_SINCE {
+                    entry.with_group_state(text(state))
+                } else {
+                    entry
+                };
                 groups.push(if call.version >= 5 {
                     entry.with_group_type(text(kind))
                 } else {

@@ -304,3 +304,61 @@ async fn stale_members_are_rejected_without_disturbing_the_group() {
         assert_eq!(client.call(1, &heartbeat).await.error_code, code, "{member} in epoch {epoch}");
     }
 }
+
+#[tokio::test]
+async fn unset_member_fields_and_an_empty_group_id_are_accepted() {
+    let (_node, mut client) = setup().await;
+    for (name, member) in [("", ""), ("plain", "has-left")] {
+        let find = FindCoordinatorRequest::default().with_key(text(name));
+        assert_eq!(client.call(3, &find).await.error_code, 0);
+        let done = client.call(8, &commit(name, -1, member)).await;
+        assert_eq!(done.topics[0].partitions[0].error_code, 0, "{name:?}");
+        for member in [None, Some(text("")), Some(text("unknown"))] {
+            let requested = OffsetFetchRequestGroup::default()
+                .with_group_id(group(name))
+                .with_member_id(member)
+                .with_member_epoch(0)
+                .with_topics(None);
+            let request = OffsetFetchRequest::default().with_groups(vec![requested]);
+            let found = &client.call(9, &request).await.groups[0];
+            assert_eq!((found.error_code, found.topics.len()), (0, 1), "{name:?}");
+        }
+    }
+    let listed = client.call(5, &ListGroupsRequest::default()).await;
+    let names: Vec<&str> = listed.groups.iter().map(|one| one.group_id.0.as_str()).collect();
+    assert_eq!(names, ["", "plain"]);
+}
+
+#[tokio::test]
+async fn a_rebalance_is_listed_and_described_without_assignments() {
+    let (_node, mut client) = setup().await;
+    join(&mut client, 3, "g", "").await;
+    let listed = client.call(4, &ListGroupsRequest::default()).await;
+    assert_eq!(&*listed.groups[0].group_state, "CompletingRebalance");
+    let request = DescribeGroupsRequest::default().with_groups(vec![group("g")]);
+    let described = &client.call(5, &request).await.groups[0];
+    assert_eq!((&*described.protocol_data, described.members[0].member_metadata.len()), ("", 0));
+}
+
+#[tokio::test]
+async fn malformed_joins_get_the_codes_of_kafka() {
+    let (_node, mut client) = setup().await;
+    for (session_ms, code) in [(3_000, 26), (10_000, 23)] {
+        let request = JoinGroupRequest::default()
+            .with_group_id(group("g"))
+            .with_session_timeout_ms(session_ms);
+        assert_eq!(client.call(1, &request).await.error_code, code);
+    }
+    let joins = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(group("g"))
+        .with_member_id(text("me"))
+        .with_subscribed_topic_names(Some(vec![orders()]));
+    for request in
+        [joins.clone().with_instance_id(Some(text(""))), joins.clone().with_member_epoch(-3)]
+    {
+        assert_eq!(client.call(1, &request).await.error_code, 42);
+    }
+    assert_eq!(client.call(1, &joins).await.member_epoch, 1);
+    assert_eq!(client.call(9, &commit("g", 7, "me")).await.topics[0].partitions[0].error_code, 113);
+    assert_eq!(client.call(1, &joins.with_member_epoch(-1)).await.member_id, Some(text("me")));
+}
