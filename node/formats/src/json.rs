@@ -1,27 +1,30 @@
 //! JSON Schema, drafts 4 to 2020-12.
 //!
-//! A schema and its dependencies are first read into a graph with all references resolved. The
-//! limits are checked on that graph, and `boon` compiles a document that is generated from it, so
-//! `boon` never resolves a user's reference and cannot run anything that was not checked.
+//! A schema and its dependencies are read into a graph with all references resolved. Every graph
+//! can be compared. One that exceeds the validator's limits has an obstacle, and validates nothing.
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `resolve`, `pattern`, `build`, `graph` | reading a schema |
-//! | `complexity` | refusing schemas whose validation takes exponential time |
-//! | `library`, `violation` | validation by `boon`, and the wording of its errors |
-//! | `divisor` | `multipleOf` in decimal arithmetic |
-//! | `validate`, `cost` | a fast path for common keywords, and the limit on work per message |
-//! | `compatibility` | Confluent's rules |
+//! | `resolve`, `keywords`, `build`, `graph` | reading a schema |
+//! | `pattern`, `automaton` | regular expressions |
+//! | `complexity` | finding schemas whose validation takes exponential time |
+//! | `plan`, `validate`, `violation` | validation, and the wording of its errors |
+//! | `divisor`, `format` | `multipleOf` in decimal arithmetic; `format` |
+//! | `cost` | the limit on work per message |
+//! | `compatibility` | Confluent's rules, and further ones for validated subjects |
 
+mod automaton;
 mod build;
 mod compatibility;
 mod complexity;
 mod cost;
 mod divisor;
+mod format;
 mod graph;
-mod library;
+mod keywords;
 mod limits;
 mod pattern;
+mod plan;
 mod resolve;
 #[cfg(test)]
 mod tests;
@@ -30,9 +33,12 @@ mod violation;
 
 use serde_json::Value;
 
+use self::build::{Undeclared, build};
+use self::compatibility::Rules;
 pub use self::cost::BatchBudget;
-use self::graph::{Graph, Node};
-use self::validate::Validator;
+use self::graph::Graph;
+use self::limits::PORTABLE_SUBSCHEMAS_MAX;
+use self::plan::Plan;
 use crate::dependency::Dependency;
 use crate::error::{Incompatibility, SchemaError, Violation};
 use crate::limits::DEPTH_MAX;
@@ -42,8 +48,12 @@ use crate::value::JsonValue;
 /// A parsed JSON Schema.
 pub(crate) struct Json {
     canonical: String,
+    /// The graph that validates.
     graph: Graph,
-    validator: Validator,
+    /// The graph that Confluent's registry would compare, if that ignores keywords of `graph`.
+    draft7: Option<Graph>,
+    /// The plan of each subschema of `graph`; empty if that has an obstacle.
+    plans: Vec<Plan>,
 }
 
 impl Json {
@@ -56,20 +66,41 @@ impl Json {
             let named = |error| SchemaError(format!("in the reference {name:?}: {error}"));
             documents.push((*name, document.map_err(named)?));
         }
-        let graph = build::build(&root, &documents)?;
-        let validator = Validator::new(&graph)?;
-        Ok(Self { canonical, graph, validator })
+        let (mut graph, mut draft7) = (build(&root, &documents, Undeclared::Draft7)?, None);
+        // If the newer keywords cannot be enforced, they remain annotations, as in draft 7.
+        if graph.has_newer_keywords
+            && let Ok(extended) = build(&root, &documents, Undeclared::Extended)
+            && extended.obstacle.is_none()
+        {
+            draft7 = Some(std::mem::replace(&mut graph, extended));
+        }
+        let count = if graph.obstacle.is_some() { 0 } else { graph.nodes.len() };
+        let plans = (0..count).map(|id| Plan::new(&graph, id)).collect();
+        Ok(Self { canonical, graph, draft7, plans })
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        let nodes = &self.graph.nodes;
-        let patterns = nodes.iter().flat_map(|node| {
-            node.pattern.iter().chain(node.pattern_properties.iter().map(|(pattern, _)| pattern))
-        });
-        let patterns: usize = patterns.map(|pattern| pattern.size).sum();
-        // The graph and `boon` each have a copy of the keywords and of the patterns. A pattern has
-        // a second automaton for searching backwards, which the rounding of its size partly covers.
-        nodes.len() * size_of::<Node>() + 2 * self.validator.library.document_bytes + 3 * patterns
+        let plans: usize = self.plans.iter().map(Plan::bytes).sum();
+        self.graph.bytes + self.draft7.as_ref().map_or(0, |graph| graph.bytes) + plans
+    }
+
+    pub(crate) fn check_references(&self) -> Result<(), SchemaError> {
+        self.graph.missing_reference.clone().map(SchemaError).map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn obstacle(&self) -> Option<&str> {
+        self.graph.obstacle.as_deref()
+    }
+
+    pub(crate) fn is_portable(&self) -> bool {
+        let graph = self.compared();
+        graph.obstacle.is_none()
+            && !graph.has_automata
+            && graph.nodes.len() <= PORTABLE_SUBSCHEMAS_MAX
+    }
+
+    fn compared(&self) -> &Graph {
+        self.draft7.as_ref().unwrap_or(&self.graph)
     }
 
     pub(crate) fn canonical(&self) -> &str {
@@ -84,7 +115,11 @@ impl Json {
     }
 
     pub(crate) fn can_read(&self, writer: &Self) -> Vec<Incompatibility> {
-        compatibility::compare(&writer.graph, &self.graph)
+        compatibility::compare(writer.compared(), self.compared(), Rules::Confluent)
+    }
+
+    pub(crate) fn can_validate(&self, writer: &Self) -> Vec<Incompatibility> {
+        compatibility::compare(&writer.graph, &self.graph, Rules::Enforced)
     }
 
     pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
@@ -96,7 +131,10 @@ impl Json {
         value: &JsonValue,
         batch: &mut BatchBudget,
     ) -> Result<(), Violation> {
-        self.validator.validate(&self.graph, value, batch)
+        if let Some(obstacle) = self.obstacle() {
+            return Err(Violation::new("", format!("the schema cannot be enforced: {obstacle}")));
+        }
+        validate::validate(&self.graph, &self.plans, value, batch)
     }
 }
 

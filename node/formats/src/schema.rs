@@ -75,14 +75,38 @@ impl Schema {
     ///
     /// # Errors
     ///
-    /// The default of an Avro field does not have the field's type.
+    /// The default of an Avro field does not have the field's type, or a JSON Schema refers to a
+    /// URL that is not among its references.
     pub fn check_new(&self) -> Result<(), SchemaError> {
         match &self.0 {
             Parsed::Avro(schema) => {
                 schema.check_defaults().map_err(|error| SchemaError(truncate(error.0)))
             }
-            Parsed::Json(_) | Parsed::Protobuf(_) => Ok(()),
+            Parsed::Json(schema) => schema.check_references(),
+            Parsed::Protobuf(_) => Ok(()),
         }
+    }
+
+    /// The reason why values cannot be validated against the schema, if there is one. Such a schema
+    /// can still be stored and compared.
+    pub fn obstacle(&self) -> Option<&str> {
+        self.json().and_then(Json::obstacle)
+    }
+
+    /// Whether the schema is within the limits that older releases apply to every JSON Schema.
+    pub fn is_portable(&self) -> bool {
+        self.json().is_none_or(Json::is_portable)
+    }
+
+    /// Like [`can_read`](Self::can_read), but with the keywords that validation enforces although
+    /// Confluent's comparison ignores them, such as `format`. Empty unless both are JSON Schemas.
+    pub fn can_validate(&self, writer: &Self) -> Vec<Incompatibility> {
+        let both = self.json().zip(writer.json());
+        both.map(|(reader, writer)| reader.can_validate(writer)).unwrap_or_default()
+    }
+
+    fn json(&self) -> Option<&Json> {
+        if let Parsed::Json(schema) = &self.0 { Some(schema) } else { None }
     }
 
     /// The estimated memory of the schema with its references; at most [`PARSED_BYTES_MAX`].

@@ -74,7 +74,8 @@ impl Session {
         let call = self.caller.start_with(Verb::CreateQueue, &name, detail)?;
         let call = call.ensure(self.check_labels(labels(&create.settings)))?;
         let call = call.ensure(refuse_placeholders(&create.settings))?;
-        let call = call.ensure(self.check_schema_subject(Verb::CreateQueue, &create.settings))?;
+        let call =
+            call.ensure(self.check_schema_subject(Verb::CreateQueue, &create.settings).await)?;
         let permit = |settings: &QueueSettings| permit((Kind::Queue, &name), settings);
         call.finish(Box::pin(self.services.queues.create_queue(create, locator, permit)).await)
     }
@@ -110,7 +111,7 @@ impl Session {
         let detail = || audit::settings(&set, &reset, validate_only);
         let call = self.caller.start_with(Verb::AlterQueue, name, detail)?;
         let call = call.ensure(self.check_labels(labels(&set)))?;
-        let call = call.ensure(self.check_schema_subject(Verb::AlterQueue, &set))?;
+        let call = call.ensure(self.check_schema_subject(Verb::AlterQueue, &set).await)?;
         let names_exchange = set.contains_key("dead_letter_exchange");
         let names_key = set.contains_key("dead_letter_routing_key");
         let permit = |old: &QueueSettings, new: &QueueSettings| {

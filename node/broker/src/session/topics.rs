@@ -51,7 +51,8 @@ impl Session {
         };
         let call = self.caller.start_with(Verb::CreateTopic, &create.topic, detail)?;
         let call = call.ensure(refuse_placeholders(&create.settings))?;
-        let call = call.ensure(self.check_schema_subject(Verb::CreateTopic, &create.settings))?;
+        let call =
+            call.ensure(self.check_schema_subject(Verb::CreateTopic, &create.settings).await)?;
         let result =
             Box::pin(self.services.topics.create_topic_with_configs(create, configs)).await;
         call.finish(result)
@@ -123,7 +124,7 @@ impl Session {
         remove_placeholders(&mut set, &mut reset);
         let detail = || audit_detail(&set, &reset, &configs, validate_only);
         let call = self.caller.start_on_configs(Verb::AlterTopic, topic, detail)?;
-        let call = call.ensure(self.check_schema_subject(Verb::AlterTopic, &set))?;
+        let call = call.ensure(self.check_schema_subject(Verb::AlterTopic, &set).await)?;
         let altered = self.services.topics.alter_topic(topic, set, reset, configs, validate_only);
         let result = Box::pin(altered).await;
         call.finish(result.map(|settings| self.visible_settings(topic, settings)))
@@ -137,16 +138,17 @@ impl Session {
     }
 
     /// Checks that the client may read the subject that `settings` require, because the errors of
-    /// refused writes reveal its schemas.
-    pub(super) fn check_schema_subject(
+    /// refused writes reveal its schemas, and that these can be enforced.
+    pub(super) async fn check_schema_subject(
         &self,
         verb: Verb,
         settings: &SettingMap,
     ) -> Result<(), Error> {
-        match settings.get(SCHEMA_SUBJECT).filter(|name| !name.is_empty()) {
-            Some(name) => self.caller.authorize_for(verb, Right::Read, Kind::Subject, name),
-            None => Ok(()),
-        }
+        let Some(name) = settings.get(SCHEMA_SUBJECT).filter(|name| !name.is_empty()) else {
+            return Ok(());
+        };
+        self.caller.authorize_for(verb, Right::Read, Kind::Subject, name)?;
+        Box::pin(self.services.schemas.check_enforceable(name)).await
     }
 
     /// Deletes a topic with its records. The name can be reused as soon as this returns.

@@ -1,69 +1,159 @@
 //! Reads the subschemas that a schema uses into a [`Graph`]. Unused definitions are not checked.
+//!
+//! A schema that cannot be read is an error. One that only cannot be enforced gets an obstacle.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use boon::Draft;
 use serde_json::Value;
 
+use super::complexity;
 use super::graph::{BOUNDS, Graph, Id, Node, Quantity, TYPES, Values, equality_key};
+use super::keywords::{self, Defect};
 use super::limits::SUBSCHEMAS_MAX;
-use super::pattern::Pattern;
+use super::pattern::{Pattern, Patterns};
 use super::resolve::{Located, Resolver};
-use super::{complexity, library};
 use crate::error::{SchemaError, truncate};
 use crate::value::push_segment;
 
-pub(super) fn build(root: &Value, dependencies: &[(&str, Value)]) -> Result<Graph, SchemaError> {
+/// The assertions of draft 2020-12 that draft 7 lacks.
+const NEWER_KEYWORDS: [&str; 7] = [
+    "dependentRequired",
+    "dependentSchemas",
+    "maxContains",
+    "minContains",
+    "prefixItems",
+    "unevaluatedItems",
+    "unevaluatedProperties",
+];
+
+/// The meaning of a schema that declares no draft.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Undeclared {
+    /// As for Confluent.
+    Draft7,
+    /// Draft 7 with [`NEWER_KEYWORDS`].
+    Extended,
+}
+
+pub(super) fn build(
+    root: &Value,
+    dependencies: &[(&str, Value)],
+    undeclared: Undeclared,
+) -> Result<Graph, SchemaError> {
     let resolver = Resolver::new(root, dependencies).map_err(SchemaError)?;
+    let obstacle = resolver
+        .unsupported_draft()
+        .map(|url| format!("$schema must be draft 4, 6, 7, 2019-09 or 2020-12, but is {url:?}"));
     let root = resolver.root();
     let mut builder = Builder {
         resolver,
+        undeclared,
+        graph: Graph { obstacle, ..Graph::default() },
         found: vec![(root, "#".to_owned())],
         ids: HashMap::from([(std::ptr::from_ref(root.value), 0)]),
         current: 0,
-        patterns_size: 0,
+        patterns: Patterns::default(),
     };
-    let mut nodes = Vec::new();
-    let at = |builder: &Builder<'_>, id: Id, error: String| {
-        let location = &builder.found[id].1;
-        // The end of the location is the useful part, and the reason must not be truncated.
-        let start = location.ceil_char_boundary(location.len().saturating_sub(160));
-        SchemaError(format!("invalid JSON Schema at {:?}: {error}", &location[start..]))
-    };
-    while nodes.len() < builder.found.len() {
-        builder.current = nodes.len();
-        nodes.push(builder.read().map_err(|error| at(&builder, builder.current, error))?);
+    while builder.current < builder.found.len() {
+        let node = builder.read().map_err(|error| SchemaError(builder.invalid(&error)))?;
+        builder.graph.nodes.push(node);
+        builder.current += 1;
     }
-    let graph = Graph { nodes };
-    complexity::check(&graph).map_err(|(id, error)| at(&builder, id, error))?;
+    if let Err((id, reason)) = complexity::check(&builder.graph) {
+        builder.current = id;
+        builder.obstruct(&reason);
+    }
+    let Builder { mut graph, patterns, .. } = builder;
+    graph.shorten_aliases();
+    graph.nodes.shrink_to_fit();
+    graph.has_automata = patterns.has_automata;
+    graph.bytes = patterns.bytes + graph.nodes.iter().map(Node::bytes).sum::<usize>();
     Ok(graph)
 }
 
 struct Builder<'a> {
     resolver: Resolver<'a>,
+    undeclared: Undeclared,
+    graph: Graph,
     /// Each subschema with its location, by id. Those after `current` are not read yet.
     found: Vec<(Located<'a>, String)>,
     ids: HashMap<*const Value, Id>,
     current: Id,
-    patterns_size: usize,
+    patterns: Patterns,
 }
 
 impl<'a> Builder<'a> {
+    /// The end of the current location is the useful part, and the reason must not be truncated.
+    fn location(&self) -> &str {
+        let location = &self.found[self.current].1;
+        &location[location.ceil_char_boundary(location.len().saturating_sub(160))..]
+    }
+
+    fn invalid(&self, reason: &str) -> String {
+        format!("invalid JSON Schema at {:?}: {reason}", self.location())
+    }
+
+    /// Records that the current subschema cannot be enforced.
+    fn obstruct(&mut self, reason: &str) {
+        if self.graph.obstacle.is_none() {
+            self.graph.obstacle = Some(truncate(format!("at {:?}: {reason}", self.location())));
+        }
+    }
+
+    /// Whether the current subschema is read with those of [`NEWER_KEYWORDS`] that `draft` has.
+    fn has_keywords_of(&self, draft: Draft) -> bool {
+        self.resolver.draft(self.schema()) >= draft
+            || (self.undeclared == Undeclared::Extended
+                && self.resolver.has_default_draft(self.schema()))
+    }
+
+    fn pattern(&mut self, source: &str) -> Arc<Pattern> {
+        let pattern = self.patterns.add(source);
+        if let Some(reason) = pattern.obstacle() {
+            self.obstruct(&reason);
+        }
+        pattern
+    }
+
+    /// Returns `None` for a document that Confluent's registry has built in or may have loaded.
+    fn reference(&mut self, reference: &str) -> Result<Option<Id>, String> {
+        match self.resolver.resolve(self.schema(), reference) {
+            Ok(target) => self.add(target, reference.to_owned()).map(Some),
+            Err(reason) if self.resolver.is_remote(self.schema(), reference) => {
+                if self.graph.missing_reference.is_none()
+                    && !reference.contains("://json-schema.org/")
+                {
+                    self.graph.missing_reference = Some(truncate(self.invalid(&reason)));
+                }
+                self.obstruct(&reason);
+                Ok(None)
+            }
+            Err(reason) => Err(reason),
+        }
+    }
+
     fn read(&mut self) -> Result<Node, String> {
         let schema = self.schema();
         let (value, draft) = (schema.value, self.resolver.draft(schema));
         if let Value::Bool(allows) = value {
             return Ok(Node { is_false: !allows, ..Node::default() });
         }
-        library::check_keywords(value, draft)?;
+        match keywords::check(value, draft) {
+            Ok(()) => {}
+            Err(Defect::Malformed(reason)) => return Err(reason),
+            Err(Defect::OutOfRange(reason)) => self.obstruct(&reason),
+        }
+        self.graph.has_newer_keywords |= self.resolver.has_default_draft(schema)
+            && NEWER_KEYWORDS.iter().any(|keyword| value.get(*keyword).is_some());
         let mut node = Node { has_default: value.get("default").is_some(), ..Node::default() };
         if let Some(reference) = value["$ref"].as_str() {
-            let target = self.resolver.resolve(schema, reference)?;
-            node.reference = Some(self.add(target, reference.to_owned())?);
+            node.reference = self.reference(reference)?;
         }
         // Older drafts ignore the keywords beside `$ref`.
         if node.reference.is_none() || draft >= Draft::V2019_09 {
-            self.read_scalars(&mut node, draft)?;
+            self.read_scalars(&mut node, draft);
             self.read_combinations(&mut node, draft)?;
             self.read_object(&mut node, draft)?;
             self.read_array(&mut node, draft)?;
@@ -72,8 +162,8 @@ impl<'a> Builder<'a> {
         Ok(node)
     }
 
-    fn read_scalars(&mut self, node: &mut Node, draft: Draft) -> Result<(), String> {
-        let value = self.schema().value;
+    fn read_scalars(&mut self, node: &mut Node, draft: Draft) {
+        let (value, counts_matches) = (self.schema().value, self.has_keywords_of(Draft::V2019_09));
         node.is_connect_bytes = value["connect.type"] == "bytes";
         let names = value["type"].as_array().map_or(std::slice::from_ref(&value["type"]), |a| a);
         for (kind, _) in TYPES.iter().filter(|(_, name)| names.iter().any(|found| found == name)) {
@@ -87,19 +177,18 @@ impl<'a> Builder<'a> {
                 "minimum" if value["exclusiveMinimum"] == true => continue,
                 "exclusiveMaximum" if value[bound.keyword] == true => &value["maximum"],
                 "exclusiveMinimum" if value[bound.keyword] == true => &value["minimum"],
-                _ if bound.quantity == Quantity::Matches && draft < Draft::V2019_09 => continue,
+                _ if bound.quantity == Quantity::Matches && !counts_matches => continue,
                 keyword => &value[keyword],
             };
             node.bounds.extend(limit.as_f64().map(|limit| (bound, limit)));
         }
         node.multiple_of = value["multipleOf"].as_f64();
         if let Some(source) = value["pattern"].as_str() {
-            node.pattern = Some(Pattern::new(source, &mut self.patterns_size)?);
+            node.pattern = Some(self.pattern(source));
         }
-        // Checking the format `regex` takes `boon` quadratic time.
         let is_checked = |format: &&str| draft < Draft::V2019_09 && *format != "regex";
         node.format = value["format"].as_str().filter(is_checked).map(str::to_owned);
-        Ok(())
+        node.is_format_loose = self.resolver.has_default_draft(self.schema());
     }
 
     fn read_combinations(&mut self, node: &mut Node, draft: Draft) -> Result<(), String> {
@@ -117,7 +206,11 @@ impl<'a> Builder<'a> {
         let keyword = if draft == Draft::V2019_09 { "$recursiveRef" } else { "$dynamicRef" };
         let schema = self.schema();
         if let Some(name) = schema.value[keyword].as_str().filter(|_| draft >= Draft::V2019_09) {
-            let target = self.add(self.resolver.resolve_dynamic(schema, name)?, name.to_owned())?;
+            let target = self.resolver.resolve_dynamic(schema, name).or_else(|reason| {
+                self.obstruct(&reason);
+                self.resolver.resolve(schema, name)
+            })?;
+            let target = self.add(target, name.to_owned())?;
             node.all_of.extend(node.reference.replace(target));
         }
         Ok(())
@@ -127,14 +220,14 @@ impl<'a> Builder<'a> {
         node.required = names(&self.schema().value["required"])?;
         node.properties = self.map("properties")?;
         for (source, id) in self.map("patternProperties")? {
-            node.pattern_properties.push((Pattern::new(&source, &mut self.patterns_size)?, id));
+            node.pattern_properties.push((self.pattern(&source), id));
         }
         node.additional_properties = self.single("additionalProperties")?;
         if draft >= Draft::V6 {
             node.property_names = self.single("propertyNames")?;
         }
         let mut keywords = vec!["dependencies"];
-        if draft >= Draft::V2019_09 {
+        if self.has_keywords_of(Draft::V2019_09) {
             node.unevaluated_properties = self.single("unevaluatedProperties")?;
             keywords.extend(["dependentRequired", "dependentSchemas"]);
         }
@@ -154,7 +247,8 @@ impl<'a> Builder<'a> {
     fn read_array(&mut self, node: &mut Node, draft: Draft) -> Result<(), String> {
         let value = self.schema().value;
         node.has_unique_items = value["uniqueItems"] == true;
-        (node.prefix_items, node.items) = if draft >= Draft::V2020_12 {
+        let has_prefix = self.has_keywords_of(Draft::V2020_12) && !value["items"].is_array();
+        (node.prefix_items, node.items) = if has_prefix {
             (self.list("prefixItems")?, self.single("items")?)
         } else if value["items"].is_array() {
             (self.list("items")?, self.single("additionalItems")?)
@@ -164,7 +258,7 @@ impl<'a> Builder<'a> {
         if draft >= Draft::V6 {
             node.contains = self.single("contains")?;
         }
-        if draft >= Draft::V2019_09 {
+        if self.has_keywords_of(Draft::V2019_09) {
             node.unevaluated_items = self.single("unevaluatedItems")?;
         }
         Ok(())

@@ -6,6 +6,7 @@
 
 mod condition;
 mod containers;
+mod enforced;
 mod rules;
 mod term;
 #[cfg(test)]
@@ -20,10 +21,17 @@ use super::limits::ANALYSIS_STEPS_MAX;
 use crate::error::{Incompatibility, truncate};
 use crate::limits::INCOMPATIBILITIES_MAX;
 
-pub(super) fn compare(writer: &Graph, reader: &Graph) -> Vec<Incompatibility> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rules {
+    Confluent,
+    /// Also those for the keywords that only validation applies.
+    Enforced,
+}
+
+pub(super) fn compare(writer: &Graph, reader: &Graph, rules: Rules) -> Vec<Incompatibility> {
     let mut comparison = Comparison::default();
     comparison.index((Term::new(writer, ROOT), Term::new(reader, ROOT)));
-    let is_complete = comparison.run();
+    let is_complete = comparison.run(rules);
     let mut found = comparison.explain();
     if !is_complete && found.is_empty() {
         found.push(Incompatibility {
@@ -64,13 +72,17 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns `false` if it reached the limit.
-    fn run(&mut self) -> bool {
+    fn run(&mut self, selected: Rules) -> bool {
         /// The memory of a pair and its bookkeeping, relative to one option of a condition.
         const PAIR_STEPS: usize = 16;
         let (mut next, mut steps) = (0, 0);
         while next < self.entries.len() {
             let mut conditions = Conditions::new(steps + PAIR_STEPS);
-            rules::apply(&mut conditions, self.entries[next].pair);
+            let (writer, reader) = self.entries[next].pair;
+            rules::apply(&mut conditions, (writer, reader));
+            if selected == Rules::Enforced && writer.kind == reader.kind {
+                enforced::apply(&mut conditions, (writer, reader));
+            }
             if conditions.is_over_limit() {
                 return false;
             }

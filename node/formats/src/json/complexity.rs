@@ -1,4 +1,4 @@
-//! Refuses schemas that multiply the work of validation. This gives the schema's author an early
+//! Finds schemas that multiply the work of validation. This gives the schema's author an early
 //! error; the guarantee is the limit on steps per message, which also covers what is missed here.
 
 use std::collections::{BTreeMap, HashSet};

@@ -1,11 +1,13 @@
 //! A schema as a graph of subschemas, in which the differences between drafts are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use boon::Type;
 use serde_json::Value;
 
 use super::pattern::Pattern;
+use crate::memory;
 use crate::value::Token;
 
 /// The index of a subschema.
@@ -159,9 +161,11 @@ pub(super) struct Node {
     pub values: Option<Values>,
     pub bounds: Vec<(&'static Bound, f64)>,
     pub multiple_of: Option<f64>,
-    pub pattern: Option<Pattern>,
+    pub pattern: Option<Arc<Pattern>>,
     /// Set only if the draft validates formats.
     pub format: Option<String>,
+    /// Whether `format` also allows its wider forms.
+    pub is_format_loose: bool,
 
     pub reference: Option<Id>,
     pub all_of: Vec<Id>,
@@ -173,7 +177,7 @@ pub(super) struct Node {
     pub otherwise: Option<Id>,
 
     pub properties: BTreeMap<String, Id>,
-    pub pattern_properties: Vec<(Pattern, Id)>,
+    pub pattern_properties: Vec<(Arc<Pattern>, Id)>,
     pub additional_properties: Option<Id>,
     pub unevaluated_properties: Option<Id>,
     pub property_names: Option<Id>,
@@ -194,6 +198,21 @@ impl Node {
         let single = [self.reference, self.not, self.condition, self.then, self.otherwise];
         let lists = self.all_of.iter().chain(&self.any_of).chain(&self.one_of);
         single.into_iter().flatten().chain(lists.chain(self.dependent_schemas.values()).copied())
+    }
+
+    /// The estimated memory, without that of patterns.
+    pub fn bytes(&self) -> usize {
+        let text = |text: &String| 64 + text.len();
+        let names = self.properties.keys().chain(&self.required).chain(&self.format);
+        let names =
+            names.chain(self.dependent_schemas.keys()).chain(self.dependent_required.keys());
+        let names = names.chain(self.dependent_required.values().flatten());
+        let values = self.values.as_ref().map_or(0, |values| {
+            let keys = values.strings.iter().chain(values.others.keys()).map(text);
+            keys.chain(values.others.values().map(memory::of_tree)).sum::<usize>()
+        });
+        // A map allocates a whole node for its first entry.
+        size_of::<Self>() + memory::MAP_NODE_BYTES / 2 + names.map(text).sum::<usize>() + values
     }
 
     pub fn has_type(&self, kind: Type) -> bool {
@@ -256,13 +275,38 @@ pub(super) fn type_of(token: &Token) -> Type {
     }
 }
 
-/// All subschemas that [`ROOT`] uses. Every cycle passes through a member or an item.
-#[derive(Debug)]
+/// All subschemas that [`ROOT`] uses. Without an obstacle, every cycle passes through a member or
+/// an item.
+#[derive(Debug, Default)]
 pub(super) struct Graph {
     pub nodes: Vec<Node>,
+    /// The first reason why values cannot be validated.
+    pub obstacle: Option<String>,
+    /// The error about a URL that is not among the references. Only an import may have one.
+    pub missing_reference: Option<String>,
+    /// Whether a subschema without a declared draft has a keyword that draft 7 lacks.
+    pub has_newer_keywords: bool,
+    pub has_automata: bool,
+    /// The estimated memory.
+    pub bytes: usize,
 }
 
 impl Graph {
+    /// Points each alias at the end of its chain. A cycle of aliases allows every value.
+    pub fn shorten_aliases(&mut self) {
+        for start in 0..self.nodes.len() {
+            let (mut end, mut chain) = (start, Vec::new());
+            while let Node { is_alias: true, reference: Some(target), .. } = self.nodes[end] {
+                (self.nodes[end].is_alias, self.nodes[end].reference) = (false, None);
+                chain.push(end);
+                end = target;
+            }
+            for id in chain.into_iter().filter(|id| *id != end) {
+                (self.nodes[id].is_alias, self.nodes[id].reference) = (true, Some(end));
+            }
+        }
+    }
+
     /// Follows aliases.
     #[inline]
     pub fn resolve(&self, mut id: Id) -> Id {

@@ -1,8 +1,13 @@
 //! Limits that only JSON Schema has.
 
-/// Maximum number of subschemas in use, with those of dependencies. The time that `boon` takes to
-/// compile them can grow with the square of this number.
-pub(super) const SUBSCHEMAS_MAX: usize = 10_000;
+/// Maximum number of subschemas in use, with those of dependencies.
+pub(super) const SUBSCHEMAS_MAX: usize = 100_000;
+
+/// The same for nodes of older releases.
+pub(super) const PORTABLE_SUBSCHEMAS_MAX: usize = 10_000;
+
+/// Maximum number of subschemas with an `$id`.
+pub(super) const IDS_MAX: usize = 10_000;
 
 /// Maximum number of subschemas that apply to one value, counting every path to each.
 pub(super) const EXPANSION_MAX: usize = 4096;
@@ -13,11 +18,18 @@ pub(super) const ID_BYTES_MAX: usize = 2048;
 /// Maximum length of a regular expression.
 pub(super) const PATTERN_BYTES_MAX: usize = 4096;
 
-/// The sizes to which a compiled regular expression is rounded up; the last is the maximum.
+/// The sizes to which an expression of the `regex` crate is rounded up. A larger one becomes an
+/// `Automaton`.
 pub(super) const PATTERN_SIZES: [usize; 4] = [8 << 10, 64 << 10, 512 << 10, 2 << 20];
 
-/// Maximum sum of the rounded sizes of a schema's regular expressions.
+/// Maximum sum of those sizes in a schema, and also of the sizes of its automata.
 pub(super) const PATTERNS_SIZE_MAX: usize = 32 << 20;
+
+/// Maximum number of states of an `Automaton`. A repetition such as `.{1,N}` takes 2N.
+pub(super) const AUTOMATON_STATES_MAX: usize = 250_000;
+
+/// Visiting this many states of an `Automaton` counts as a step.
+pub(super) const AUTOMATON_VISITS_PER_STEP: usize = 4;
 
 /// Steps that validation may take for each byte of a message. A step applies one subschema to one
 /// value.
@@ -36,14 +48,11 @@ pub(super) const STEPS_MAX: usize = 16_000_000;
 /// Advancing this many states of a regular expression by one byte counts as a step.
 pub(super) const PATTERN_STATES_PER_STEP: usize = 16;
 
-/// Maximum steps of one call of `boon`, which may allocate an error in each.
-pub(super) const LIBRARY_STEPS_MAX: usize = 500_000;
+/// The steps of recording a member or item for an `unevaluated` keyword, which bounds their memory.
+pub(super) const MARK_STEPS: usize = 4;
 
 /// Maximum number of nested subschemas during validation, which bounds the stack.
 pub(super) const NESTING_MAX: usize = 512;
-
-/// The levels of [`NESTING_MAX`] that a subschema takes in `boon`, whose stack frames are larger.
-pub(super) const LIBRARY_LEVELS: usize = 8;
 
 /// Maximum work of one comparison, and of the search for branching recursion.
 pub(super) const ANALYSIS_STEPS_MAX: usize = 4_000_000;

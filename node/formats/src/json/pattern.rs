@@ -1,8 +1,12 @@
 //! Regular expressions: translated from ECMA 262, and compiled within a size limit.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
 use regex::{Regex, RegexBuilder};
 use regex_syntax::hir::{Hir, HirKind, Look};
 
+use super::automaton::{Automaton, LOOK_AROUNDS};
 use super::limits::{PATTERN_BYTES_MAX, PATTERN_SIZES, PATTERN_STATES_PER_STEP, PATTERNS_SIZE_MAX};
 
 const DIGIT: &str = "0-9";
@@ -14,58 +18,129 @@ const SPACE: &str = r"\t-\r\x20\xA0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u
 const UNICODE_CLASS_SIZE: usize = 8 << 10;
 const FOLDED_CLASS_SIZE: usize = 256 << 10;
 
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct Pattern {
-    pub regex: Regex,
-    /// The compiled size, rounded up.
-    pub size: usize,
-    /// The number of states that can be active at once, each of which reads every byte.
-    width: usize,
+    pub source: String,
+    matcher: Matcher,
+}
+
+#[derive(Debug)]
+enum Matcher {
+    /// `width` is the number of states that can be active at once, each of which reads every byte.
+    Library {
+        regex: Regex,
+        width: usize,
+    },
+    Automaton(Automaton),
+    /// The reason why the pattern cannot be run. It matches nothing.
+    Unsupported(String),
 }
 
 impl Pattern {
-    /// Compiles `source`, and adds its size to the schema's `total`.
-    pub fn new(source: &str, total: &mut usize) -> Result<Self, String> {
-        if source.len() > PATTERN_BYTES_MAX {
-            return Err(format!("a pattern is longer than the limit of {PATTERN_BYTES_MAX} bytes"));
-        }
-        let mut charge = |size: usize| {
-            *total += size;
-            if *total > PATTERNS_SIZE_MAX {
-                let limit = PATTERNS_SIZE_MAX >> 20;
-                return Err(format!("the patterns compile to more than the limit of {limit} MiB"));
+    /// Passes its steps to `spend`, whose error ends the search.
+    #[inline]
+    pub fn is_match<E>(
+        &self,
+        text: &str,
+        spend: &mut impl FnMut(usize) -> Result<(), E>,
+    ) -> Result<bool, E> {
+        match &self.matcher {
+            Matcher::Library { regex, width } => {
+                spend(1 + (text.len() + 1).saturating_mul(*width) / PATTERN_STATES_PER_STEP)?;
+                Ok(regex.is_match(text))
             }
-            Ok(())
-        };
-        let text = translate(source);
+            Matcher::Automaton(automaton) => {
+                spend(1)?;
+                automaton.is_match(text, spend)
+            }
+            Matcher::Unsupported(_) => spend(1).map(|()| false),
+        }
+    }
+
+    /// The reason why the pattern cannot be enforced, if there is one.
+    pub fn obstacle(&self) -> Option<String> {
+        let Matcher::Unsupported(reason) = &self.matcher else { return None };
+        Some(format!("unsupported pattern ({reason}): {:?}", self.source))
+    }
+}
+
+/// The patterns of one schema. Each is compiled once.
+#[derive(Default)]
+pub(super) struct Patterns {
+    known: HashMap<String, Arc<Pattern>>,
+    /// The sizes that the `regex` crate was allowed.
+    library_size: usize,
+    /// The sizes of the automata and of the expanded classes.
+    own_size: usize,
+    /// The estimated memory.
+    pub bytes: usize,
+    pub has_automata: bool,
+}
+
+impl Patterns {
+    pub fn add(&mut self, source: &str) -> Arc<Pattern> {
+        if let Some(known) = self.known.get(source) {
+            return Arc::clone(known);
+        }
+        let matcher = self.compile(source).unwrap_or_else(Matcher::Unsupported);
+        let pattern = Arc::new(Pattern { source: source.to_owned(), matcher });
+        self.bytes += size_of::<Pattern>() + source.len();
+        self.known.insert(source.to_owned(), Arc::clone(&pattern));
+        pattern
+    }
+
+    fn compile(&mut self, source: &str) -> Result<Matcher, String> {
+        if source.len() > PATTERN_BYTES_MAX {
+            return Err(format!("longer than the limit of {PATTERN_BYTES_MAX} bytes"));
+        }
+        let (text, look_arounds) = translate(source);
         let unicode = text.matches(r"\p").count() + text.matches(r"\P").count();
         let is_flag = |rest: &str| rest.starts_with(|c: char| c.is_ascii_alphabetic() && c != 'P');
         let has_flags = text.split("(?").skip(1).any(is_flag);
         let folded = if has_flags { unicode + source.matches('[').count() } else { 0 };
-        charge(unicode * UNICODE_CLASS_SIZE + folded * FOLDED_CLASS_SIZE)?;
-        for size in PATTERN_SIZES {
-            match RegexBuilder::new(&text).size_limit(size).build() {
-                Ok(regex) => {
-                    charge(size)?;
-                    let hir = regex_syntax::parse(&text).map_err(|error| error.to_string())?;
-                    let is_anchored = hir.properties().look_set_prefix().contains(Look::Start);
-                    return Ok(Self { regex, size, width: width(&hir, is_anchored) });
-                }
-                Err(regex::Error::CompiledTooBig(_)) => {}
-                Err(error) => {
-                    let error = error.to_string();
-                    let reason = error.rsplit("error: ").next().unwrap_or_default();
-                    return Err(format!("invalid pattern ({reason}): {source:?}"));
-                }
-            }
+        self.charge(unicode * UNICODE_CLASS_SIZE + folded * FOLDED_CLASS_SIZE)?;
+        let hir = regex_syntax::parse(&text).map_err(|error| {
+            error.to_string().rsplit("error: ").next().unwrap_or_default().to_owned()
+        })?;
+        if look_arounds == 0
+            && let Some(regex) = self.compile_with_library(&text)
+        {
+            let is_anchored = hir.properties().look_set_prefix().contains(Look::Start);
+            return Ok(Matcher::Library { regex, width: width(&hir, is_anchored) });
         }
-        let limit = PATTERN_SIZES[PATTERN_SIZES.len() - 1] >> 20;
-        Err(format!("a pattern compiles to more than the limit of {limit} MiB: {source:?}"))
+        let automaton = Automaton::new(&hir);
+        // A failed attempt counts too, which bounds the time of all attempts.
+        self.charge(automaton.as_ref().map_or(Automaton::STATE_BYTES_MAX, Automaton::bytes))?;
+        let automaton = automaton?;
+        self.bytes += automaton.bytes();
+        self.has_automata = true;
+        Ok(Matcher::Automaton(automaton))
     }
 
-    /// The validation steps that matching `text` counts as.
-    pub fn steps(&self, text: &str) -> usize {
-        1 + (text.len() + 1).saturating_mul(self.width) / PATTERN_STATES_PER_STEP
+    /// Returns `None` if the result is too large.
+    fn compile_with_library(&mut self, text: &str) -> Option<Regex> {
+        let room = PATTERNS_SIZE_MAX.saturating_sub(self.library_size);
+        let mut tried = 0;
+        for size in PATTERN_SIZES.into_iter().filter(|size| *size <= room) {
+            if let Ok(regex) = RegexBuilder::new(text).size_limit(size).build() {
+                self.library_size += size;
+                // There is a second automaton for searching backwards.
+                self.bytes += 2 * size;
+                return Some(regex);
+            }
+            tried = size;
+        }
+        self.library_size += tried / 4;
+        None
+    }
+
+    fn charge(&mut self, size: usize) -> Result<(), String> {
+        self.own_size = self.own_size.saturating_add(size);
+        if self.own_size > PATTERNS_SIZE_MAX {
+            let limit = PATTERNS_SIZE_MAX >> 20;
+            return Err(format!("the patterns compile to more than the limit of {limit} MiB"));
+        }
+        Ok(())
     }
 }
 
@@ -115,11 +190,11 @@ fn characters(hir: &Hir) -> Option<usize> {
     }
 }
 
-/// Rewrites the syntax that means something else to the `regex` crate. `boon` would do some of
-/// this, but it parses the whole pattern again for each escape.
-fn translate(source: &str) -> String {
+/// Rewrites the syntax that means something else to the `regex` crate. Also returns the number of
+/// look-arounds, each of which becomes a named group.
+fn translate(source: &str) -> (String, usize) {
     let mut text = String::with_capacity(source.len());
-    let mut is_in_class = false;
+    let (mut is_in_class, mut look_arounds) = (false, 0);
     let mut characters = source.chars().peekable();
     while let Some(character) = characters.next() {
         match character {
@@ -140,10 +215,19 @@ fn translate(source: &str) -> String {
             },
             // For a pattern with captures, the library builds another automaton of up to 1 MiB.
             '(' if !is_in_class => {
+                let start: String = characters.clone().take(3).collect();
+                let kind = LOOK_AROUNDS.iter().find(|(syntax, _)| start.starts_with(*syntax));
+                if let Some((syntax, kind)) = kind {
+                    characters.nth(syntax.len() - 1);
+                    look_arounds += 1;
+                    text.push_str(&format!("(?P<{kind}_{look_arounds}>"));
+                    continue;
+                }
                 let mut after = characters.clone();
                 let is_named = after.next() == Some('?')
                     && after.find(|next| *next != 'P') == Some('<')
-                    && after.find(|next| !next.is_alphanumeric() && *next != '_') == Some('>');
+                    && after.find(|next| !next.is_alphanumeric() && !"_.[]".contains(*next))
+                        == Some('>');
                 if is_named {
                     characters = after;
                 }
@@ -161,5 +245,5 @@ fn translate(source: &str) -> String {
             _ => text.push(character),
         }
     }
-    text
+    (text, look_arounds)
 }

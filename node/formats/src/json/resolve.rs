@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use url::Url;
 
-use super::limits::{ID_BYTES_MAX, SUBSCHEMAS_MAX};
+use super::limits::{ID_BYTES_MAX, IDS_MAX};
 
 /// The base of relative names.
 const BASE: &str = "schema:///";
@@ -101,6 +101,26 @@ impl<'a> Resolver<'a> {
         self.resources[schema.resource].draft
     }
 
+    /// Whether the draft of a subschema is only the default.
+    pub fn has_default_draft(&self, schema: Located<'a>) -> bool {
+        let is_declared = |resource: usize| draft_of(self.resources[resource].value).is_some();
+        self.draft(schema) == Draft::V7 && !is_declared(0) && !is_declared(schema.resource)
+    }
+
+    /// The first `$schema` that names a draft which is not supported. It is read as the default.
+    pub fn unsupported_draft(&self) -> Option<&'a str> {
+        let values = self.resources.iter().map(|resource| resource.value);
+        values.filter(|value| draft_of(value).is_none()).find_map(draft_url)
+    }
+
+    /// Whether a `$ref` names an HTTP URL that is not among the documents.
+    pub fn is_remote(&self, from: Located<'a>, reference: &str) -> bool {
+        let name = reference.split_once('#').map_or(reference, |(name, _)| name);
+        let url = self.resources[from.resource].url.join(name);
+        self.find(from.resource, name).is_none()
+            && url.is_ok_and(|url| matches!(url.scheme(), "http" | "https"))
+    }
+
     /// Locates a value that is directly within `parent`.
     pub fn child(&self, parent: Located<'a>, value: &'a Value) -> Located<'a> {
         let own = self.by_address.get(&std::ptr::from_ref(value));
@@ -171,7 +191,7 @@ impl<'a> Resolver<'a> {
         url: &Url,
         default: Draft,
     ) -> Result<usize, String> {
-        let draft = draft_of(value, default)?;
+        let draft = draft_of(value).unwrap_or(default);
         let resource = self.add_resource(value, document, url, draft)?;
         self.index(value, resource)?;
         Ok(resource)
@@ -190,8 +210,8 @@ impl<'a> Resolver<'a> {
             return Err(format!("an $id is longer than the limit of {ID_BYTES_MAX} bytes"));
         }
         let resource = self.resources.len();
-        if resource == SUBSCHEMAS_MAX {
-            return Err(format!("more than the limit of {SUBSCHEMAS_MAX} subschemas have an $id"));
+        if resource == IDS_MAX {
+            return Err(format!("more than the limit of {IDS_MAX} subschemas have an $id"));
         }
         self.by_address.insert(value, resource);
         self.by_local_url.entry((document, url.clone())).or_insert(resource);
@@ -208,7 +228,8 @@ impl<'a> Resolver<'a> {
         let (id, id_anchor) = if is_ignored { ("", "") } else { split_id(value, draft) };
         if !id.is_empty() && !std::ptr::eq(value, outer) {
             let base = self.resources[resource].url.clone();
-            resource = self.add_resource(value, document, &base, draft_of(value, draft)?)?;
+            resource =
+                self.add_resource(value, document, &base, draft_of(value).unwrap_or(draft))?;
         }
         let dynamic = dynamic_anchor(value);
         if let Some(name) = dynamic {
@@ -242,12 +263,11 @@ fn split_id(value: &Value, draft: Draft) -> (&str, &str) {
     id.split_once('#').unwrap_or((id, ""))
 }
 
-/// A `$schema` that names no draft, such as a custom meta-schema, selects the default.
-fn draft_of(value: &Value, default: Draft) -> Result<Draft, String> {
-    match value["$schema"].as_str().filter(|url| url.contains("json-schema.org/draft")) {
-        None => Ok(default),
-        Some(url) => Draft::from_url(url.trim_end_matches(['#', '/'])).ok_or_else(|| {
-            format!("$schema must be draft 4, 6, 7, 2019-09 or 2020-12, but is {url:?}")
-        }),
-    }
+/// `None` if `$schema` names no draft, but for example a custom meta-schema.
+fn draft_url(value: &Value) -> Option<&str> {
+    value["$schema"].as_str().filter(|url| url.contains("json-schema.org/draft"))
+}
+
+fn draft_of(value: &Value) -> Option<Draft> {
+    Draft::from_url(draft_url(value)?.trim_end_matches(['#', '/']))
 }

@@ -2,11 +2,14 @@
 
 mod agreement;
 mod bounds;
+mod enforcement;
+mod patterns;
 
 use serde_json::{Value, json};
 
 use crate::{Dependency, Format, Schema, Violation};
 
+const DRAFT_7: &str = "http://json-schema.org/draft-07/schema#";
 const DRAFT_2020: &str = "https://json-schema.org/draft/2020-12/schema";
 
 fn parse(schema: &Value) -> Schema {
@@ -15,6 +18,11 @@ fn parse(schema: &Value) -> Schema {
 
 fn refusal(schema: &Value) -> String {
     Schema::parse(Format::Json, &schema.to_string(), &[]).map(drop).unwrap_err().0
+}
+
+/// The reason why a schema that is stored cannot be enforced.
+fn obstacle(schema: &Value) -> String {
+    parse(schema).obstacle().expect("the schema has an obstacle").to_owned()
 }
 
 fn validate(schema: &Schema, value: &Value) -> Result<(), Violation> {
@@ -40,12 +48,9 @@ fn invalid_schemas_are_refused_with_their_location() {
     for (schema, expected) in [
         (json!("string"), "an object or a boolean"),
         (json!({"properties": {"a": {"type": "text"}}}), r##""#/properties/a": field "/type""##),
-        (json!({"minLength": -1}), "must be at least 0"),
+        (json!({"minLength": "1"}), "/minLength"),
         (json!({"required": [1]}), "not a string"),
-        (json!({"pattern": "(?!a)"}), "look-around"),
-        (json!({"pattern": "(?<=a>)"}), "look-around"),
         (json!({"$ref": "#/definitions/a"}), "does not exist"),
-        (json!({"$schema": "http://json-schema.org/draft-03/schema#"}), "must be draft 4"),
     ] {
         assert!(refusal(&schema).contains(expected), "{}", refusal(&schema));
     }
@@ -124,7 +129,7 @@ fn a_violation_names_the_field_but_not_the_value() {
         },
     });
     let mut schema = json!({"properties": {"payload": {"oneOf": [{"type": "null"}, payload]}}});
-    for _ in ["the fast path", "the library"] {
+    for _ in ["without other keywords", "with one"] {
         for (payload, path, reason) in [
             (json!({}), "source", r#"required field "source" is missing"#),
             (json!({"source": "", "x": "secret"}), "x", r#"unexpected field or item "x""#),
@@ -192,11 +197,11 @@ fn every_divisor_is_exact_wherever_it_occurs() {
     let numbers: Value = (1..64).chain([65]).collect();
     let violation = validate(&parse(&divisors(64)), &numbers).unwrap_err();
     assert_eq!(violation, Violation::new("/63", "must be a multiple of 64"));
-    assert!(refusal(&divisors(65)).contains("limit of 64 different"));
+    assert!(accepts(&divisors(65), &(1..=65).collect()));
 }
 
 #[test]
-fn a_schema_cannot_name_an_internal_format() {
+fn an_unknown_format_allows_every_value() {
     assert!(accepts(&json!({"contains": {"format": "uniqueItems"}}), &json!([[1, 1]])));
     let schema = json!({"contains": {"format": "multipleOf 0"}, "multipleOf": 2});
     assert!(accepts(&schema, &json!([1])));

@@ -1,140 +1,35 @@
-//! Validates a message. The common keywords are checked directly on its tokens, which needs no
-//! tree and stops at the first mismatch. `boon` validates each value whose subschema has another
-//! keyword, and explains the mismatch. A property test checks that both agree.
+//! Validates a message directly on its tokens. It counts its steps, and stops at the first
+//! mismatch. A property test checks that it agrees with `boon`.
 
-use boon::Type;
+use std::collections::BTreeSet;
 
 use super::cost::{BatchBudget, Budget, Exceeded};
-use super::graph::{Bound, Graph, Id, Node, Quantity, ROOT, Values, equality_key, type_of};
-use super::library::Library;
-use super::limits::NESTING_MAX;
-use super::violation;
-use crate::error::{SchemaError, Violation};
+use super::divisor::is_multiple;
+use super::format;
+use super::graph::{Graph, Id, Node, Quantity, ROOT, equality_key};
+use super::limits::{MARK_STEPS, NESTING_MAX};
+use super::pattern::Pattern;
+use super::plan::{Plan, Union, name_order};
+use super::violation::{self, Cause, Mismatch};
+use crate::error::Violation;
 use crate::value::{JsonValue, Position, Token};
 
-/// The number of an alternative's tags that are checked before its other keywords.
-const TAGS_MAX: usize = 4;
-
-pub(super) struct Validator {
-    pub library: Library,
-    plans: Vec<Plan>,
-}
-
-/// Data for the fast path of one subschema.
-#[derive(Default)]
-struct Plan {
-    /// The [`Type`] bits of the values that only `boon` can validate.
-    library_types: u8,
-    /// The declared and the required names, sorted by [`name_order`].
-    fields: Vec<Field>,
-    /// The most selective of [`Graph::tags`].
-    tags: Vec<(Box<str>, Id)>,
-    has_combinations: bool,
-}
-
-struct Field {
-    name: Box<str>,
-    schema: Option<Id>,
-    /// The index among the required names.
-    required: Option<usize>,
-}
-
-/// Most names differ in length, which is faster to compare than their bytes.
-#[inline]
-fn name_order(name: &str) -> (usize, Option<&u8>, &str) {
-    (name.len(), name.as_bytes().first(), name)
-}
-
-impl Validator {
-    pub fn new(graph: &Graph) -> Result<Self, SchemaError> {
-        let plans = (0..graph.nodes.len()).map(|id| Plan::new(graph, id)).collect();
-        Ok(Self { library: Library::new(graph)?, plans })
+/// `plans` has the plan of each subschema.
+pub(super) fn validate(
+    graph: &Graph,
+    plans: &[Plan],
+    value: &JsonValue,
+    batch: &mut BatchBudget,
+) -> Result<(), Violation> {
+    let (budget, seen, evaluated) = (Budget::new(value, batch), Vec::new(), Vec::new());
+    let mut run = Run { graph, plans, value, budget, nesting: 0, seen, tracked: None, evaluated };
+    let outcome = run.check(ROOT, 0);
+    run.budget.finish(batch);
+    match outcome {
+        Ok(None) => Ok(()),
+        Ok(Some(mismatch)) => Err(violation::describe(graph, value, mismatch)),
+        Err(exceeded) => Err(Violation::new("", exceeded.reason())),
     }
-
-    pub fn validate(
-        &self,
-        graph: &Graph,
-        value: &JsonValue,
-        batch: &mut BatchBudget,
-    ) -> Result<(), Violation> {
-        let budget = Budget::new(value, batch);
-        let mut run = Run { validator: self, graph, value, budget, nesting: 0, seen: Vec::new() };
-        let outcome = run.check(ROOT, 0);
-        run.budget.finish(batch);
-        let Mismatch { id, position, cause } = match outcome {
-            Ok(None) => return Ok(()),
-            Ok(Some(mismatch)) => mismatch,
-            Err(exceeded) => return Err(Violation::new("", exceeded.reason())),
-        };
-        let path = value.pointer(position);
-        if let Cause::Missing(index) = cause {
-            let name = graph.nodes[id].required.iter().nth(index);
-            return Err(violation::missing(path, name.map_or("", String::as_str)));
-        }
-        if Budget::new(value, batch).spend_on_library(graph, value, (id, position), 0).is_ok()
-            && let Err(error) = self.library.validate(id, &value.tree(position))
-        {
-            return Err(violation::describe(path, &error));
-        }
-        Err(Violation::new(path, "does not match the schema"))
-    }
-}
-
-impl Plan {
-    fn new(graph: &Graph, id: Id) -> Self {
-        let node = &graph.nodes[id];
-        if node.is_alias {
-            return Self::default();
-        }
-        let counts_members = node.bounds.iter().any(|(b, _)| b.quantity == Quantity::Members);
-        let needs_library = [
-            (Type::Number, node.multiple_of.is_some()),
-            (Type::String, node.format.is_some()),
-            (Type::Array, node.has_unique_items || node.contains.is_some()),
-            (Type::Array, node.unevaluated_items.is_some()),
-            (Type::Object, node.property_names.or(node.unevaluated_properties).is_some()),
-            (Type::Object, !node.dependent_required.is_empty() || counts_members),
-            (Type::Object, !node.dependent_schemas.is_empty()),
-        ];
-        let containers = Type::Array as u8 | Type::Object as u8;
-        let mut library_types = if node.values.is_some() { containers } else { 0 };
-        for (kind, _) in needs_library.into_iter().filter(|(_, is_needed)| *is_needed) {
-            library_types |= kind as u8;
-        }
-        let field = |name: &String, required| Field {
-            name: name.as_str().into(),
-            schema: node.properties.get(name).map(|id| graph.resolve(*id)),
-            required,
-        };
-        let optional = node.properties.keys().filter(|name| !node.required.contains(*name));
-        let mut fields: Vec<_> = optional.map(|name| field(name, None)).collect();
-        fields
-            .extend(node.required.iter().enumerate().map(|(index, name)| field(name, Some(index))));
-        fields.sort_by(|a, b| name_order(&a.name).cmp(&name_order(&b.name)));
-        // Names are copied, and many subschemas can share a part, so long ones are left out.
-        let mut tags: Vec<_> = graph.tags(id).filter(|(name, _)| name.len() <= 256).collect();
-        tags.sort_by_key(|(_, id)| graph.node(*id).values.as_ref().map(Values::count));
-        let tags = tags.into_iter().take(TAGS_MAX).map(|(name, id)| (name.as_str().into(), id));
-        let has_combinations = node.in_place().next().is_some();
-        Self { library_types, fields, tags: tags.collect(), has_combinations }
-    }
-}
-
-/// A value that does not match a subschema.
-#[derive(Clone, Copy)]
-struct Mismatch {
-    id: Id,
-    position: Position,
-    cause: Cause,
-}
-
-#[derive(Clone, Copy)]
-enum Cause {
-    Type,
-    Tag,
-    /// The index of a required name.
-    Missing(usize),
-    Other,
 }
 
 /// `Ok(None)` if the value is valid.
@@ -149,113 +44,227 @@ macro_rules! require {
     };
 }
 
-fn mismatch_unless(is_valid: bool, id: Id, position: Position) -> Option<Mismatch> {
-    (!is_valid).then_some(Mismatch { id, position, cause: Cause::Other })
-}
-
 /// The validation of one message.
 struct Run<'a> {
-    validator: &'a Validator,
     graph: &'a Graph,
+    plans: &'a [Plan],
     value: &'a JsonValue,
     budget: Budget,
     nesting: usize,
     /// For each object that is being checked, which of its required names it has.
     seen: Vec<bool>,
+    /// The innermost object or array to which an `unevaluated` keyword is about to apply.
+    tracked: Option<Position>,
+    /// The members and items of such values that a matching subschema has described.
+    evaluated: Vec<Position>,
 }
 
 impl Run<'_> {
     fn check(&mut self, id: Id, position: Position) -> Outcome {
         self.budget.spend(1)?;
         let id = self.graph.resolve(id);
-        let (node, plan) = (&self.graph.nodes[id], &self.validator.plans[id]);
-        let token = self.value.token(position);
+        let (node, token) = (&self.graph.nodes[id], self.value.token(position));
+        let mismatch = |cause| Mismatch { id, position, cause };
         if node.is_false || !node.allows_type(token) {
-            return Ok(Some(Mismatch { id, position, cause: Cause::Type }));
+            return Ok(Some(mismatch(Cause::Type(node.types))));
         }
-        if plan.library_types & type_of(token) as u8 != 0 {
-            return self.check_with_library(id, position);
+        if node.values.is_some() && !self.is_listed(node, position)? {
+            return Ok(Some(mismatch(Cause::Values)));
         }
         if self.nesting == NESTING_MAX {
             return Err(Exceeded::Nesting);
         }
         self.nesting += 1;
-        let mut found = match token {
-            Token::Null | Token::Bool(_) | Token::Number(_) if !self.is_listed(node, position) => {
-                mismatch_unless(false, id, position)
-            }
+        let cause = match token {
             Token::Null | Token::Bool(_) => None,
-            Token::Number(number) => {
-                let number = || number.as_f64().unwrap_or_default();
-                mismatch_unless(is_within(node, Quantity::Number, number), id, position)
-            }
-            Token::String { .. } => {
-                mismatch_unless(self.is_valid_string(node, position)?, id, position)
-            }
-            Token::Array { length, .. } => self.check_array(id, position, *length)?,
-            Token::Object { .. } => {
-                let start = self.seen.len();
-                self.seen.resize(start + node.required.len(), false);
-                let found = self.check_object(id, position, start)?;
-                self.seen.truncate(start);
-                found
+            Token::Number(number) => self.check_number(node, number)?,
+            Token::String { .. } => self.check_string(node, position)?,
+            Token::Array { .. } | Token::Object { .. } => {
+                let found = self.check_container(id, position);
+                self.nesting -= 1;
+                return found;
             }
         };
-        if found.is_none() && plan.has_combinations {
+        let mut found = cause.map(mismatch);
+        if found.is_none() && self.plans[id].has_combinations {
             found = self.check_combinations(id, position)?;
         }
         self.nesting -= 1;
         Ok(found)
     }
 
-    #[inline(never)]
-    fn check_with_library(&mut self, id: Id, position: Position) -> Outcome {
-        self.budget.spend_on_library(self.graph, self.value, (id, position), self.nesting)?;
-        let is_valid = self.validator.library.validate(id, &self.value.tree(position)).is_ok();
-        Ok(mismatch_unless(is_valid, id, position))
+    fn is_listed(&mut self, node: &Node, position: Position) -> Result<bool, Exceeded> {
+        let Some(values) = &node.values else { return Ok(true) };
+        if let Some(string) = self.value.string(position) {
+            self.budget.spend(string.len() / 64)?;
+            return Ok(values.strings.contains(string));
+        }
+        Ok(!values.others.is_empty() && values.others.contains_key(&self.key(position)?))
     }
 
-    /// Whether `enum` allows a scalar that is not a string.
-    #[inline]
-    fn is_listed(&self, node: &Node, position: Position) -> bool {
-        let key = || equality_key(&self.value.tree(position));
-        node.values.as_ref().is_none_or(|values| values.others.contains_key(&key()))
+    /// The [`equality_key`] of a value.
+    fn key(&mut self, position: Position) -> Result<String, Exceeded> {
+        let value = self.value;
+        let steps = |at| 2 + value.string(at).map_or(0, str::len) / 32;
+        self.budget.spend((position..value.end(position)).map(steps).sum::<usize>() - 2)?;
+        Ok(equality_key(&value.tree(position)))
     }
 
     #[inline]
-    fn is_valid_string(&mut self, node: &Node, position: Position) -> Result<bool, Exceeded> {
-        if node.values.is_none() && node.pattern.is_none() && node.bounds.is_empty() {
-            return Ok(true);
+    fn check_number(
+        &mut self,
+        node: &Node,
+        number: &serde_json::Number,
+    ) -> Result<Option<Cause>, Exceeded> {
+        if let Some(divisor) = node.multiple_of {
+            self.budget.spend(8)?;
+            if !is_multiple(number, divisor) {
+                return Ok(Some(Cause::MultipleOf));
+            }
+        }
+        Ok(broken_bound(node, Quantity::Number, || number.as_f64().unwrap_or_default()))
+    }
+
+    #[inline]
+    fn check_string(&mut self, node: &Node, position: Position) -> Result<Option<Cause>, Exceeded> {
+        if node.format.is_none() && node.pattern.is_none() && node.bounds.is_empty() {
+            return Ok(None);
         }
         let string = self.value.string(position).unwrap_or_default();
-        let matching = node.pattern.as_ref().map_or(0, |pattern| pattern.steps(string));
-        self.budget.spend(string.len() / 64 + matching)?;
-        Ok(node.values.as_ref().is_none_or(|values| values.strings.contains(string))
-            && is_within(node, Quantity::Characters, || string.chars().count() as f64)
-            && node.pattern.as_ref().is_none_or(|pattern| pattern.regex.is_match(string)))
+        self.budget.spend(string.len() / 64)?;
+        let length = || string.chars().count() as f64;
+        if let Some(cause) = broken_bound(node, Quantity::Characters, length) {
+            return Ok(Some(cause));
+        }
+        if let Some(pattern) = &node.pattern
+            && !self.is_match(pattern, string)?
+        {
+            return Ok(Some(Cause::Pattern));
+        }
+        let Some(name) = &node.format else { return Ok(None) };
+        self.budget.spend(1 + string.len() / 2)?;
+        let is_valid = format::matches(name, string)
+            || (node.is_format_loose && format::matches_loosely(name, string));
+        Ok((!is_valid).then_some(Cause::Format))
     }
 
-    fn check_array(&mut self, id: Id, position: Position, length: usize) -> Outcome {
+    fn is_match(&mut self, pattern: &Pattern, text: &str) -> Result<bool, Exceeded> {
+        pattern.is_match(text, &mut |steps| self.budget.spend(steps))
+    }
+
+    fn check_container(&mut self, id: Id, position: Position) -> Outcome {
         let node = &self.graph.nodes[id];
-        if !is_within(node, Quantity::Items, || length as f64) {
-            return Ok(mismatch_unless(false, id, position));
+        let (outer, marks) = (self.tracked, self.evaluated.len());
+        let is_array = matches!(self.value.token(position), Token::Array { .. });
+        let rest = if is_array { node.unevaluated_items } else { node.unevaluated_properties };
+        if rest.is_some() {
+            self.tracked = Some(position);
         }
-        for (index, item) in self.value.items(position).enumerate() {
-            let Some(child) = node.prefix_items.get(index).copied().or(node.items) else { break };
-            require!(self.check(child, item));
+        let mut found = if let Token::Array { length, .. } = self.value.token(position) {
+            self.check_array(id, position, *length)?
+        } else {
+            let start = self.seen.len();
+            self.seen.resize(start + node.required.len(), false);
+            let found = self.check_object(id, position, start)?;
+            self.seen.truncate(start);
+            found
+        };
+        if found.is_none() && self.plans[id].has_combinations {
+            found = self.check_combinations(id, position)?;
+        }
+        if let (None, Some(child)) = (found, rest) {
+            found = self.check_unevaluated(child, position, marks)?;
+        }
+        self.tracked = outer;
+        if found.is_some() || outer != Some(position) {
+            self.evaluated.truncate(marks);
+        }
+        Ok(found)
+    }
+
+    /// Records that a subschema has described `child`, a member or item of `parent`.
+    #[inline]
+    fn mark(&mut self, parent: Position, child: Position) -> Result<(), Exceeded> {
+        if self.tracked == Some(parent) {
+            self.budget.spend(MARK_STEPS)?;
+            self.evaluated.push(child);
+        }
+        Ok(())
+    }
+
+    /// Applies `id` to the members or items that have no mark from `start` on.
+    #[inline(never)]
+    fn check_unevaluated(&mut self, id: Id, position: Position, start: usize) -> Outcome {
+        let (value, mut marks) = (self.value, self.evaluated.split_off(start));
+        marks.sort_unstable();
+        for child in value.members(position).map(|(_, at)| at).chain(value.items(position)) {
+            self.mark(position, child)?;
+            if marks.binary_search(&child).is_err() {
+                require!(self.check(id, child));
+            }
         }
         Ok(None)
     }
 
+    fn check_array(&mut self, id: Id, position: Position, length: usize) -> Outcome {
+        let node = &self.graph.nodes[id];
+        if let Some(cause) = broken_bound(node, Quantity::Items, || length as f64) {
+            return Ok(Some(Mismatch { id, position, cause }));
+        }
+        for (index, item) in self.value.items(position).enumerate() {
+            let Some(child) = node.prefix_items.get(index).copied().or(node.items) else { break };
+            require!(self.check(child, item));
+            self.mark(position, item)?;
+        }
+        if node.has_unique_items && !self.is_unique(position)? {
+            return Ok(Some(Mismatch { id, position, cause: Cause::UniqueItems }));
+        }
+        let Some(child) = node.contains else { return Ok(None) };
+        let cause = self.check_contains(node, child, position)?;
+        Ok(cause.map(|cause| Mismatch { id, position, cause }))
+    }
+
+    #[inline(never)]
+    fn is_unique(&mut self, position: Position) -> Result<bool, Exceeded> {
+        let mut keys = BTreeSet::new();
+        for item in self.value.items(position) {
+            self.budget.spend(4)?;
+            if !keys.insert(self.key(item)?) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    #[inline(never)]
+    fn check_contains(
+        &mut self,
+        node: &Node,
+        child: Id,
+        position: Position,
+    ) -> Result<Option<Cause>, Exceeded> {
+        let mut count = 0_usize;
+        for item in self.value.items(position) {
+            if self.check(child, item)?.is_none() {
+                count += 1;
+                self.mark(position, item)?;
+            }
+        }
+        if count == 0 && !node.bounds.iter().any(|(bound, _)| bound.keyword == "minContains") {
+            return Ok(Some(Cause::Contains));
+        }
+        Ok(broken_bound(node, Quantity::Matches, || count as f64))
+    }
+
     /// The object's part of `seen` begins at `start`.
     fn check_object(&mut self, id: Id, position: Position, start: usize) -> Outcome {
-        let (node, fields) = (&self.graph.nodes[id], &self.validator.plans[id].fields);
+        let (node, plan) = (&self.graph.nodes[id], &self.plans[id]);
         self.budget.spend(node.required.len() / 64)?;
         for (name, member) in self.value.members(position) {
             self.budget.spend(1 + name.len() / 64)?;
             let order = name_order(name);
-            let index = fields.binary_search_by(|field| name_order(&field.name).cmp(&order));
-            let field = index.ok().map(|index| &fields[index]);
+            let index = plan.fields.binary_search_by(|field| name_order(&field.name).cmp(&order));
+            let field = index.ok().map(|index| &plan.fields[index]);
             if let Some(index) = field.and_then(|field| field.required) {
                 self.seen[start + index] = true;
             }
@@ -265,31 +274,75 @@ impl Run<'_> {
                 require!(self.check(child, member));
             }
             for (pattern, child) in &node.pattern_properties {
-                self.budget.spend(pattern.steps(name))?;
-                if pattern.regex.is_match(name) {
+                if self.is_match(pattern, name)? {
                     is_described = true;
                     require!(self.check(*child, member));
                 }
             }
             if let Some(child) = node.additional_properties.filter(|_| !is_described) {
+                is_described = true;
                 require!(self.check(child, member));
             }
+            if is_described {
+                self.mark(position, member)?;
+            }
         }
-        let missing = self.seen[start..].iter().position(|is_seen| !is_seen);
-        Ok(missing.map(|index| Mismatch { id, position, cause: Cause::Missing(index) }))
+        if let Some(index) = self.seen[start..].iter().position(|is_seen| !is_seen) {
+            return Ok(Some(Mismatch { id, position, cause: Cause::Missing(index) }));
+        }
+        if plan.needs_names { self.check_names(id, position) } else { Ok(None) }
+    }
+
+    #[inline(never)]
+    fn check_names(&mut self, id: Id, position: Position) -> Outcome {
+        let (node, mut names) = (&self.graph.nodes[id], BTreeSet::new());
+        for (name, member) in self.value.members(position) {
+            self.budget.spend(1 + name.len() / 64)?;
+            names.insert(name);
+            if let Some(child) = node.property_names
+                && self.check(child, member - 1)?.is_some()
+            {
+                return Ok(Some(Mismatch { id, position: member, cause: Cause::Name }));
+            }
+        }
+        if let Some(cause) = broken_bound(node, Quantity::Members, || names.len() as f64) {
+            return Ok(Some(Mismatch { id, position, cause }));
+        }
+        let mut index = 0;
+        for (name, required) in &node.dependent_required {
+            self.budget.spend(1 + required.len())?;
+            if names.contains(name.as_str())
+                && let Some(at) = required.iter().position(|it| !names.contains(it.as_str()))
+            {
+                let cause = Cause::MissingDependency(index + at);
+                return Ok(Some(Mismatch { id, position, cause }));
+            }
+            index += required.len();
+        }
+        for (name, child) in &node.dependent_schemas {
+            self.budget.spend(1)?;
+            if names.contains(name.as_str()) {
+                require!(self.check(*child, position));
+            }
+        }
+        Ok(None)
     }
 
     fn check_combinations(&mut self, id: Id, position: Position) -> Outcome {
-        let node = &self.graph.nodes[id];
+        let (node, plan) = (&self.graph.nodes[id], &self.plans[id]);
         for child in node.reference.iter().chain(&node.all_of) {
             require!(self.check(*child, position));
         }
-        require!(self.check_union(id, position, &node.any_of, false));
-        require!(self.check_union(id, position, &node.one_of, true));
+        if let Some(union) = &plan.any_of {
+            require!(self.check_union(id, position, union, false));
+        }
+        if let Some(union) = &plan.one_of {
+            require!(self.check_union(id, position, union, true));
+        }
         if let Some(child) = node.not
             && self.check(child, position)?.is_none()
         {
-            return Ok(mismatch_unless(false, id, position));
+            return Ok(Some(Mismatch { id, position, cause: Cause::Not }));
         }
         let Some(condition) = node.condition else { return Ok(None) };
         let holds = self.check(condition, position)?.is_none();
@@ -298,34 +351,52 @@ impl Run<'_> {
     }
 
     /// If no alternative matches, reports the mismatch of the one that was probably intended.
-    fn check_union(&mut self, id: Id, position: Position, union: &[Id], is_one: bool) -> Outcome {
-        let whole = Mismatch { id, position, cause: Cause::Type };
-        let rank = |mismatch: &Mismatch| match mismatch.cause {
-            Cause::Type if mismatch.position == position => 0,
-            Cause::Tag => 1,
-            Cause::Type | Cause::Missing(_) | Cause::Other => 2,
+    fn check_union(&mut self, id: Id, position: Position, union: &Union, is_one: bool) -> Outcome {
+        let constants = match self.value.token(position) {
+            Token::String { .. } => {
+                self.value.string(position).and_then(|it| union.by_string.get(it))
+            }
+            Token::Null | Token::Bool(_) | Token::Number(_) if !union.by_key.is_empty() => {
+                union.by_key.get(&self.key(position)?)
+            }
+            Token::Null | Token::Bool(_) | Token::Number(_) => None,
+            Token::Array { .. } | Token::Object { .. } => None,
         };
-        let (mut best, mut is_matched) = (whole, union.is_empty());
-        for alternative in union {
+        let (mut best, mut types, mut is_matched) = (None::<Mismatch>, 0, false);
+        for alternative in constants.into_iter().flatten().chain(&union.others) {
             let found = match self.check_tags(*alternative, position)? {
                 None => self.check(*alternative, position)?,
                 wrong_tag => wrong_tag,
             };
             match found {
-                None if !is_one => return Ok(None),
-                None if is_matched => return Ok(mismatch_unless(false, id, position)),
+                // An `unevaluated` keyword needs the marks of all matching alternatives.
+                None if !is_one && self.tracked != Some(position) => return Ok(None),
+                None if is_one && is_matched => {
+                    return Ok(Some(Mismatch { id, position, cause: Cause::SeveralAlternatives }));
+                }
                 None => is_matched = true,
-                Some(mismatch) if rank(&mismatch) > rank(&best) => best = mismatch,
-                Some(_) => {}
+                Some(Mismatch { cause: Cause::Type(allowed), position: at, .. })
+                    if at == position =>
+                {
+                    types |= allowed;
+                }
+                Some(mismatch) => {
+                    let is_tag = |it: Mismatch| matches!(it.cause, Cause::Tag);
+                    if best.is_none_or(|best| is_tag(best) && !is_tag(mismatch)) {
+                        best = Some(mismatch);
+                    }
+                }
             }
         }
-        Ok((!is_matched).then_some(best))
+        let has_constants = !union.by_string.is_empty() || !union.by_key.is_empty();
+        let cause = if has_constants { Cause::Values } else { Cause::Type(types) };
+        Ok((!is_matched).then_some(best.unwrap_or(Mismatch { id, position, cause })))
     }
 
     /// Rules out an alternative before it descends. Otherwise a recursive union would validate
     /// each nested value once for every alternative at every level above it.
     fn check_tags(&mut self, alternative: Id, position: Position) -> Outcome {
-        for (tag, child) in &self.validator.plans[self.graph.resolve(alternative)].tags {
+        for (tag, child) in &self.plans[self.graph.resolve(alternative)].tags {
             for (name, member) in self.value.members(position) {
                 self.budget.spend(1)?;
                 if name == &**tag {
@@ -345,9 +416,9 @@ impl Run<'_> {
 }
 
 #[inline]
-fn is_within(node: &Node, quantity: Quantity, measure: impl Fn() -> f64) -> bool {
-    let is_met = |(bound, limit): &(&Bound, f64)| {
-        bound.quantity != quantity || bound.allows(*limit, measure())
-    };
-    node.bounds.iter().all(is_met)
+fn broken_bound(node: &Node, quantity: Quantity, measure: impl Fn() -> f64) -> Option<Cause> {
+    let mut bounds = node.bounds.iter();
+    let index =
+        bounds.position(|(it, limit)| it.quantity == quantity && !it.allows(*limit, measure()));
+    index.map(Cause::Bound)
 }

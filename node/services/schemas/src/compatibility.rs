@@ -5,12 +5,14 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::schemas::{Compatibility, Registry, Selector};
 
 use crate::Schemas;
+use crate::compile::invalid;
 
 /// Maximum number of incompatibilities in an error message.
 const SHOWN_MAX: usize = 10;
 
 /// The versions with which a schema must be compatible.
 pub(crate) struct Comparison {
+    subject: String,
     level: Compatibility,
     /// The number and schema id of each, newest first.
     versions: Vec<(u32, u32)>,
@@ -26,7 +28,8 @@ impl Comparison {
         let level = registry.configs(subject).compatibility;
         if let Some(selector) = against {
             let version = registry.select(subject, selector, false)?;
-            return Ok(Self { level, versions: vec![(version.number, version.id)] });
+            let versions = vec![(version.number, version.id)];
+            return Ok(Self { subject: subject.to_owned(), level, versions });
         }
         let count = match level {
             Compatibility::None => 0,
@@ -37,18 +40,21 @@ impl Comparison {
         };
         let live = registry.subject(subject).into_iter().flat_map(|one| one.versions(false));
         let versions = live.rev().take(count).map(|one| (one.number, one.id)).collect();
-        Ok(Self { level, versions })
+        Ok(Self { subject: subject.to_owned(), level, versions })
     }
 
     /// Returns the incompatibilities with the newest version that has any. Call it on a worker.
     pub(crate) fn run(&self, schemas: &Schemas, new: &Schema) -> Result<Vec<String>, Error> {
+        if let Some(reason) = schemas.obstacle(&self.subject, new) {
+            return Ok(vec![reason]);
+        }
         let (backward, forward) = match self.level {
             Compatibility::None => (false, false),
             Compatibility::Backward | Compatibility::BackwardTransitive => (true, false),
             Compatibility::Forward | Compatibility::ForwardTransitive => (false, true),
             Compatibility::Full | Compatibility::FullTransitive => (true, true),
         };
-        for (number, id) in &self.versions {
+        for (index, (number, id)) in self.versions.iter().enumerate() {
             let old = match schemas.compiled(*id) {
                 // The version was just deleted permanently.
                 Err(error) if error.code == Code::SCHEMA_NOT_FOUND => continue,
@@ -60,6 +66,13 @@ impl Comparison {
                     format!("the new schema cannot read data of version {number}: {one}")
                 };
                 found.extend(new.can_read(&old).into_iter().map(text));
+            }
+            // The new version will validate the values that name no schema instead of the latest.
+            if backward && index == 0 && found.is_empty() && schemas.is_validated(&self.subject) {
+                let text = |one: Incompatibility| {
+                    format!("schema_subject would refuse values of version {number}: {one}")
+                };
+                found.extend(new.can_validate(&old).into_iter().map(text));
             }
             if forward {
                 let text = |one: Incompatibility| {
@@ -81,6 +94,9 @@ impl Comparison {
         subject: &str,
         new: &Schema,
     ) -> Result<(), Error> {
+        if let Some(reason) = schemas.obstacle(subject, new) {
+            return Err(invalid(reason));
+        }
         let mut found = self.run(schemas, new)?;
         let count = found.len();
         if count == 0 {

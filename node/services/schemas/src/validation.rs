@@ -8,7 +8,7 @@
 //!    `version`, or else in its member `version`. A value without either is read as
 //!    [`DEFAULT_VERSION`], so the version with that label applies, if there is one. If only a
 //!    soft-deleted version has that label, the value is refused.
-//! 3. The latest version.
+//! 3. The latest version that can be enforced.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -51,7 +51,7 @@ struct Compiled {
 
 struct Subject {
     view: Arc<SubjectView>,
-    /// The index of the latest live version in `view`.
+    /// The index of the latest live version in `view` that can be enforced, if any can.
     latest: usize,
     has_labels: bool,
     /// The number of the last value that was checked. Several destinations can share a subject.
@@ -94,7 +94,7 @@ impl BatchValidator for Batch {
         self.values += 1;
         for name in subjects {
             if !self.subjects.contains_key(name) {
-                let found = Subject::find(&self.compiled.schemas, name);
+                let found = Subject::find(&mut self.compiled, name);
                 self.subjects.insert(name.to_owned(), found.ok_or_else(changed_error)?);
             }
             let subject = self.subjects.get_mut(name).expect("the subject was just inserted");
@@ -118,9 +118,15 @@ impl BatchValidator for Batch {
 }
 
 impl Subject {
-    fn find(schemas: &Schemas, name: &str) -> Option<Self> {
-        let view = schemas.subject_view(name)?;
-        let latest = view.versions.iter().rposition(|version| !version.is_deleted)?;
+    fn find(compiled: &mut Compiled, name: &str) -> Option<Self> {
+        let view = compiled.schemas.subject_view(name)?;
+        let newest = view.versions.iter().rposition(|version| !version.is_deleted)?;
+        let usable = view.versions.iter().rposition(|version| {
+            let is_json = version.definition.format == Format::Json;
+            let has_obstacle = |schema: &Arc<Schema>| schema.obstacle().is_some();
+            !(version.is_deleted || (is_json && compiled.of(version).is_ok_and(has_obstacle)))
+        });
+        let latest = usable.unwrap_or(newest);
         let has_labels = view.versions.iter().any(|it| !it.is_deleted && !it.label.is_empty());
         Some(Self { view, latest, has_labels, checked: 0 })
     }

@@ -6,7 +6,7 @@ use kontiki_state::queue::QueueSettings;
 use kontiki_storage::id::ShardId;
 
 use super::*;
-use crate::schemas::Format;
+use crate::schemas::{ConfigChange, Definition, Format, Mode, Registration};
 use crate::testing::orders::{INVALID, VALID};
 use crate::tests::cluster::three_nodes;
 use crate::tests::node::{eventually, record};
@@ -99,4 +99,52 @@ async fn a_node_with_a_stale_catalog_gives_no_verdict() {
         result.is_ok()
     })
     .await;
+}
+
+const BACKREFERENCE: &str = r#"{"type":"object","patternProperties":{"(a)\\1":{}}}"#;
+
+fn registration(text: &str) -> Registration {
+    let definition = Definition {
+        format: Format::Json,
+        text: text.to_owned(),
+        references: Vec::new(),
+        metadata: String::new(),
+        rule_set: String::new(),
+    };
+    let (subject, label) = (SUBJECT.to_owned(), String::new());
+    Registration { subject, definition, label, normalize: false, id: None, version: None }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schema_that_cannot_be_enforced_is_stored_but_cannot_be_required() {
+    let node = validating_node().await;
+    let session = &node.session;
+    orders::register_as(session, "other", Format::Json, BACKREFERENCE, "").await;
+    for result in [
+        session.alter_topic("t", setting("other"), Vec::new(), true).await.map(drop),
+        session.alter_queue("q", setting("other"), Vec::new(), false).await.map(drop),
+        session.create_queue(create("new", &[("schema_subject", "other")])).await.map(drop),
+    ] {
+        let error = result.unwrap_err();
+        assert!(error.detail.contains("version 1 cannot be enforced"), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_version_does_not_stop_the_producers_of_a_validated_subject() {
+    let node = validating_node().await;
+    let stricter = orders::SCHEMA.replace(r#"["price"]"#, r#"["price","tax"]"#);
+    for (text, expected) in [(BACKREFERENCE, "cannot be enforced"), (&*stricter, "would refuse")] {
+        let refused = Box::pin(node.session.register_schema(registration(text))).await;
+        assert!(refused.as_ref().is_err_and(|it| it.detail.contains(expected)), "{refused:?}");
+    }
+    let mode = Some(Some(Mode::Import));
+    let change = ConfigChange { mode, force: true, ..ConfigChange::default() };
+    node.session.alter_schema_config(SUBJECT, change).await.unwrap();
+    let import = Registration { id: Some(77), version: Some(2), ..registration(BACKREFERENCE) };
+    Box::pin(node.session.register_schema(import)).await.unwrap();
+    node.produce("t", 0, vec![record(VALID.as_bytes())]).await.unwrap();
+    assert_refused(node.produce("t", 0, vec![record(INVALID.as_bytes())]).await, 0, "version 1");
+    let framed = record(b"\0\0\0\0\x4d{}");
+    assert_refused(node.produce("t", 0, vec![framed]).await, 0, "cannot be enforced");
 }

@@ -26,8 +26,11 @@ impl<'a> Model<'a> {
     fn of_property(conditions: &mut Conditions<'a>, object: Term<'a>, name: &str) -> Self {
         let node = object.node();
         for (pattern, id) in &node.pattern_properties {
-            conditions.steps += pattern.steps(name);
-            if !conditions.is_over_limit() && pattern.regex.is_match(name) {
+            let mut spend = |steps: usize| {
+                conditions.steps = conditions.steps.saturating_add(steps);
+                if conditions.is_over_limit() { Err(()) } else { Ok(()) }
+            };
+            if pattern.is_match(name, &mut spend) == Ok(true) {
                 return Self::Partial(object.at(*id));
             }
         }

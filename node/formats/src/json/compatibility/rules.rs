@@ -170,7 +170,7 @@ fn compare_patterns(conditions: &mut Conditions<'_>, writer: &Node, reader: &Nod
     let Some(new) = &reader.pattern else { return };
     let (kind, reason) = match &writer.pattern {
         None => ("PATTERN_ADDED", "the reader has a pattern, but the writer has none"),
-        Some(old) if old.regex.as_str() == new.regex.as_str() => return,
+        Some(old) if old.source == new.source => return,
         Some(_) => ("PATTERN_CHANGED", "the reader and the writer have different patterns"),
     };
     conditions.refuse(&["pattern"], kind, reason);

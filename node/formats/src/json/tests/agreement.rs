@@ -5,7 +5,7 @@ use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
-use super::DRAFT_2020;
+use super::{DRAFT_7, DRAFT_2020};
 use crate::{Format, Schema};
 
 fn name() -> impl Strategy<Value = String> {
@@ -29,6 +29,7 @@ fn schema() -> impl Strategy<Value = Value> {
         {"multipleOf": 2}, {"maxLength": 2}, {"pattern": "^\\w"}, {"format": "date"},
         {"minItems": 2}, {"uniqueItems": true}, {"maxProperties": 1}, {"required": ["a"]},
         {"required": ["b", "ab"]}, {"dependencies": {"a": ["b"]}},
+        {"contains": {"type": "string"}, "minContains": 0, "maxContains": 1}, {"const": 1},
         {"properties": {"a": {"const": 1}}}, {"properties": {"b": {"$ref": "#"}}},
     ]);
     select(leaves.as_array().unwrap().clone()).prop_recursive(3, 24, 3, |inner| {
@@ -68,13 +69,14 @@ proptest! {
         is_2020: bool,
         values in prop::collection::vec(value(), 30),
     ) {
-        if is_2020 && schema.is_object() {
-            schema["$schema"] = DRAFT_2020.into();
+        if schema.is_object() {
+            schema["$schema"] = if is_2020 { DRAFT_2020 } else { DRAFT_7 }.into();
         }
-        let parsed = match Schema::parse(Format::Json, &schema.to_string(), &[]) {
-            Err(error) if error.0.contains("apply to a nested value") => return Ok(()),
-            result => result.unwrap(),
-        };
+        let parsed = Schema::parse(Format::Json, &schema.to_string(), &[]).unwrap();
+        if parsed.obstacle().is_some_and(|reason| reason.contains("apply to a nested value")) {
+            return Ok(());
+        }
+        prop_assert_eq!(parsed.can_validate(&parsed), []);
         prop_assert_eq!(parsed.can_read(&parsed), []);
         let (mut compiler, mut schemas) = (boon::Compiler::new(), boon::Schemas::new());
         compiler.set_default_draft(boon::Draft::V7);

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{DRAFT_2020, accepts, parse, refusal, validate};
+use super::{DRAFT_2020, accepts, obstacle, parse, refusal, validate};
 use crate::limits::{ERROR_BYTES_MAX, SCHEMA_BYTES_MAX};
 use crate::{BatchBudget, Dependency, Format, JsonValue, Schema};
 
@@ -28,7 +28,7 @@ fn on_worker_stack(test: impl FnOnce() + Send + 'static) {
 fn oversized_schemas_are_refused() {
     assert!(refusal(&json!({"title": "a".repeat(SCHEMA_BYTES_MAX)})).contains("limit is 1048576"));
     assert!(refusal(&nest(64, json!({}), |a| json!({"items": a}))).contains("limit of 64"));
-    assert!(refusal(&json!({"items": vec![true; 10_000]})).contains("limit of 10000"));
+    assert!(refusal(&json!({"items": vec![true; 100_000]})).contains("limit of 100000"));
     assert!(refusal(&json!({"$id": "a".repeat(3000)})).contains("limit of 2048"));
     let text = json!({"title": "a".repeat(900_000)}).to_string();
     for (text, count, limit) in [("{}", 257, "limit is 256"), (&text, 5, "limit is 4194304")] {
@@ -38,7 +38,7 @@ fn oversized_schemas_are_refused() {
 }
 
 #[test]
-fn schemas_that_multiply_work_are_refused() {
+fn schemas_that_multiply_work_are_not_enforced() {
     let this = json!({"$ref": "#"});
     let next = json!({"properties": {"next": this}});
     for (schema, expected) in [
@@ -50,15 +50,17 @@ fn schemas_that_multiply_work_are_refused() {
         (json!({"items": this, "contains": this}), "apply to a nested value"),
         (chain(40, |a| json!({"anyOf": [{"items": a}, {"items": a}]})), "apply to a nested value"),
     ] {
-        assert!(refusal(&schema).contains(expected), "{}", refusal(&schema));
+        assert!(obstacle(&schema).contains(expected), "{}", obstacle(&schema));
+        let stored = parse(&schema);
+        assert_eq!(stored.can_read(&stored), [], "{expected}");
     }
 }
 
 #[test]
-fn large_patterns_are_refused() {
-    assert!(refusal(&json!({"pattern": r"\s".repeat(3000)})).contains("limit of 4096"));
-    assert!(refusal(&json!({"pattern": "(a{1000}){1000}"})).contains("limit of 2 MiB"));
-    assert!(refusal(&json!({"pattern": format!("(?i){}", "[a]".repeat(200))})).contains("32 MiB"));
+fn large_patterns_are_not_enforced() {
+    assert!(obstacle(&json!({"pattern": r"\s".repeat(3000)})).contains("limit of 4096"));
+    assert!(obstacle(&json!({"pattern": "(a{1000}){1000}"})).contains("250000 states"));
+    assert!(obstacle(&json!({"pattern": format!("(?i){}", "[a]".repeat(200))})).contains("32 MiB"));
 }
 
 #[test]
@@ -66,7 +68,7 @@ fn branching_that_registration_misses_reaches_the_step_limit() {
     let this = json!({"$ref": "#"});
     let mut schema = json!({"patternProperties": {"a": this, "^a": this}});
     let value = nest(50, json!({}), |inner| json!({"a": inner}));
-    for _ in ["the fast path", "the library"] {
+    for _ in ["without other keywords", "with one"] {
         assert!(validate(&parse(&schema), &value).unwrap_err().reason.contains("steps"));
         schema["maxProperties"] = 1.into();
     }
@@ -95,11 +97,10 @@ fn deep_recursion_does_not_overflow_the_stack() {
     on_worker_stack(|| {
         let value = |depth| nest(depth, json!({}), |inner| json!({"a": inner}));
         let mut object = json!({"properties": {"a": {"$ref": "#"}}});
-        // The fast path, then the library.
-        for depth in [99, 63] {
-            assert!(accepts(&object, &value(depth)));
+        for _ in ["without other keywords", "with one"] {
+            assert!(accepts(&object, &value(99)));
             let schema = parse(&nest(20, object.clone(), |inner| json!({"anyOf": [inner]})));
-            assert!(validate(&schema, &value(depth)).unwrap_err().reason.contains("too deeply"));
+            assert!(validate(&schema, &value(99)).unwrap_err().reason.contains("too deeply"));
             object["maxProperties"] = 1.into();
         }
         let long = parse(&chain(2000, |next| json!({"items": next})));
@@ -210,8 +211,7 @@ fn a_renewed_budget_asks_for_a_yield_only_after_much_work() {
 
 #[test]
 fn tracking_unevaluated_members_and_items_is_charged() {
-    let mut types = vec![json!({"type": "null"}); 200];
-    types.push(json!(true));
+    let types = vec![json!({"items": true, "additionalProperties": true}); 200];
     let members: Value = (0..2000).map(|index| (index.to_string(), 0)).collect();
     for (keyword, value) in
         [("unevaluatedProperties", members), ("unevaluatedItems", json!(vec![0; 2000]))]
@@ -226,8 +226,9 @@ fn tracking_unevaluated_members_and_items_is_charged() {
 #[test]
 fn the_memory_of_a_schema_includes_patterns_and_is_limited() {
     assert!(parse(&json!({"pattern": "a"})).bytes() < 32 << 10);
-    let largest = parse(&json!({"items": vec![json!({"pattern": "a{30000}"}); 16]}));
+    let pattern = |index: usize| json!({"pattern": format!("a{{30000}}{index}")});
+    let largest = parse(&json!({"items": (0..16).map(pattern).collect::<Value>()}));
     assert!(largest.bytes() > 64 << 20);
     let deep = |index: usize| nest(50, index.into(), |inner| json!({"": inner}));
-    assert!(refusal(&json!({"enum": (0..2000).map(deep).collect::<Value>()})).contains("128 MiB"));
+    assert!(refusal(&json!({"enum": (0..4000).map(deep).collect::<Value>()})).contains("128 MiB"));
 }

@@ -1,0 +1,77 @@
+//! Keeps schemas that cannot be enforced away from the destinations that validate.
+//!
+//! The setting `schema_subject` and a registration each check the other. They are not atomic, and
+//! an import is not checked, so `validation` also handles such a version.
+
+use std::sync::Arc;
+
+use kontiki_formats::Schema;
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::FeatureLevel;
+
+use crate::{Format, Schemas};
+
+impl Schemas {
+    /// Checks that a destination can require a subject. A missing subject passes, because the
+    /// catalog refuses it.
+    ///
+    /// # Errors
+    /// A live version cannot be enforced, or the catalog is unavailable.
+    pub async fn check_enforceable(self: &Arc<Self>, subject: &str) -> Result<(), Error> {
+        let (subject, deadline) = (subject.to_owned(), self.node.default_deadline());
+        self.node.ensure_current_catalog(deadline).await?;
+        let check = move |schemas: &Self| -> Result<(), Error> {
+            let Some(view) = schemas.subject_view(&subject) else { return Ok(()) };
+            let live = view.versions.iter().filter(|it| !it.is_deleted);
+            for version in live.filter(|it| it.definition.format == Format::Json) {
+                let schema = match schemas.compiled(version.id) {
+                    // The version was just deleted permanently.
+                    Err(error) if error.code == Code::SCHEMA_NOT_FOUND => continue,
+                    schema => schema?,
+                };
+                if let Some(obstacle) = schema.obstacle() {
+                    let detail = format!(
+                        "the setting schema_subject cannot be {subject:?}, because its version {} \
+                         cannot be enforced: {obstacle}; register a simpler schema, and delete \
+                         that version",
+                        version.version
+                    );
+                    return Err(Error::new(Kind::Invalid, Code::INVALID_FIELD, detail));
+                }
+            }
+            Ok(())
+        };
+        self.on_worker(deadline, check).await
+    }
+
+    /// Whether a topic or queue requires the subject.
+    pub(crate) fn is_validated(&self, subject: &str) -> bool {
+        self.node.catalog.read(|catalog| {
+            catalog.active_topics().any(|topic| topic.schema_subject() == Some(subject))
+        })
+    }
+
+    /// Returns the reason why a subject's destinations would refuse every value of a new schema.
+    pub(crate) fn obstacle(&self, subject: &str, new: &Schema) -> Option<String> {
+        let obstacle = new.obstacle().filter(|_| self.is_validated(subject))?;
+        Some(format!(
+            "a topic or queue validates with subject {subject:?}, but the schema cannot be \
+             enforced: {obstacle}; simplify the schema, or remove the setting schema_subject"
+        ))
+    }
+
+    /// Checks that every node can parse a schema.
+    pub(crate) fn check_portable(&self, schema: &Schema) -> Result<(), Error> {
+        let needed = FeatureLevel::ANY_JSON_SCHEMA;
+        self.node.check_level(|current| {
+            if current >= needed || schema.is_portable() {
+                return Ok(());
+            }
+            let detail = format!(
+                "this schema requires feature level {needed}, but the cluster is at {current}: \
+                 upgrade all nodes, then run `kontiki cluster raise-feature-level`"
+            );
+            Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
+        })
+    }
+}
