@@ -78,6 +78,7 @@ impl Tracking {
             }
         }
         let records = Box::pin(records::with_readers(&mut search, records)).await;
+        messages::warn_of_untracked_feeds(&mut search, &records);
         Ok(Report { messages, records, warnings: search.into_warnings() })
     }
 }

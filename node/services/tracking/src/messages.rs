@@ -14,7 +14,7 @@ use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use crate::id;
 use crate::limits::{MESSAGES_MAX, ROUNDS_MAX, STEP_BYTES_MAX};
 use crate::records::topic_created_ms;
-use crate::report::{MessageState, TrackedMessage, Visibility};
+use crate::report::{MessageState, ReaderKind, TrackedMessage, TrackedRecord, Visibility};
 use crate::search::Search;
 use crate::wire::{FindMessages, FoundMessage, MessageQuery};
 
@@ -96,6 +96,34 @@ pub(crate) fn warn_of_untracked_queues(search: &mut Search<'_>) {
     search.warn(format!(
         "{queues} not tracked, so only a queue's own message ids are found there: set track_ms to \
          find later messages by any id"
+    ));
+}
+
+/// Explains that the copies which feeds made of `records` may be missing from the result.
+pub(crate) fn warn_of_untracked_feeds(search: &mut Search<'_>, records: &[TrackedRecord]) {
+    let passed = records.iter().flat_map(|record| {
+        let readers = record.readers.iter().filter(|it| it.kind == ReaderKind::Subscription);
+        readers.filter(move |it| it.next_offset > record.offset)
+    });
+    let visible = search.visible;
+    let queues: BTreeSet<String> = search.node.catalog.read(|catalog| {
+        let feeds = passed.filter_map(|it| catalog.subscription_named(&it.name)?.feed.as_ref());
+        let queues = feeds.filter_map(|feed| catalog.topic_named(&feed.queue));
+        queues
+            .filter(|queue| {
+                is_untracked_queue(queue) && visible.readable_queues.allows(&queue.name)
+            })
+            .map(|queue| queue.name.clone())
+            .collect()
+    });
+    let Some(first) = queues.first() else { return };
+    let queues = match queues.len() - 1 {
+        0 => format!("queue {first:?}, which is"),
+        count => format!("queue {first:?} and {count} more, which are"),
+    };
+    search.warn(format!(
+        "subscriptions copy to {queues} not tracked, so a copy may still be waiting, parked or \
+         dead-lettered: set track_ms there and on the dead-letter queue to follow later copies"
     ));
 }
 

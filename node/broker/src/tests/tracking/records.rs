@@ -86,6 +86,19 @@ async fn a_record_is_followed_through_a_feed() {
     let report = find(&node.session, "t-1@1").await;
     assert_eq!(report.records[0].readers[0].kind, ReaderKind::Subscription);
     assert_eq!(queues(&report), ["q"]);
+    assert!(report.warnings.is_empty(), "{report:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_to_an_untracked_queue_causes_a_warning() {
+    let node = start().await;
+    node.create_queue("q", &[]).await;
+    let [name, topic, queue] = ["f", "t", "q"].map(str::to_owned);
+    let feed = NewFeed { name, topic, queue, ..NewFeed::default() };
+    node.session.create_topic_feed(feed).await.unwrap();
+    let is_passed = async || readers(&find(&node.session, "t-1@1").await) == [("f", 3)];
+    testing::eventually("the feed passes the record", is_passed).await;
+    assert_warning(&find(&node.session, "t-1@1").await, "queue \"q\", which is not tracked");
 }
 
 #[tokio::test(start_paused = true)]
