@@ -9,6 +9,7 @@ use kontiki_queues::exchanges::Publication;
 use kontiki_queues::requests::{Reply, Request};
 use kontiki_queues::{Message, NewMessage, Settle};
 use kontiki_shards::trace::{MessageSpan, MessageSummary, Operation, SpanBudget};
+use kontiki_state::catalog::host;
 use kontiki_transactions::unit::{Unit, UnitWrite};
 
 use crate::session::Protocol;
@@ -20,18 +21,17 @@ pub(super) fn send(protocol: Protocol, queue: &str, messages: &[NewMessage]) -> 
 }
 
 pub(super) fn publish(protocol: Protocol, exchange: &str, messages: &[Publication]) -> MessageSpan {
-    MessageSpan::start(
-        Operation::Publish,
-        Some(protocol.name()),
-        exchange_name(exchange),
-        |summary| {
-            summary.add_headers(messages.iter().map(|it| &it.message.headers));
-        },
-    )
+    let (protocol, exchange) = (Some(protocol.name()), exchange_name(exchange));
+    let span = MessageSpan::start(Operation::Publish, protocol, exchange, |summary| {
+        summary.add_headers(messages.iter().map(|it| &it.message.headers));
+    });
+    span.set_routing_keys(messages.iter().map(|it| it.routing_key.as_str()));
+    span
 }
 
+/// The default exchange of each virtual host has an internal name, which clients do not know.
 fn exchange_name(exchange: &str) -> &str {
-    if exchange.is_empty() { "amq.default" } else { exchange }
+    if host::local(exchange).is_empty() { "amq.default" } else { exchange }
 }
 
 pub(super) fn request(protocol: Protocol, request: &Request) -> MessageSpan {
@@ -126,6 +126,9 @@ pub(super) fn unit(protocol: Protocol, unit: &Unit) -> Vec<MessageSpan> {
         UnitWrite::Publish { exchange, messages } => {
             start(Operation::Publish, exchange_name(exchange), &|summary: &mut MessageSummary| {
                 summary.add_headers(messages.iter().map(|it| &it.message.headers));
+            })
+            .inspect(|span| {
+                span.set_routing_keys(messages.iter().map(|it| it.routing_key.as_str()))
             })
         }
         UnitWrite::Settle { queue, settlements } => {

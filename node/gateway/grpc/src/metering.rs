@@ -157,7 +157,7 @@ where
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        match self.get_mut() {
+        let polled = match self.get_mut() {
             Self::Uncounted(future) => Pin::new(future).poll(context),
             Self::Rejected(response) => Poll::Ready(Ok(response.take().unwrap_or_default())),
             Self::Counted { future, reservation } => {
@@ -170,7 +170,28 @@ where
                 });
                 Poll::Ready(counted)
             }
+        };
+        if let Poll::Ready(Ok(response)) = &polled {
+            record_status(response.headers());
         }
+        polled
+    }
+}
+
+/// Records the status in the call's span, which ends with the response's headers. These have a
+/// status only if the call has failed.
+fn record_status(headers: &http::HeaderMap) {
+    use tonic::Code::{DataLoss, DeadlineExceeded, Internal, Unavailable, Unimplemented, Unknown};
+    let span = tracing::Span::current();
+    if span.is_disabled() {
+        return;
+    }
+    let status = headers.get("grpc-status");
+    let code = status.map_or(tonic::Code::Ok, |it| tonic::Code::from_bytes(it.as_bytes()));
+    span.record("rpc.grpc.status_code", i64::from(i32::from(code)));
+    // OpenTelemetry counts only these as errors of a server.
+    if [Unknown, DeadlineExceeded, Unimplemented, Internal, Unavailable, DataLoss].contains(&code) {
+        span.record("otel.status_code", "error");
     }
 }
 

@@ -137,6 +137,9 @@ pub fn request_span(request: &http::Request<()>) -> Span {
         otel.name = path.trim_start_matches('/'),
         otel.kind = "server",
         rpc.system = "grpc",
+        // The gateway records these.
+        rpc.grpc.status_code = tracing::field::Empty,
+        otel.status_code = tracing::field::Empty,
     );
     if !span.is_disabled() {
         let caller = TraceContextPropagator::new()

@@ -112,6 +112,20 @@ impl MessageSpan {
         }
     }
 
+    /// Records the routing key of the span's messages, if they all have the same one.
+    pub fn set_routing_keys<'a>(&self, keys: impl IntoIterator<Item = &'a str>) {
+        let Some(span) = &self.0 else { return };
+        let mut keys = keys.into_iter();
+        // A reply address is not exported, because knowing it is the permission to reply.
+        let is_shown = |key: &&str| !key.is_empty() && !key.starts_with("amq.rabbitmq.reply-to");
+        if let Some(key) = keys.next().filter(is_shown)
+            && keys.all(|other| other == key)
+        {
+            let key = format!("{key:.255}");
+            span.record("messaging.rabbitmq.destination.routing_key", key.as_str());
+        }
+    }
+
     /// Records the queue from which the node moves the messages.
     pub fn set_source(&self, name: &str) {
         if let Some(span) = &self.0 {
@@ -143,6 +157,7 @@ fn new_span() -> Span {
         "messaging.destination.name" = Empty,
         "messaging.message.id" = Empty,
         "messaging.batch.message_count" = Empty,
+        "messaging.rabbitmq.destination.routing_key" = Empty,
         "kontiki.source.name" = Empty,
         "kontiki.links" = Empty
     )

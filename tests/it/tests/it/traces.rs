@@ -98,3 +98,34 @@ async fn an_unusable_endpoint_does_not_keep_a_node_from_starting() {
     let log = std::fs::read_to_string(&cluster.node(1).spec.log).unwrap();
     assert!(log.contains("not exporting traces: OTEL_EXPORTER_OTLP_ENDPOINT must be a URL"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_publish_has_its_routing_key_and_a_call_its_status() {
+    let collector = MockCollector::start().await;
+    let cluster = start(vec![
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}", collector.address)),
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf".to_owned()),
+        ("OTEL_EXPORTER_OTLP_HEADERS", format!("authorization={AUTHORIZATION}")),
+        ("OTEL_BSP_SCHEDULE_DELAY", "50".to_owned()),
+        ("OTEL_TRACES_SAMPLER", "always_on".to_owned()),
+    ])
+    .await;
+    let address = cluster.addresses()[0].to_string();
+    let admin = Client::new(Options::bootstrap(&[address.as_str()])).unwrap().admin();
+    let message = Some(v1::OutgoingMessage::default());
+    let routing_key = "jobs".to_owned();
+    let messages = vec![v1::Publication { routing_key, message, ..Default::default() }];
+    let exchange = "vhost:/:".to_owned();
+    admin.publish(v1::PublishRequest { exchange, messages, ..Default::default() }).await.unwrap();
+    for (name, key) in [
+        ("publish amq.default", "messaging.rabbitmq.destination.routing_key"),
+        ("kontiki.v1.Exchanges/Publish", "rpc.grpc.status_code"),
+    ] {
+        wait::until(name, || async {
+            let spans = collector.spans();
+            let has_key = spans.iter().any(|it| it.name == name && it.attribute(key).is_some());
+            if has_key { Ok(()) } else { Err(format!("{spans:?}")) }
+        })
+        .await;
+    }
+}
