@@ -4,10 +4,12 @@ use std::io::{self, IsTerminal as _, Read};
 
 use clap::Args;
 use kontiki_client::events::{Append, EventStore, Expected, new_event, new_id};
+use serde::de::IgnoredAny;
 use serde_json::json;
 
 use crate::commands::topic::print_result;
 use crate::commands::{CommandError, output};
+use crate::text;
 
 /// Maximum size of the input: the largest `message_bytes_max` that a store can have.
 const DATA_BYTES_MAX: u64 = 64 << 20;
@@ -15,8 +17,9 @@ const DATA_BYTES_MAX: u64 = 64 << 20;
 /// Arguments of `event append`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-All of standard input is the event's data, byte for byte. If the stream is not as expected, nothing
-is written and the exit status is 4. With --id, repeating the command stores the event only once.
+All of standard input is the event's data, byte for byte, except that JSON with a byte-order mark is
+stored as UTF-8 without it. If the stream is not as expected, nothing is written and the exit status
+is 4. With --id, repeating the command stores the event only once.
 
 Examples:
   echo '{\"total\": 99}' | kontiki event append order-17 --type OrderCreated --expect no-stream
@@ -65,7 +68,10 @@ pub(super) async fn run(
     if io::stdin().is_terminal() {
         output::notice("reading the event's data from standard input; end it with Ctrl-D");
     }
-    let data = read_data(io::stdin(), DATA_BYTES_MAX)?;
+    let (data, warning) = prepare(read_data(io::stdin(), DATA_BYTES_MAX)?, &content_type);
+    if let Some(warning) = warning {
+        tracing::warn!("{warning}");
+    }
     let id = id.filter(|id| !id.is_empty()).unwrap_or_else(new_id);
     let mut event = new_event(&stream, event_type, data);
     (event.id, event.tags, event.content_type) = (id.clone(), tag, content_type);
@@ -105,6 +111,30 @@ fn read_data(input: impl Read, bytes_max: u64) -> Result<Vec<u8>, CommandError> 
     Ok(data)
 }
 
+/// Returns the data to store, and a warning if readers may fail to parse it.
+fn prepare(data: Vec<u8>, content_type: &str) -> (Vec<u8>, Option<String>) {
+    let media_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    if media_type != "application/json" && !media_type.ends_with("+json") {
+        let warning = text::bom_encoding(&data).map(|encoding| {
+            format!("the data starts with a {encoding} byte-order mark, which is stored unchanged")
+        });
+        return (data, warning);
+    }
+    let data = text::to_utf8(data);
+    let error = match str::from_utf8(&data) {
+        Ok("") => None,
+        Ok(json) => serde_json::from_str::<IgnoredAny>(json).err().map(|it| it.to_string()),
+        Err(error) => Some(error.to_string()),
+    };
+    let warning = error.map(|error| {
+        format!(
+            "the data is not valid JSON ({error}), but is stored as {media_type}; for other data, \
+             set --content-type"
+        )
+    });
+    (data, warning)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -115,6 +145,20 @@ mod tests {
         assert_eq!(expected("7"), Ok(Expected::Revision(7)));
         for text in ["", "-1", "none", "1.5"] {
             assert!(expected(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn json_loses_its_byte_order_mark_and_malformed_json_causes_a_warning() {
+        for marked in [&b"\xef\xbb\xbf{}"[..], b"\xff\xfe{\0}\0"] {
+            assert_eq!(prepare(marked.to_vec(), "application/json"), (b"{}".to_vec(), None));
+            let (data, warning) = prepare(marked.to_vec(), "text/plain");
+            assert!(data == marked && warning.is_some());
+        }
+        for malformed in [&b"{a: 1}"[..], b"\"\xe9\""] {
+            let (data, warning) = prepare(malformed.to_vec(), "application/a+json; charset=utf-8");
+            assert!(data == malformed && warning.is_some());
+            assert_eq!(prepare(malformed.to_vec(), "application/octet-stream").1, None);
         }
     }
 
