@@ -28,25 +28,22 @@ impl Api for ListOffsets {
         let read_committed = request.isolation_level == READ_COMMITTED;
         let mut queries = Vec::new();
         for topic in &request.topics {
-            queries.extend(topic.partitions.iter().filter_map(|it| query(&topic.name, it)));
+            queries.extend(topic.partitions.iter().map(|it| query(&topic.name, it)));
         }
         let mut outcomes = query_offsets(&call.session, queries).await.into_iter();
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in request.topics {
-            let partition_response =
-                |requested: &ListOffsetsPartition| match parse_timestamp(requested.timestamp) {
-                    Some(at) => {
-                        let mut outcome = outcomes.next().unwrap_or_else(missing_outcome);
-                        if read_committed {
-                            outcome = outcome.map(|found| found.read_committed(at));
-                        }
-                        response(call.version, requested, outcome)
-                    }
+            let partition_response = |requested: &ListOffsetsPartition| {
+                let outcome = outcomes.next().unwrap_or_else(missing_outcome);
+                let outcome = outcome.map(|found| match parse_timestamp(requested.timestamp) {
+                    Some(at) if read_committed => found.read_committed(at),
+                    Some(_) => found,
                     // The request asks for an unsupported special offset, such as one in tiered
                     // storage. Report that there is none.
-                    None => ListOffsetsPartitionResponse::default()
-                        .with_partition_index(requested.partition_index),
-                };
+                    None => FoundOffset { offset: None, ..found },
+                });
+                response(call.version, requested, outcome)
+            };
             let partitions = topic.partitions.iter().map(partition_response).collect();
             let response = ListOffsetsTopicResponse::default().with_name(topic.name);
             topics.push(response.with_partitions(partitions));
@@ -91,10 +88,12 @@ fn parse_timestamp(timestamp: i64) -> Option<OffsetSpec> {
     }
 }
 
-fn query(topic: &str, requested: &ListOffsetsPartition) -> Option<Query> {
+fn query(topic: &str, requested: &ListOffsetsPartition) -> Query {
     // A negative index wraps to a partition number that does not exist.
     let partition = requested.partition_index.cast_unsigned();
-    Some(Query { topic: topic.to_owned(), partition, at: parse_timestamp(requested.timestamp)? })
+    // An unsupported offset is queried too, to report an unknown or denied partition.
+    let at = parse_timestamp(requested.timestamp).unwrap_or(OffsetSpec::Latest);
+    Query { topic: topic.to_owned(), partition, at }
 }
 
 fn response(

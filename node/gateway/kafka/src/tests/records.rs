@@ -308,6 +308,10 @@ async fn offsets_are_found_by_time_and_by_epoch() {
     }
     assert_eq!(find(7, -3).await, (2, 1_700_000_000_002));
     assert_eq!(find(9, -5).await, (-1, -1));
+    let missing = ListOffsetsPartition::default().with_partition_index(7).with_timestamp(-5);
+    let missing = ListOffsetsTopic::default().with_name(topic()).with_partitions(vec![missing]);
+    let request = ListOffsetsRequest::default().with_topics(vec![missing]);
+    assert_eq!(client.call(9, &request).await.topics[0].partitions[0].error_code, 3);
     let partition = OffsetForLeaderPartition::default().with_leader_epoch(1_000);
     let topic =
         OffsetForLeaderTopic::default().with_topic(topic()).with_partitions(vec![partition]);
