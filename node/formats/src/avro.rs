@@ -29,6 +29,7 @@ pub(crate) struct Avro {
     canonical: String,
     /// The first invalid default. Nodes never use the values of defaults.
     default_error: Option<SchemaError>,
+    is_portable: bool,
 }
 
 impl Avro {
@@ -47,7 +48,13 @@ impl Avro {
         let root = parser.add(&document).map_err(invalid)?;
         let canonical = canonical::text(&document, false);
         let default_error = parser.check_defaults().err().map(invalid);
-        Ok(Self { types: parser.finish(), root, canonical, default_error })
+        let is_portable = !parser.has_repeats;
+        Ok(Self { types: parser.finish(), root, canonical, default_error, is_portable })
+    }
+
+    /// Whether older releases can parse the canonical text.
+    pub(crate) fn is_portable(&self) -> bool {
+        self.is_portable
     }
 
     pub(crate) fn check_defaults(&self) -> Result<(), SchemaError> {

@@ -43,8 +43,7 @@ pub(crate) struct Protobuf {
     undeclared: Undeclared,
     layouts: Layouts,
     canonical: String,
-    /// Whether `canonical` is the given text, because `file` lacks parts of it.
-    is_verbatim: bool,
+    repair: Repair,
 }
 
 impl Protobuf {
@@ -76,7 +75,7 @@ impl Protobuf {
         let (given, undeclared) = loader.root(text)?;
         if repair == Repair::Structure {
             let (layouts, canonical) = (Layouts::new(&given), text.trim().to_owned());
-            return Ok(Self { file: given, undeclared, layouts, canonical, is_verbatim: true });
+            return Ok(Self { file: given, undeclared, layouts, canonical, repair });
         }
         let canonical = print::source(&given, &undeclared, false)?;
         let (file, undeclared) = if canonical == text {
@@ -85,7 +84,21 @@ impl Protobuf {
             loader.root(&canonical)?
         };
         print::check_indexes(&given, &file)?;
-        Ok(Self { layouts: Layouts::new(&file), file, undeclared, canonical, is_verbatim: false })
+        Ok(Self { layouts: Layouts::new(&file), file, undeclared, canonical, repair })
+    }
+
+    /// Whether `canonical` is the given text, because `file` lacks parts of it.
+    fn is_verbatim(&self) -> bool {
+        self.repair == Repair::Structure
+    }
+
+    /// Whether older releases can parse it. They repair nothing, and lack the newer built-in types.
+    pub(crate) fn is_portable(&self) -> bool {
+        let pool = self.file.parent_pool();
+        let has_rules = pool.get_message_by_name("confluent.Rule").is_some()
+            && self.canonical.contains(" rules: [");
+        let has_variant = pool.get_message_by_name("confluent.type.Variant").is_some();
+        self.repair == Repair::None && !has_rules && !has_variant
     }
 
     /// Counts the whole pool: each schema has its own copy of its imports, even built-in ones.
@@ -111,14 +124,14 @@ impl Protobuf {
 
     /// Falls back to the canonical text if the full type names exceed the size limit.
     pub(crate) fn normalized(&self) -> String {
-        if self.is_verbatim {
+        if self.is_verbatim() {
             return self.canonical.clone();
         }
         print::source(&self.file, &self.undeclared, true).unwrap_or_else(|_| self.canonical.clone())
     }
 
     pub(crate) fn serialized(&self) -> Option<String> {
-        if self.is_verbatim && STANDARD.decode(&self.canonical).is_ok() {
+        if self.is_verbatim() && STANDARD.decode(&self.canonical).is_ok() {
             return Some(self.canonical.clone());
         }
         Some(STANDARD.encode(self.file.encode_to_vec()))

@@ -13,6 +13,8 @@ pub(super) struct Parser {
     named: BTreeMap<String, Id>,
     /// The first id of the current document.
     first: Id,
+    /// Whether a document defines a type of an earlier one again.
+    pub(super) has_repeats: bool,
     /// Field name, type and default. Checked last, because a default can be of an enclosing record.
     defaults: Vec<(String, Id, Value)>,
 }
@@ -20,7 +22,7 @@ pub(super) struct Parser {
 impl Default for Parser {
     fn default() -> Self {
         let types = Primitive::ALL.into_iter().map(Type::Primitive).collect();
-        Self { types, named: BTreeMap::new(), first: 0, defaults: Vec::new() }
+        Self { types, named: BTreeMap::new(), first: 0, has_repeats: false, defaults: Vec::new() }
     }
 }
 
@@ -60,6 +62,7 @@ impl Parser {
             "a type must be a name, an array of types, or an object with a string \"type\"",
         )?;
         if let Some(id) = self.repeated(schema, kind, namespace) {
+            self.has_repeats = true;
             return Ok(id);
         }
         let member = |key| schema.get(key).ok_or_else(|| format!("the {kind} has no {key:?}"));

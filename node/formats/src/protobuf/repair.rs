@@ -6,16 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost_types::{
-    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
-    UninterpretedOption,
+    DescriptorProto, EnumDescriptorProto, EnumValueDescriptorProto, FieldDescriptorProto,
+    FileDescriptorProto, UninterpretedOption,
 };
 
-use super::names::{qualified, scopes};
+use super::names::{camel_case, qualified, scopes};
 
 /// Follows a name that had to be changed, and precedes a number that makes it unique.
 const DUPLICATE_MARK: &str = "__duplicate";
 /// The standard options that decide how a file is linked or its data is encoded.
-const STRUCTURAL_OPTIONS: [&str; 3] = ["allow_alias", "map_entry", "packed"];
+const STRUCTURAL_OPTIONS: [&str; 2] = ["map_entry", "packed"];
 
 /// The changes that are made to each file before it is linked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,8 +71,10 @@ impl Symbols {
 pub(super) fn resolve_names(file: &mut FileDescriptorProto, known: &Symbols) {
     let mut own = Symbols::default();
     own.add("", file);
-    let mut imports = file.dependency.clone();
-    let mut imported: BTreeSet<String> = imports.iter().cloned().collect();
+    let (mut imports, mut imported) = (file.dependency.clone(), BTreeSet::new());
+    // Public and weak imports are marked by their index.
+    let has_marks = !file.public_dependency.is_empty() || !file.weak_dependency.is_empty();
+    imports.retain(|name| imported.insert(name.clone()) || has_marks);
     let mut resolve = |scope: &str, name: &mut String, is_extension: bool| {
         let scope = if name.starts_with('.') { "" } else { scope };
         let found = scopes(scope).find_map(|outer| {
@@ -119,10 +121,13 @@ pub(super) fn reduce(file: &mut FileDescriptorProto) {
             options.retain(is_needed);
         }
     });
+    let is_proto3 = file.syntax() == "proto3";
+    file.enum_type.iter_mut().for_each(|body| allow_numbers(body, is_proto3));
     rename_values(&mut file.enum_type, &file.message_type, &[]);
     let mut pending: Vec<&mut DescriptorProto> = file.message_type.iter_mut().collect();
     while let Some(message) = pending.pop() {
         rename_fields(&mut message.field);
+        message.enum_type.iter_mut().for_each(|body| allow_numbers(body, is_proto3));
         rename_values(&mut message.enum_type, &message.nested_type, &message.field);
         pending.extend(&mut message.nested_type);
     }
@@ -137,7 +142,12 @@ pub(super) fn original(name: &str) -> &str {
 /// The linker refuses fields that differ only in case and underscores, such as `id` and `_id`.
 fn rename_fields(fields: &mut [FieldDescriptorProto]) {
     let folded = |field: &FieldDescriptorProto| field.name().replace('_', "").to_ascii_lowercase();
-    if fields.iter().map(folded).collect::<BTreeSet<_>>().len() == fields.len() {
+    let json = |field: &FieldDescriptorProto| {
+        field.json_name.clone().unwrap_or_else(|| camel_case(field.name()))
+    };
+    let names: BTreeSet<_> = fields.iter().map(folded).collect();
+    let json_names: BTreeSet<_> = fields.iter().map(json).collect();
+    if names.len() == fields.len() && json_names.len() == fields.len() {
         return;
     }
     let mut seen = BTreeSet::new();
@@ -146,6 +156,21 @@ fn rename_fields(fields: &mut [FieldDescriptorProto]) {
         if !seen.insert(folded(field)) {
             field.name = Some(format!("{}{DUPLICATE_MARK}{}", field.name(), field.number()));
         }
+    }
+}
+
+/// The linker needs an option for repeated numbers, and in proto3 a first value of 0.
+fn allow_numbers(body: &mut EnumDescriptorProto, is_proto3: bool) {
+    let numbers: BTreeSet<_> = body.value.iter().map(EnumValueDescriptorProto::number).collect();
+    if numbers.len() < body.value.len() {
+        body.options.get_or_insert_default().allow_alias = Some(true);
+    }
+    if is_proto3 {
+        if !numbers.contains(&0) {
+            let name = Some(format!("{}_UNSPECIFIED", body.name()));
+            body.value.push(EnumValueDescriptorProto { name, number: Some(0), options: None });
+        }
+        body.value.sort_by_key(|value| value.number() != 0);
     }
 }
 
@@ -242,7 +267,7 @@ mod tests {
             let [without, with] =
                 ["", imports].map(|it| parse(&format!("package {package}; {it} {message}"), &[]));
             assert_eq!(without.canonical(), with.canonical());
-            assert!(without.canonical().contains("PII") && !without.is_verbatim);
+            assert!(without.canonical().contains("PII") && !without.is_verbatim());
         }
     }
 
@@ -266,6 +291,14 @@ mod tests {
         assert_eq!(json, r#"{"id":1,"_id":2,"b":"ON"}"#);
         let changed = parse(&body.replace("int32 _id", "string _id"), &[]);
         assert_eq!(changed.can_read(&schema)[0].kind, "FIELD_SCALAR_KIND_CHANGED");
+        assert!(!schema.is_portable());
+        for body in [
+            "enum E { A = 1; B = 1; }",
+            "message M { int32 a = 1 [json_name = 'b']; int32 b = 2; }",
+            "import 'google/protobuf/any.proto'; import 'google/protobuf/any.proto';",
+        ] {
+            parse(body, &[]);
+        }
         let twice = "syntax = 'proto3'; message M { int32 id = 1; int32 id = 2; }";
         Protobuf::build(twice, &[]).unwrap_err();
     }

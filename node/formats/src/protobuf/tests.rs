@@ -490,7 +490,7 @@ proptest! {
         let descriptor = STANDARD.encode(damaged(&parse(text).file.encode_to_vec(), &changes));
         for schema in [source, descriptor].iter().flat_map(|text| Protobuf::build(text, &[])) {
             prop_assert_eq!(&parse(&schema.canonical).canonical, &schema.canonical);
-            if schema.is_verbatim {
+            if schema.is_verbatim() {
                 continue;
             }
             // A descriptor cannot hold options that no file declares.
