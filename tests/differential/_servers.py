@@ -1,4 +1,4 @@
-"""Starts RabbitMQ and Kontiki on loopback ports, with data in a temporary folder."""
+"""Starts the servers on loopback ports, with data in a temporary folder."""
 
 import os
 import random
@@ -16,6 +16,36 @@ START_TIMEOUT_S = 120
 ERLANG_FLAGS = (
     "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false +sbwt none"
 )
+# Beyond what one node needs, these settings only remove delays and enable APIs.
+KAFKA_SETTINGS = """
+process.roles=broker,controller
+node.id=1
+log.dirs={folder}/kafka
+listeners=PLAINTEXT://{host}:{plain},SASL://{host}:{sasl},RAFT://{host}:{controller}
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT,RAFT:PLAINTEXT
+controller.listener.names=RAFT
+controller.quorum.voters=1@{host}:{controller}
+offsets.topic.replication.factor=1
+offsets.topic.num.partitions=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+transaction.state.log.num.partitions=1
+controller.quorum.append.linger.ms=0
+group.coordinator.append.linger.ms=0
+group.initial.rebalance.delay.ms=0
+group.consumer.assignment.interval.ms=0
+group.consumer.assignor.offload.enable=false
+log.initial.task.delay.ms=86400000
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:ANONYMOUS;User:ann
+sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
+listener.name.sasl.plain.sasl.jaas.config=\
+org.apache.kafka.common.security.plain.PlainLoginModule required user_ann="password";
+listener.name.sasl.scram-sha-256.sasl.jaas.config=\
+org.apache.kafka.common.security.scram.ScramLoginModule required;
+listener.name.sasl.scram-sha-512.sasl.jaas.config=\
+org.apache.kafka.common.security.scram.ScramLoginModule required;
+"""
 
 
 class Server(NamedTuple):
@@ -23,6 +53,7 @@ class Server(NamedTuple):
 
     amqp: int
     management: int
+    kafka: int = 0
 
 
 def free_ports(count):
@@ -111,10 +142,36 @@ def rabbitmq(folder: Path) -> Iterator[Server]:
 
 
 @contextmanager
-def kontiki(folder: Path) -> Iterator[Server]:
-    """Starts three nodes of the program $KONTIKI_BIN, and yields the first."""
+def kafka(folder: Path) -> Iterator[tuple[int, int]]:
+    """Starts one KRaft node from $KAFKA_CLASS_PATH. Yields its plain and SASL ports."""
+    plain = free_ports(3)
+    settings = folder / "server.properties"
+    ports = {"plain": plain, "sasl": plain + 1, "controller": plain + 2}
+    settings.write_text(KAFKA_SETTINGS.format(host=HOST, folder=folder, **ports))
+    java = [
+        Path(os.environ["JAVA_BIN"]) / "java",
+        "-cp",
+        os.environ["KAFKA_CLASS_PATH"],
+    ]
+    java += [
+        "-XX:TieredStopAtLevel=1",
+        "-XX:+UseSerialGC",
+        f"-Djava.io.tmpdir={folder}",
+    ]
+    storage = ["kafka.tools.StorageTool", "format", "-t", "differential-test-0000"]
+    formatted = subprocess.run([*java, *storage, "-c", settings], capture_output=True)
+    if formatted.returncode:
+        raise SystemExit(f"Kafka's storage tool failed:\n{formatted.stderr.decode()}")
+    command = [*java, "kafka.Kafka", settings]
+    with process(command, folder / "kafka.log", lambda: listens(plain + 1)):
+        yield plain, plain + 1
+
+
+@contextmanager
+def kontiki(folder: Path, nodes=3, arguments=()) -> Iterator[Server]:
+    """Starts nodes of the program $KONTIKI_BIN, and yields the first."""
     log = folder / "kontiki.log"
-    command = [os.environ["KONTIKI_BIN"], "dev", "--nodes", "3"]
+    command = [os.environ["KONTIKI_BIN"], "dev", "--nodes", str(nodes), *arguments]
     command += ["--data-dir", str(folder / "data"), "--base-port", str(free_ports(30))]
 
     def lines():
@@ -125,4 +182,4 @@ def kontiki(folder: Path) -> Iterator[Server]:
         return int(addresses.split(",")[0].rsplit(":", 1)[1])
 
     with process(command, log, lambda: any("ready" in line[0] for line in lines())):
-        yield Server(port("amqp"), port("management"))
+        yield Server(port("amqp"), port("management"), port("kafka"))

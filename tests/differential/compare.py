@@ -1,6 +1,6 @@
-"""Compares Kontiki with RabbitMQ in fixed scenarios and with random operations.
+"""Compares Kontiki with RabbitMQ and Kafka in scenarios and with random operations.
 
-Usage: compare.py FIRST_SEED COUNT SCENARIO_PREFIX
+Usage: compare.py PROTOCOLS FIRST_SEED COUNT SCENARIO_PREFIX
 """
 
 import sys
@@ -12,14 +12,20 @@ from pathlib import Path
 # These modules register the scenarios.
 import _consumers  # noqa: F401
 import _dead_letters  # noqa: F401
+import _kafka
 import _management  # noqa: F401
 from _scenario import SCENARIOS, compare_scenario, request
 from _seeds import compare_seed
 from _servers import kontiki, rabbitmq
 
 
-def results(reference, ours, seeds, prefix):
+def amqp_results(folder, seeds, prefix):
     """Yields the name and the differences of each comparison."""
+    with rabbitmq(folder) as reference, kontiki(folder) as ours:
+        yield from compare_amqp(reference, ours, seeds, prefix)
+
+
+def compare_amqp(reference, ours, seeds, prefix):
     version = request(reference, "GET", "overview")[1]["rabbitmq_version"]
     print(f"RabbitMQ {version}", flush=True)
     for function, versions in SCENARIOS:
@@ -38,19 +44,17 @@ def results(reference, ours, seeds, prefix):
 
 def main():
     warnings.filterwarnings("ignore", "BlockingConnection is deprecated")
-    first, count, prefix = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
+    first, count, prefix = int(sys.argv[2]), int(sys.argv[3]), sys.argv[4]
     seeds, passed, failed = range(first, first + count), 0, 0
-    with (
-        tempfile.TemporaryDirectory(prefix="kontiki-differential.") as folder,
-        rabbitmq(Path(folder)) as reference,
-        kontiki(Path(folder)) as ours,
-    ):
-        for name, differences in results(reference, ours, seeds, prefix):
-            if differences:
-                print(f"FAILED {name}:", *differences, sep="\n  ", flush=True)
-                failed += 1
-            else:
-                passed += 1
+    for protocol in sys.argv[1].split():
+        results = {"amqp": amqp_results, "kafka": _kafka.results}[protocol]
+        with tempfile.TemporaryDirectory(prefix="kontiki-differential.") as folder:
+            for name, differences in results(Path(folder), seeds, prefix):
+                if differences:
+                    print(f"FAILED {name}:", *differences, sep="\n  ", flush=True)
+                    failed += 1
+                else:
+                    passed += 1
     print(f"differential: {passed} passed, {failed} failed")
     sys.exit(1 if failed or not passed else 0)
 

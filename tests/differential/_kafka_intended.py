@@ -1,0 +1,422 @@
+"""The intended differences between Kafka's and Kontiki's responses."""
+
+import re
+import time
+from collections.abc import Callable
+from typing import NamedTuple
+
+# Stands for an item that only the other server's list has.
+ABSENT = "absent"
+# The timestamp of produced records. It is earlier than any that a server assigns.
+NOW_MS = int(time.time() - 60) * 1_000
+DAY_MS = 86_400_000
+# Each server issues its own ids. The values name the kind of id.
+ISSUED = {"TopicId": "TopicId", "ProducerId": "ProducerId", "ClusterId": "ClusterId"}
+ISSUED |= {"MemberId": "MemberId", "Leader": "MemberId"}
+# Advertised versions that cannot be compared.
+NOT_SENT = {
+    # Both advertise these so that old clients keep compressing, and refuse them.
+    # Kafka closes the connection; Kontiki responds with UNSUPPORTED_VERSION.
+    *(("Produce", version) for version in (0, 1, 2)),
+    # Kafka 4 has removed this version, and its schema. Old clients still send it.
+    ("CreateTopics", 1),
+}
+
+
+class Intended(NamedTuple):
+    """A reason, a pattern for the end of a field's path, and a further condition."""
+
+    reason: str
+    path: str
+    condition: Callable
+    # Whether the servers then have different states, which ends the scenario.
+    diverges: bool = False
+
+    def matches(self, difference):
+        found = re.search(rf"\b({self.path})$", difference.path)
+        return found and self.condition(difference)
+
+
+def always(_difference):
+    return True
+
+
+def values(*pairs):
+    return lambda d: (d.kafka, d.kontiki) in pairs
+
+
+def is_server_time(timestamp):
+    return NOW_MS + 1_000 < timestamp < NOW_MS + DAY_MS
+
+
+def only_kafka(d):
+    """Returns the item if only Kafka's list has it."""
+    return d.kafka if d.kontiki == ABSENT else {}
+
+
+def only_kontiki(d):
+    return d.kontiki if d.kafka == ABSENT else {}
+
+
+def is_internal(topic):
+    name = topic.get("Name") or topic.get("Topic") or topic.get("ResourceName")
+    return name in ("__consumer_offsets", "__transaction_state")
+
+
+# Values that depend on the server, its clock or its history.
+OWN_VALUES = [
+    Intended(
+        "Kontiki words its own texts",
+        "ErrorMessage|BatchIndexErrorMessage|Documentation",
+        always,
+    ),
+    Intended(
+        "Each server has its own address and disk",
+        "Port|LogDir|TotalBytes|UsableBytes|Nodes.Listeners",
+        always,
+    ),
+    Intended(
+        "Each server reads its own clock",
+        r"LogAppendTimeMs|\w*Timestamp|TransactionStartTimeMs",
+        lambda d: is_server_time(d.kafka) and is_server_time(d.kontiki),
+    ),
+    Intended(
+        "A leader epoch is a Raft term, which starts at 1",
+        "LeaderEpoch",
+        lambda d: d.kafka == 0 < d.kontiki,
+    ),
+    Intended(
+        "Kafka starts the epochs of a consumer group at 2",
+        "MemberEpoch|GroupEpoch|AssignmentEpoch",
+        lambda d: d.kafka > 0 < d.kontiki,
+    ),
+    Intended(
+        "Kafka raises the epoch twice when it fences an open transaction",
+        "ProducerEpoch",
+        lambda d: d.kafka > d.kontiki >= 0 and d.scenario == "transactions",
+    ),
+    Intended(
+        "Nodes with few groups ask for faster heartbeats, to rebalance sooner",
+        "HeartbeatIntervalMs",
+        lambda d: 0 < d.kontiki < d.kafka,
+    ),
+    Intended(
+        "The metadata logs have different entries",
+        r"DescribeQuorum.*\.(HighWatermark|LogEndOffset)|FinalizedFeaturesEpoch",
+        lambda d: d.kafka > 0 < d.kontiki,
+    ),
+]
+
+# Features that only one server has.
+FEATURES = [
+    Intended(
+        "Kontiki has the APIs of Kafka 4.1, without those that its manual excludes",
+        "ApiKeys|ApiKeys.MaxVersion|SupportedFeatures|FinalizedFeatures",
+        lambda d: (
+            only_kafka(d) or isinstance(d.kafka, int) and d.kafka == d.kontiki + 1
+        ),
+    ),
+    Intended(
+        "Kontiki still serves CreateTopics 1, and shows its feature to old clients",
+        "ApiKeys.MinVersion|SupportedFeatures",
+        lambda d: d.field("ApiKey") == 19 or only_kontiki(d) and d.version == 3,
+    ),
+    Intended(
+        "Shards store groups and transactions, so there are no internal topics",
+        "Topics|ReplicaElectionResults|ConfigResources",
+        lambda d: is_internal(only_kafka(d)),
+    ),
+    Intended(
+        "Kontiki has topic configs of its own",
+        "Configs",
+        lambda d: only_kontiki(d).get("Name", "").startswith("kontiki."),
+    ),
+    Intended(
+        "Kafka stores a cluster default for min.insync.replicas when it first starts",
+        "ConfigSource",
+        lambda d: (d.kafka, d.kontiki) == (3, 5),
+    ),
+    Intended(
+        "Topics inherit no broker configs, so a config is its only synonym",
+        "Synonyms|Synonyms.Source",
+        lambda d: d.request["IncludeSynonyms"] and d.field("ConfigSource") != 1,
+    ),
+    Intended(
+        "Log levels are not configs",
+        "ConfigResources",
+        lambda d: only_kafka(d).get("ResourceType") == 8,
+    ),
+    Intended(
+        "Nodes decline fetch sessions, as the protocol allows",
+        "Fetch.SessionId",
+        lambda d: d.kontiki == 0,
+    ),
+    Intended(
+        "Only Kafka's brokers send these versions, to each other",
+        "AddPartitionsToTxn.ErrorCode",
+        lambda d: d.version >= 4 and d.kontiki == 31,
+    ),
+    Intended(
+        "Assignments do not depend on racks, so a member's rack is not stored",
+        "Members.RackId",
+        lambda d: d.kontiki is None,
+    ),
+    Intended(
+        "DescribeGroups also shows consumer groups, because most tools know no other",
+        r"DescribeGroups\.Groups\.\w+",
+        lambda d: (
+            d.field("GroupState") in ("Dead", "")
+            and d.field("ProtocolType", 1) == "consumer"
+            and d.scenario == "consumer_group"
+        ),
+    ),
+]
+
+# Requests that Kafka refuses, and whose meaning is clear. No client depends on that.
+ACCEPTED = [
+    Intended(
+        "A timeout of 0 or less means the default. Kafka times out at once",
+        r"(CreateTopics|DeleteTopics|CreatePartitions)\.\w+\.ErrorCode",
+        lambda d: (
+            d.kafka == 7 and d.request.get("TimeoutMs", d.request.get("timeoutMs")) <= 0
+        ),
+        diverges=True,
+    ),
+    Intended(
+        "An empty list of assignments means none",
+        "CreatePartitions.Results.ErrorCode",
+        lambda d: d.kafka == 39 and d.request["Topics"][0]["Assignments"] == [],
+        diverges=True,
+    ),
+    Intended(
+        "A client need not name its software",
+        "ApiVersions.ErrorCode",
+        lambda d: d.kafka == 42 and not d.request["ClientSoftwareName"],
+    ),
+    Intended(
+        "The base offset of a produced batch is ignored",
+        "PartitionResponses.ErrorCode",
+        lambda d: d.kafka == 87 and d.batch().get("BaseOffset"),
+        diverges=True,
+    ),
+    Intended(
+        "A fetch without a session is a full one, whatever its epoch",
+        "Fetch.ErrorCode",
+        lambda d: (d.kafka, d.kontiki, d.request["SessionId"]) == (70, 0, 0),
+    ),
+    Intended(
+        "Every version can ask for the special offsets below -2",
+        "ListOffsets.Topics.Partitions.ErrorCode",
+        lambda d: d.kafka == 35 and d.partition()["Timestamp"] < -2,
+    ),
+    Intended(
+        "A heartbeat that joins may omit its timeout, subscription and partitions",
+        "ConsumerGroupHeartbeat.ErrorCode",
+        lambda d: (
+            (d.kafka, d.kontiki, d.request["MemberEpoch"]) == (42, 0, 0)
+            and d.request["InstanceId"] != ""
+        ),
+        diverges=True,
+    ),
+    Intended(
+        "A static member may join again with the member id that it has",
+        "ConsumerGroupHeartbeat.ErrorCode",
+        values((111, 0)),
+        diverges=True,
+    ),
+    Intended(
+        "SyncGroup may omit the protocol",
+        "SyncGroup.ErrorCode",
+        lambda d: (
+            d.kafka == 23
+            and None in (d.request["ProtocolType"], d.request["ProtocolName"])
+        ),
+        diverges=True,
+    ),
+    Intended(
+        "A member id suffices if the instance id is empty",
+        r"(SyncGroup|Heartbeat|LeaveGroup|OffsetCommit)\..*ErrorCode",
+        lambda d: d.kafka == 25 and "'GroupInstanceId': ''" in str(d.request),
+        diverges=True,
+    ),
+    Intended(
+        "Reading offsets is harmless, so only an unknown or future member is refused",
+        "OffsetFetch.Groups.ErrorCode",
+        lambda d: d.kafka in (25, 113) and d.kontiki == 0,
+    ),
+    Intended(
+        "An open transaction accepts offsets without AddOffsetsToTxn",
+        "TxnOffsetCommit.Topics.Partitions.ErrorCode",
+        lambda d: (
+            d.kafka in (48, 120) and d.version < 5 and d.kontiki in (0, 12, 22, 25)
+        ),
+        diverges=True,
+    ),
+]
+
+# Requests that both refuse, and fields that mean nothing in such a response.
+REFUSED = [
+    Intended(
+        "Kafka fails with UNKNOWN_SERVER_ERROR; Kontiki names the problem",
+        "ErrorCode",
+        lambda d: d.kafka == -1,
+    ),
+    Intended(
+        "These fields of a failed item have no meaning",
+        "LogStartOffset|AbortedTransactions|DescribeQuorum.Topics.Partitions.LeaderId",
+        lambda d: d.field("ErrorCode"),
+    ),
+    Intended(
+        "Kafka omits a topic for which the request lists no partitions",
+        "Topics|Responses",
+        lambda d: [] in map(only_kontiki(d).get, ("Partitions", "PartitionResponses")),
+    ),
+    Intended(
+        "A member of a group that does not exist is unknown. Clients rejoin either way",
+        r"(ConsumerGroupHeartbeat|(Txn)?OffsetCommit.Topics.Partitions)\.ErrorCode",
+        lambda d: (
+            d.kafka in (22, 69)
+            and d.kontiki == 25
+            and ("missing" in d.request["GroupId"] or d.scenario == "transactions")
+        ),
+    ),
+    Intended(
+        "If the committer is refused, that is the error of every partition",
+        "(Txn)?OffsetCommit.Topics.Partitions.ErrorCode",
+        lambda d: d.kafka == 3 and d.kontiki in (22, 25, 27, 47, 48, 49, 82, 113, 120),
+    ),
+    Intended(
+        "An empty transactional id is refused one request earlier",
+        "FindCoordinator.*ErrorCode",
+        lambda d: (d.kafka, d.kontiki, d.request.get("KeyType")) == (0, 42, 1),
+    ),
+    Intended(
+        "The offset is checked before the leader epoch",
+        "Fetch.Responses.Partitions.ErrorCode",
+        values((75, 1)),
+    ),
+    Intended(
+        "A session may be as short as 1 s, for which Kafka needs a setting",
+        "JoinGroup.ErrorCode",
+        lambda d: (
+            d.kafka == 26
+            and d.request["Protocols"]
+            and d.request["SessionTimeoutMs"] == 3_000
+        ),
+        diverges=True,
+    ),
+]
+
+# Decisions that docs/clients/kafka.md explains.
+DESIGN = [
+    Intended(
+        "An unknown producer's batch must not overtake one that has failed",
+        "PartitionResponses.ErrorCode",
+        lambda d: d.kontiki == 19 and d.batch().get("BaseSequence"),
+        diverges=True,
+    ),
+    Intended(
+        "Each transactional batch needs the right id, which authorizes it",
+        "PartitionResponses.ErrorCode",
+        lambda d: (
+            d.kontiki in (49, 53) and not d.request["TransactionalId"].endswith("-id")
+        ),
+        diverges=True,
+    ),
+    Intended(
+        "A recompressed batch without a producer has no epoch or sequence",
+        "Records.ProducerEpoch|Records.BaseSequence",
+        lambda d: d.kontiki == d.field("ProducerId") == -1,
+    ),
+    Intended(
+        "Partitions take turns to exceed a fetch's limit, so that none starves",
+        "Partitions.Records|AbortedTransactions",
+        lambda d: (
+            ABSENT in (d.kafka, d.kontiki)
+            and min(d.request["MaxBytes"], d.partition()["PartitionMaxBytes"]) <= 1
+        ),
+    ),
+    Intended(
+        "An aborted transaction is listed only if the response has its records",
+        "AbortedTransactions",
+        lambda d: (
+            only_kafka(d)
+            and not any(
+                it["ProducerId"] >= 0
+                and not it["Attributes"] & 32
+                and it["BaseOffset"] == d.kafka["FirstOffset"]
+                for it in d.field("Records")
+            )
+        ),
+    ),
+    Intended(
+        "Logs never diverge, so an offset beyond the end is out of range",
+        "Fetch.Responses.Partitions.ErrorCode",
+        lambda d: (
+            d.kontiki == 1 and (d.field("DivergingEpoch") or {}).get("Epoch") == 0
+        ),
+    ),
+    Intended(
+        "Logs never diverge, so unset and foreign epochs end where the log ends",
+        r"OffsetForLeaderEpoch.*\.(EndOffset|LeaderEpoch)",
+        lambda d: d.kafka == -1 and d.partition()["LeaderEpoch"] in (-1, 1_000),
+    ),
+    Intended(
+        "An epoch is reported only where the node can confirm it",
+        "ListOffsets.Topics.Partitions.LeaderEpoch|CommittedLeaderEpoch",
+        values((0, -1)),
+    ),
+    Intended(
+        "The record with the highest timestamp is never a marker",
+        r"ListOffsets.*\.(Offset|Timestamp|LeaderEpoch)",
+        lambda d: d.scenario == "transactions" and d.partition()["Timestamp"] == -3,
+    ),
+    Intended(
+        "A negative offset deletes the committed one, because offsets are unsigned",
+        r"OffsetFetch.*\.(Topics|Partitions|Metadata)",
+        lambda d: (
+            d.field("CommittedOffset") == -1
+            or (topic := only_kafka(d))
+            and all(
+                it["CommittedOffset"] == -1 for it in topic.get("Partitions", [topic])
+            )
+        ),
+    ),
+    Intended(
+        "A deleted record is not found, even if it has the highest timestamp",
+        r"ListOffsets.*\.(Offset|Timestamp|LeaderEpoch)",
+        lambda d: d.partition()["Timestamp"] == -3 and d.follows("DeleteRecords"),
+    ),
+    Intended(
+        "A producer's last timestamp is its append time, from which its state expires",
+        "LastTimestamp",
+        lambda d: is_server_time(d.kontiki),
+    ),
+    Intended(
+        "Kafka gives a duplicate an append time even if the topic does not use it",
+        "LogAppendTimeMs",
+        lambda d: d.kontiki == -1 and not is_server_time(d.kafka),
+    ),
+    Intended(
+        "Only an unfinished transaction has a start time",
+        "TransactionStartTimeMs|ListTransactions.TransactionStates",
+        lambda d: (
+            d.kontiki == -1
+            and d.field("TransactionState") != "Ongoing"
+            or only_kafka(d)
+            and d.request.get("DurationFilter", -1) >= 0
+        ),
+    ),
+    Intended(
+        "Markers have no coordinator epoch, and keep a producer's last sequence",
+        "CoordinatorEpoch|LastSequence",
+        lambda d: d.field("CoordinatorEpoch") == 0 and -1 in (d.kafka, d.kontiki),
+    ),
+    Intended(
+        "A static member that has left keeps its epoch and assignment until it expires",
+        "ConsumerGroupDescribe.*(GroupState|MemberEpoch)",
+        lambda d: any(it["MemberEpoch"] == -2 for it in d.field("Members")),
+    ),
+]
+
+INTENDED = OWN_VALUES + FEATURES + ACCEPTED + REFUSED + DESIGN
