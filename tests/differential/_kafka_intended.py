@@ -283,12 +283,26 @@ REFUSED = [
     Intended(
         "If the committer is refused, that is the error of every partition",
         "(Txn)?OffsetCommit.Topics.Partitions.ErrorCode",
-        lambda d: d.kafka == 3 and d.kontiki in (22, 25, 27, 47, 48, 49, 82, 113, 120),
+        lambda d: (
+            d.kafka == 3 and d.kontiki in (22, 25, 27, 42, 47, 48, 49, 82, 113, 120)
+        ),
     ),
     Intended(
         "An empty transactional id is refused one request earlier",
         "FindCoordinator.*ErrorCode",
         lambda d: (d.kafka, d.kontiki, d.request.get("KeyType")) == (0, 42, 1),
+    ),
+    Intended(
+        "A batch's producer is checked before its timestamps",
+        "PartitionResponses.ErrorCode",
+        values((32, 45), (32, 47)),
+    ),
+    Intended(
+        "A static member that has left is unknown. Clients rejoin either way",
+        "ConsumerGroupHeartbeat.ErrorCode",
+        lambda d: (
+            (d.kafka, d.kontiki) == (110, 25) and "(-2)" in d.field("ErrorMessage")
+        ),
     ),
     Intended(
         "The offset is checked before the leader epoch",
@@ -367,9 +381,9 @@ DESIGN = [
         values((0, -1)),
     ),
     Intended(
-        "The record with the highest timestamp is never a marker",
+        "A search by timestamp finds only records, never a marker",
         r"ListOffsets.*\.(Offset|Timestamp|LeaderEpoch)",
-        lambda d: d.scenario == "transactions" and d.partition()["Timestamp"] == -3,
+        lambda d: d.scenario == "transactions" and is_server_time(d.field("Timestamp")),
     ),
     Intended(
         "A negative offset deletes the committed one, because offsets are unsigned",
@@ -406,6 +420,11 @@ DESIGN = [
             or only_kafka(d)
             and d.request.get("DurationFilter", -1) >= 0
         ),
+    ),
+    Intended(
+        "A marker does not make a producer that wrote nothing an active one",
+        "ActiveProducers",
+        lambda d: only_kafka(d).get("LastSequence") == -1,
     ),
     Intended(
         "Markers have no coordinator epoch, and keep a producer's last sequence",
