@@ -85,6 +85,11 @@ impl Queues {
         }
     }
 
+    /// Whether a receive request waits for a queue's messages, or did so within [`IDLE_TIMEOUT`].
+    pub(crate) fn has_receivers(&self, queue: PartitionId) -> bool {
+        self.dispatchers.0.lock().expect("nothing panics under this lock").contains_key(&queue)
+    }
+
     fn spawn_dispatcher(
         self: &Arc<Self>,
         replica: &Shard,

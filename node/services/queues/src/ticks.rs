@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_raft::Shard;
-use kontiki_state::queue::Command;
-use kontiki_state::queue::read as rows;
+use kontiki_state::queue::{Command, ConsumerSummary, read as rows};
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 
@@ -44,11 +43,13 @@ pub(super) async fn run(queues: &Arc<Queues>) {
             continue;
         }
         let ticks = stream::iter(due).map(|(shard, queue)| async move {
-            let command = Command::Tick { queue, limit: TICK_MAX };
+            let (before, offered_to) = read_state(&shard, queue);
+            // Checked after the read, so that a later receive cannot lose a later message.
+            let unattended_to = offered_to.filter(|_| !queues.has_receivers(queue));
+            let command = Command::Tick { queue, limit: TICK_MAX, unattended_to };
             let deadline = Instant::now() + STEP_TIMEOUT;
-            let before = leases_ended(&shard, queue);
             let done = queues.node.call_queue(shard.id(), command, Vec::new(), deadline).await;
-            let ended = leases_ended(&shard, queue).saturating_sub(before);
+            let ended = read_state(&shard, queue).0.saturating_sub(before);
             queues.metrics.queue.leases_ended.inc_by(ended);
             if let Err(error) = done {
                 tracing::debug!(%queue, %error, "queue tick failed; retrying");
@@ -60,9 +61,13 @@ pub(super) async fn run(queues: &Arc<Queues>) {
     }
 }
 
-/// Returns the total number of a queue's leases that have expired.
-fn leases_ended(shard: &Shard, queue: PartitionId) -> u64 {
+/// Returns the total number of a queue's leases that have expired, and the end of its messages with
+/// a time to live of 0 that may have found no consumer.
+fn read_state(shard: &Shard, queue: PartitionId) -> (u64, Option<u64>) {
     let (view, space) = shard.view();
     let state = rows::queue(view.as_ref(), space, queue).ok().flatten();
-    state.map_or(0, |state| state.totals.leases_ended)
+    state.map_or((0, None), |state| {
+        let ConsumerSummary { offered_to, unattended_to, .. } = state.consumers;
+        (state.totals.leases_ended, (offered_to > unattended_to).then_some(offered_to))
+    })
 }

@@ -79,7 +79,9 @@ impl Machine<'_> {
                 check_list_len("the number of settlements", settlements.len() as u64)?;
                 settle::apply(self, context, *queue, settlements, reasons)
             }
-            Command::Tick { queue, limit } => tick::apply(self, context, *queue, *limit),
+            Command::Tick { queue, limit, unattended_to } => {
+                tick::apply(self, context, *queue, *limit, *unattended_to)
+            }
             Command::Purge { queue, before, limit } => {
                 purge::apply(self, context, *queue, *before, *limit)
             }

@@ -57,6 +57,11 @@ pub enum Command {
         /// Maximum number of due items, such as expired leases or messages, to process; at least 1.
         #[n(1)]
         limit: u32,
+        /// If set, no receive waits for the messages below this offset, so those with a time to
+        /// live of 0 expire now. Requires the feature level
+        /// [`STORED_CONSUMERS`](crate::level::FeatureLevel::STORED_CONSUMERS).
+        #[n(2)]
+        unattended_to: Option<u64>,
     },
     /// Removes messages that were stored before the purge began. Leased messages stay, unless the
     /// queue's `purge_scope` includes them. Pinned ones always stay.

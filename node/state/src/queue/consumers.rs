@@ -96,10 +96,14 @@ pub struct ConsumerSummary {
     /// its successor waits for them to end.
     #[n(7)]
     pub handover: Option<(u64, i64)>,
-    /// Messages below this offset were stored before any present consumer attached. Those with a
-    /// time to live of 0 are not delivered.
+    /// Messages below this offset found no consumer when they were stored. Those with a time to
+    /// live of 0 are not delivered.
     #[cbor(n(8), with = "crate::codec::unset", has_nil)]
     pub unattended_to: u64,
+    /// The end of the last batch with a time to live of 0 that was stored while no consumer had a
+    /// row. Only the leader knows whether a receive without a row is waiting for it.
+    #[cbor(n(9), with = "crate::codec::unset", has_nil)]
+    pub offered_to: u64,
 }
 
 /// A change of a queue's consumers. Repeating one has no further effect.

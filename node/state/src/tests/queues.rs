@@ -218,7 +218,9 @@ impl Fixture {
     }
 
     fn tick(&mut self) -> bool {
-        let reply = self.apply(Command::Tick { queue: QUEUE, limit: 100 }, &[]).unwrap();
+        let reply = self
+            .apply(Command::Tick { queue: QUEUE, limit: 100, unattended_to: None }, &[])
+            .unwrap();
         let Reply::Ticked { more, .. } = reply else { panic!("{reply:?}") };
         more
     }

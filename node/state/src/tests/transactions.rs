@@ -282,7 +282,7 @@ impl Fixture {
                 assert_eq!(self.queue(partition).reserved, queue::Reservation::default());
             }
         }
-        let tick = queue::Command::Tick { queue: INPUT, limit: 1_000 };
+        let tick = queue::Command::Tick { queue: INPUT, limit: 1_000, unattended_to: None };
         if self.shard.apply(tick, &[]).is_ok() {
             assert_eq!(self.queue(INPUT).leased, 0, "a lease is still pinned");
         }

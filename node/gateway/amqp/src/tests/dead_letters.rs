@@ -247,3 +247,15 @@ async fn a_purge_removes_dead_letters_without_a_route_from_its_feature_level() {
         assert_eq!(settled_length(&node, "dead").await, u64::from(1 - purged));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_message_with_a_ttl_of_zero_and_no_consumer_is_dead_lettered_at_once() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    client.declare("missed", &[]).await;
+    let arguments = [(EXCHANGE, text("")), (KEY, text("missed")), ("x-message-ttl", 0.into())];
+    client.declare("live", &arguments).await;
+    client.publish("live", &["m"]).await;
+    sleep(Duration::from_millis(80)).await;
+    assert_eq!(client.declare("missed", &[]).await, 1);
+}

@@ -70,7 +70,9 @@ pub(super) fn apply(
             let Some(mut next) = next_deliverable(&mut update, &mut search, &mut current)? else {
                 break;
             };
-            if request.polls && update.is_immediate(&next) || update.found_no_consumer(&next) {
+            if request.polls && update.is_immediate(&next)
+                || update.found_no_consumer(next.offset, &next.message)
+            {
                 update.dispose(next, Transfer::Expired)?;
                 search.count_removal(update.queue, next.offset);
                 continue;

@@ -353,7 +353,9 @@ pub(super) fn admit(
     let end = update.partition.log_end_offset;
     let mut admission = Admission::begin(update, end.0 - base.0);
     update.settle_counts = Some(BTreeMap::new());
+    let mut has_zero_ttl = update.settings.time_to_live_ms == 0;
     for incoming in arrivals {
+        has_zero_ttl |= incoming.attributes.time_to_live_ms == Some(0);
         let offset = Offset(base.0 + u64::from(incoming.attributes.number));
         if incoming.is_duplicate {
             let row = MessageRow { message: Message::plain(), location: Location::Settled };
@@ -375,6 +377,9 @@ pub(super) fn admit(
         }
     }
     update.partition.log_end_offset = end;
+    if has_zero_ttl {
+        update.offer_immediate();
+    }
     for span in [lifetime_ms(update.settings.time_to_live_ms), update.settings.retention_ms] {
         if span != UNLIMITED {
             update.queue.state.wake_at(update.ctx.stamp.time_ms.saturating_add(span));

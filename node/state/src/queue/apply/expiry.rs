@@ -14,9 +14,9 @@ use kontiki_storage::id::Offset;
 
 use super::QueueUpdate;
 use super::purge::{RemovalCause, sweep};
-use crate::queue::batches;
 use crate::queue::message::MessageRow;
 use crate::queue::search::{self, Detached};
+use crate::queue::{Message, batches};
 use crate::settings::UNLIMITED;
 
 /// Batches per scan when checking ages.
@@ -57,10 +57,20 @@ impl QueueUpdate<'_> {
 
     /// Whether a message with a time to live of 0 found no consumer when it was stored. A delayed
     /// message looks for one only when it is due.
-    pub(super) fn found_no_consumer(&self, next: &Detached) -> bool {
-        self.is_immediate(next)
-            && next.offset.0 < self.queue.state.consumers.unattended_to
-            && !next.message.ttl_after_delay
+    pub(super) fn found_no_consumer(&self, offset: Offset, message: &Message) -> bool {
+        offset.0 < self.queue.state.consumers.unattended_to
+            && (message.immediate || self.settings.time_to_live_ms == 0)
+            && !message.ttl_after_delay
+    }
+
+    /// Called when messages with a time to live of 0 were stored. If the queue has no attached
+    /// consumer, fires its timer, so that the leader can expire them before their grace ends.
+    pub(super) fn offer_immediate(&mut self) {
+        let state = &mut self.queue.state;
+        if state.consumers.is_stored && state.consumers.count == 0 {
+            state.consumers.offered_to = self.partition.log_end_offset.0;
+            state.wake_at(self.ctx.stamp.time_ms);
+        }
     }
 
     /// Returns why a message has expired (retention or time to live, whichever ended first), or
@@ -186,10 +196,13 @@ fn remove(update: &mut QueueUpdate<'_>, left: &mut u32, limit: AgeLimit) -> Resu
         ExpiryCause::Retention => RemovalCause::Retention,
         ExpiryCause::TimeToLive => RemovalCause::TimeToLive,
     };
+    let is_zero_ttl =
+        limit.cause == ExpiryCause::TimeToLive && update.settings.time_to_live_ms == 0;
+    let unattended_to = if is_zero_ttl { update.queue.state.consumers.unattended_to } else { 0 };
     while *left > 0 {
         let mut to = from;
         for batch in update.batches_from(from, BATCHES_PER_SCAN)? {
-            if batch.row.append_time > newest_ms {
+            if batch.row.append_time > newest_ms && batch.next_offset().0 > unattended_to {
                 break;
             }
             to = batch.next_offset();

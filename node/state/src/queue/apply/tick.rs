@@ -23,6 +23,7 @@ pub(super) fn apply(
     context: Context<'_>,
     id: PartitionId,
     limit: u32,
+    unattended_to: Option<u64>,
 ) -> Result<Reply, ApplyError> {
     if limit == 0 {
         return Err(Rejection::invalid("limit", limit, "at least 1").into());
@@ -39,6 +40,9 @@ pub(super) fn apply(
         update.queue.state.unordered = None;
     }
     expire_by_own_ttl(&mut update, &mut left)?;
+    if let Some(to) = unattended_to {
+        expire_unattended(&mut update, &mut left, to)?;
+    }
     if update.ctx.is_legacy() {
         expire_in_order(&mut update, &mut left)?;
         legacy_retention::apply(&mut update, &mut left)?;
@@ -234,6 +238,29 @@ fn expire_by_own_ttl(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(),
         let next = update.detach(offset, &row)?;
         update.expire(next)?;
         *left -= 1;
+    }
+    Ok(())
+}
+
+/// Records that the messages below `to` found no consumer, and expires those whose own time to live
+/// is 0. [`expiry::apply`] does the same for the queue's time to live.
+fn expire_unattended(update: &mut QueueUpdate<'_>, left: &mut u32, to: u64) -> Result<(), Error> {
+    let summary = &mut update.queue.state.consumers;
+    summary.unattended_to = summary.unattended_to.max(to);
+    if update.queue.state.message_rows == 0 || *left == 0 {
+        return Ok(());
+    }
+    let from = update.queue.bounds.expiries.get();
+    let until_ms = update.ctx.stamp.time_ms.saturating_add(expiry::lifetime_ms(0));
+    let range = keys::expiries(update.ctx.space, update.ctx.id, from, until_ms);
+    for (row_key, _) in update.ctx.scan(range, *left as usize)? {
+        let (_, offset) = keys::time_of(&row_key).ok_or_else(|| corrupt_key(update))?;
+        let row = message_row(update, offset)?;
+        if update.found_no_consumer(offset, &row.message) {
+            let next = update.detach(offset, &row)?;
+            update.expire(next)?;
+            *left -= 1;
+        }
     }
     Ok(())
 }

@@ -117,7 +117,7 @@ fn commands() -> Vec<(&'static str, Command)> {
         ),
         ("acquire", Command::Acquire { queue, requests: wanted, recipients: Vec::new() }),
         ("settle", Command::Settle { queue, settlements, reasons: Vec::new() }),
-        ("tick", Command::Tick { queue, limit: 10 }),
+        ("tick", Command::Tick { queue, limit: 10, unattended_to: None }),
         ("purge", Command::Purge { queue, before: Offset(9), limit: 10 }),
         ("transferred", Command::Transferred { queue, through: 6, dropped: None, parked: None }),
         ("divert", Command::Divert { queue, offsets, target }),

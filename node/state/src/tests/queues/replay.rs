@@ -172,7 +172,7 @@ impl Run {
             13..19 => self.settle(),
             19..22 => {
                 self.fixture.advance(i64::try_from(self.rng.below(120)).unwrap());
-                self.apply(Command::Tick { queue: QUEUE, limit: 50 }, &[]);
+                self.apply(Command::Tick { queue: QUEUE, limit: 50, unattended_to: None }, &[]);
             }
             22 if self.rng.one_in(3) => self.alter(),
             22 => {

@@ -67,6 +67,21 @@ fn a_polling_consumer_does_not_receive_the_message() {
 }
 
 #[test]
+fn the_message_expires_at_once_if_the_leader_has_no_waiting_receive() {
+    for mut fixture in fixtures() {
+        let state = fixture.state();
+        assert_eq!((state.due_ms, state.consumers.offered_to), (Some(fixture.now()), 1));
+        fixture
+            .send_with(Attributes { time_to_live_ms: Some(0), ..Attributes::default() })
+            .unwrap();
+        let tick = Command::Tick { queue: QUEUE, limit: 100, unattended_to: Some(1) };
+        fixture.apply(tick, &[]).unwrap();
+        assert_eq!(fixture.state().totals.dropped, 1);
+        assert_eq!(fixture.offsets(2), [1]);
+    }
+}
+
+#[test]
 fn the_message_expires_without_a_consumer() {
     for mut fixture in fixtures() {
         fixture.advance(100);

@@ -197,7 +197,10 @@ fn a_prepared_unit_commits_after_its_lease_time_has_passed_and_its_queue_has_fil
     fixture.ok(prepare(id));
     fixture.advance(3_600_000);
     fixture.expire();
-    fixture.shard.apply(queue::Command::Tick { queue: INPUT, limit: 100 }, &[]).unwrap();
+    fixture
+        .shard
+        .apply(queue::Command::Tick { queue: INPUT, limit: 100, unattended_to: None }, &[])
+        .unwrap();
     let accepted = (0..5).filter(|_| fixture.enqueue(QUEUE).is_ok()).count();
     assert_eq!(accepted, 2, "the staged message counts toward the limit");
     fixture.shard.reload();
