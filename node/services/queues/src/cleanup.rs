@@ -24,8 +24,10 @@ use crate::consumers::{ConsumerTracker, DeleteReason};
 use crate::limits::{CATALOG_TIMEOUT, PROPOSALS_MAX};
 use crate::state::Queues;
 
-/// Interval between two rounds of queue cleanup.
+/// Interval between two rounds of queue cleanup, unless a check is due sooner.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+/// Minimum interval between two rounds.
+const ROUND_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// Maximum time between two checks of whether a queue is unused. It also limits how long a deleted
 /// queue stays in the schedule.
 const SWEEP_MAX: Duration = Duration::from_secs(60);
@@ -56,6 +58,14 @@ impl Sweeps {
         self.by_time.insert((at, queue));
     }
 
+    /// Waits until the next round is due.
+    async fn wait(&self, queues: &Queues) {
+        let latest = Instant::now() + ROUND_INTERVAL;
+        let until = self.by_time.first().map_or(latest, |(at, _)| latest.min(*at));
+        tokio::time::sleep(ROUND_INTERVAL_MIN).await;
+        let _ = tokio::time::timeout_at(until, queues.consumers.expiring_woken()).await;
+    }
+
     /// Removes from the schedule and returns the queues to check now: those that are due, plus
     /// those in `woken`, which asked for a check.
     fn take(&mut self, mut woken: BTreeSet<PartitionId>, now: Instant) -> BTreeSet<PartitionId> {
@@ -76,7 +86,7 @@ pub(super) async fn run(queues: &Arc<Queues>) {
     let mut pruned: Option<CatalogVersion> = None;
     let (mut scan_at, mut prune_at) = (Instant::now(), Instant::now() + PRUNE_INTERVAL);
     loop {
-        tokio::time::sleep(ROUND_INTERVAL).await;
+        sweeps.wait(queues).await;
         let shards: BTreeMap<ShardId, Shard> =
             queues.node.led_shards().into_iter().map(|shard| (shard.id(), shard)).collect();
         let now = Instant::now();
@@ -104,7 +114,9 @@ pub(super) async fn run(queues: &Arc<Queues>) {
             } else if labelling.len() < LABELS_PER_ROUND && lacks_label(queues, queue, &known) {
                 labelling.push(label(queues, queue));
             }
-            sweeps.set(queue, known.lock().next_sweep(now).min(now + SWEEP_MAX));
+            let at = known.lock().next_sweep(now).min(now + SWEEP_MAX);
+            // A check that is due again at once waits for something other than a timeout.
+            sweeps.set(queue, if at > now { at } else { now + ROUND_INTERVAL });
         }
         let deleted = stream::iter(expired).map(|unused| delete(queues, unused));
         deleted.buffer_unordered(PROPOSALS_MAX).collect::<()>().await;

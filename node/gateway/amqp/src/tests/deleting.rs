@@ -142,3 +142,14 @@ async fn an_auto_deletion_waits_for_earlier_rejections_on_another_channel() {
         expect_all_dead_lettered(&node).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unused_queue_expires_on_time() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    client.declare("brief", &[("x-expires", 100.into())]).await;
+    for exists in [true, false] {
+        tokio::time::sleep(std::time::Duration::from_millis(80)).await;
+        assert_eq!(node.session().queue_info("brief").is_ok(), exists);
+    }
+}

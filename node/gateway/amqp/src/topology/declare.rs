@@ -219,8 +219,14 @@ impl VirtualHost {
         let exchange = argument("x-dead-letter-exchange").map(|name| self.native(name));
         let key = argument("x-dead-letter-routing-key");
         let requested = exchange.as_deref().map(|name| Destination::Exchange { name, key });
+        let expires = settings.contains_key("expires_ms");
         let create = queues::Create { queue: native, settings, validate_only, if_not_exists };
-        self.session.declare_queue(create, requested).await.map(drop)
+        self.session.declare_queue(create, requested).await?;
+        if expires {
+            // Start the timer now. If this fails, the leader finds the queue within seconds.
+            let _ = Box::pin(self.session.renew_queue(&self.native(name))).await;
+        }
+        Ok(())
     }
 
     async fn redeclare(

@@ -6,9 +6,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use kontiki_state::queue::QueueSettings;
 use kontiki_storage::id::{PartitionId, ShardId};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::consumers::registry::ConsumerRegistry;
+
+/// The queues that the cleanup task should check next.
+#[derive(Debug, Default)]
+struct Woken {
+    queues: Mutex<BTreeSet<PartitionId>>,
+    /// Notified for a queue with `expires_ms`, which may be shorter than the task's interval.
+    expiring: Notify,
+}
 
 /// One queue's consumer state, shared between the task that serves its receives and the cleanup
 /// task.
@@ -17,8 +26,9 @@ pub struct ConsumerTracker {
     /// The queue's shard.
     pub shard: ShardId,
     queue: PartitionId,
-    woken: Arc<Mutex<BTreeSet<PartitionId>>>,
+    woken: Arc<Woken>,
     watched: AtomicBool,
+    expires: AtomicBool,
     registry: Mutex<ConsumerRegistry>,
 }
 
@@ -43,6 +53,7 @@ impl ConsumerTracker {
         let before = registry.rules;
         registry.apply_settings(settings);
         self.watched.store(registry.rules.watched(), Ordering::Relaxed);
+        self.expires.store(registry.rules.expires.is_some(), Ordering::Relaxed);
         if registry.rules != before {
             self.wake();
         }
@@ -57,7 +68,10 @@ impl ConsumerTracker {
     /// arrives, and when one leaves.
     pub fn wake(&self) {
         if self.is_watched() {
-            self.woken.lock().expect("nothing panics under this lock").insert(self.queue);
+            self.woken.queues.lock().expect("nothing panics under this lock").insert(self.queue);
+        }
+        if self.expires.load(Ordering::Relaxed) {
+            self.woken.expiring.notify_one();
         }
     }
 }
@@ -65,10 +79,7 @@ impl ConsumerTracker {
 /// The consumer state of each queue that this node leads, and the set of queues that the cleanup
 /// task should check next.
 #[derive(Debug, Default)]
-pub struct Consumers(
-    Mutex<HashMap<PartitionId, Arc<ConsumerTracker>>>,
-    Arc<Mutex<BTreeSet<PartitionId>>>,
-);
+pub struct Consumers(Mutex<HashMap<PartitionId, Arc<ConsumerTracker>>>, Arc<Woken>);
 
 impl Consumers {
     /// Returns the object that tracks a queue's consumers, creating it if necessary.
@@ -87,6 +98,7 @@ impl Consumers {
                 queue,
                 woken,
                 watched: AtomicBool::new(false),
+                expires: AtomicBool::new(false),
                 registry,
             })
         }))
@@ -100,7 +112,12 @@ impl Consumers {
     /// Returns the queues that [requested a consumer check](ConsumerTracker::wake) since the last
     /// call.
     pub fn take_woken(&self) -> BTreeSet<PartitionId> {
-        std::mem::take(&mut *self.1.lock().expect("nothing panics under this lock"))
+        std::mem::take(&mut *self.1.queues.lock().expect("nothing panics under this lock"))
+    }
+
+    /// Waits until a queue with `expires_ms` has requested a check.
+    pub async fn expiring_woken(&self) {
+        self.1.expiring.notified().await;
     }
 
     /// Frees the consumer state of queues that another node leads or that no longer need it. Also
