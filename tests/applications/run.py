@@ -49,7 +49,7 @@ def passes(name: str, check: Check) -> bool:
             for log in sorted(Path(folder).rglob("*.log")):
                 # RocksDB's write-ahead logs have the same extension.
                 if not log.stem.isdigit():
-                    tail = log.read_text(errors="replace").splitlines()[-15:]
+                    tail = log.read_text(errors="replace").splitlines()[-10:]
                     lines += [f"{log.name}: {line}" for line in tail]
             print("\n".join(f"       {line[:300]}" for line in lines), flush=True)
             return False

@@ -1,0 +1,231 @@
+"""Java applications: the programs in java/ and examples/java."""
+
+import http.client
+import json
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+from _harness import (
+    HERE,
+    HOST,
+    PASSWORD,
+    ROOT,
+    TIMEOUT_S,
+    Cluster,
+    Program,
+    Word,
+    background,
+    equal,
+    run,
+    script,
+    tool,
+)
+
+SOURCES = HERE / "java"
+EXAMPLE = ROOT / "examples/java/Purchases.java"
+# Short runs take less CPU time with these options.
+JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+
+LOGGER = "org.slf4j:slf4j-simple:2.0.20"
+CLIENT = "org.apache.kafka:kafka-clients:4.4.0"
+CONNECT = "org.apache.kafka:connect-runtime:4.4.0"
+FORMATTER = "com.google.googlejavaformat:google-java-format:1.28.0"
+LIBRARIES = {
+    "Connectors": ["org.apache.kafka:connect-api:4.4.0"],
+    "KafkaLogins": [CLIENT, LOGGER],
+    "StreamsTotals": ["org.apache.kafka:kafka-streams:4.4.0", LOGGER],
+    "SpringKafka": ["org.springframework.boot:spring-boot-starter-kafka:4.1.3"],
+    "SpringAmqp": ["org.springframework.boot:spring-boot-starter-amqp:4.1.3"],
+    "AwsQueues": [f"software.amazon.awssdk:{name}:2.59.7" for name in ("sqs", "sns")],
+}
+# Large dependencies that the compiler does not need, so that the lints download less.
+RUNTIME_GROUPS = [
+    "ch.qos.logback",
+    "com.github.luben",
+    "io.netty",
+    "org.apache.httpcomponents.client5",
+    "org.apache.httpcomponents.core5",
+    "org.rocksdb",
+    "org.xerial.snappy",
+]
+
+
+def java(class_path: str, *words: Word) -> list[Word]:
+    return [tool("java") / "java", *JVM, "-cp", class_path, *words]
+
+
+def compile_into(folder: Path, class_path: str, *words: Word) -> None:
+    options = [f"-J{option}" for option in JVM] + ["--release=17", "-proc:none"]
+    run(tool("java") / "javac", *options, "-cp", class_path, "-d", folder, *words)
+
+
+def program(folder: Path, name: str, *arguments: Word) -> list[Word]:
+    """Compiles a program in java/, and returns its command."""
+    jars, classes = script("jars", *LIBRARIES[name]), folder / "classes"
+    compile_into(classes, jars, SOURCES / "Check.java", SOURCES / f"{name}.java")
+    # Kafka Streams keeps its state in the temporary directory.
+    return java(f"{classes}:{jars}", f"-Djava.io.tmpdir={folder}", name, *arguments)
+
+
+def lint_format(_: Path) -> None:
+    exports = [
+        f"--add-exports=jdk.compiler/com.sun.tools.javac.{package}=ALL-UNNAMED"
+        for package in ("api", "code", "file", "main", "parser", "tree", "util")
+    ]
+    main = "com.google.googlejavaformat.java.Main"
+    command = java(script("jars", FORMATTER), *exports, main)
+    run(*command, "--dry-run", "--set-exit-if-changed", EXAMPLE, *SOURCES.iterdir())
+
+
+def lint_compiler(folder: Path) -> None:
+    artifacts = dict.fromkeys(one for many in LIBRARIES.values() for one in many)
+    jars = script("jars", *artifacts, *(f"-{group}" for group in RUNTIME_GROUPS))
+    compile_into(folder, jars, "-Xlint:all", "-Werror", EXAMPLE, *SOURCES.iterdir())
+
+
+def check_example(folder: Path) -> None:
+    jars = script("jars", CLIENT, "org.slf4j:slf4j-nop:1.7.36")
+    items = ["keyboard", "mouse", "monitor"]
+    with Cluster(folder) as cluster:
+        for first in 0, len(items):
+            lines = run(*java(jars, EXAMPLE, cluster.address("kafka"))).splitlines()
+            equal(lines, [f"{n}: ann bought a {x}" for n, x in enumerate(items, first)])
+
+
+def serve(application: Program, request: str, action: Callable[[], None]) -> None:
+    """The other side of `Check.request`."""
+    application.expect(f"request {request}")
+    action()
+    application.tell("done")
+
+
+def check_streams_kill(folder: Path) -> None:
+    with Cluster(folder) as cluster:
+        command = program(folder, "StreamsTotals", cluster.addresses("kafka"), "kill")
+        with background(folder / "streams.log", *command) as streams:
+
+            def kill() -> None:
+                [line] = [x for x in streams.lines() if x.startswith("request kill")]
+                cluster.kill(int(line.split()[-1]))
+
+            serve(streams, "kill", kill)
+            streams.finish()
+
+
+def check_streams_restore(folder: Path) -> None:
+    with Cluster(folder) as cluster:
+        servers = cluster.addresses("kafka")
+        command = program(folder, "StreamsTotals", servers, "restore")
+        with background(folder / "streams.log", *command) as streams:
+            serve(streams, "backup", cluster.back_up)
+            serve(streams, "restore", cluster.restore)
+            streams.finish()
+
+
+def rest(cluster: Cluster, method: str, path: str, body: object = None) -> Any:
+    """Calls the Connect worker. Returns None while it refuses the request."""
+    worker = http.client.HTTPConnection(HOST, cluster.spare_port, TIMEOUT_S)
+    headers = {"Content-Type": "application/json"}
+    with closing(worker):
+        try:
+            worker.request(method, path, json.dumps(body) if body else None, headers)
+            response = worker.getresponse()
+        except ConnectionError:
+            return None
+        return json.load(response) if response.status < 300 else None
+
+
+@contextmanager
+def connect_worker(cluster: Cluster) -> Iterator[Program]:
+    # Only `listeners` has a default, which is a fixed port on all interfaces.
+    settings = {
+        "bootstrap.servers": cluster.addresses("kafka"),
+        "listeners": f"http://{HOST}:{cluster.spare_port}",
+        "group.id": "connect",
+        "config.storage.topic": "connect-configs",
+        "offset.storage.topic": "connect-offsets",
+        "status.storage.topic": "connect-status",
+        "key.converter": "org.apache.kafka.connect.json.JsonConverter",
+        "value.converter": "org.apache.kafka.connect.json.JsonConverter",
+    }
+    file = cluster.folder / "worker.properties"
+    file.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
+    main = "org.apache.kafka.connect.cli.ConnectDistributed"
+    jars = script("jars", CONNECT, LOGGER)
+    command = java(f"{cluster.folder}/classes:{jars}", main, file)
+    with background(cluster.folder / "connect.log", *command) as worker:
+        worker.until("its start", lambda: rest(cluster, "GET", "/health"))
+        yield worker
+
+
+def check_connect(folder: Path) -> None:
+    source, sink = folder / "source.txt", folder / "sink.txt"
+    sink.touch()
+    jars = script("jars", CONNECT, LOGGER)
+    compile_into(folder / "classes", jars, SOURCES / "Connectors.java")
+    connectors = {
+        "Source": {"file": str(source), "topic": "lines"},
+        "Sink": {"file": str(sink), "topics": "lines"},
+    }
+
+    def write(count: int) -> None:
+        """Replaces the file, so that the source never reads a partial line."""
+        (folder / "new").write_text("".join(f"line {n}\n" for n in range(count)))
+        (folder / "new").replace(source)
+
+    def copy(worker: Program, count: int) -> None:
+        write(count)
+        worker.until("the copy", lambda: f"line {count - 1}\n" in sink.read_text())
+
+    def create(worker: Program, name: str) -> None:
+        path = f"/connectors/{name}/config"
+        config = {"connector.class": f"Connectors${name}", **connectors[name]}
+        worker.until(name, lambda: rest(cluster, "PUT", path, config))
+
+    write(0)
+    with Cluster(folder) as cluster:
+        with connect_worker(cluster) as worker:
+            for name in connectors:
+                create(worker, name)
+            copy(worker, 1000)
+        # The next worker has only the cluster's copy of the connectors and offsets.
+        with connect_worker(cluster) as worker:
+            copy(worker, 2000)
+            for name in connectors:
+                tasks = rest(cluster, "GET", f"/connectors/{name}/status")["tasks"]
+                equal([task["state"] for task in tasks], ["RUNNING"])
+    equal(sink.read_text(), source.read_text())
+
+
+def check_spring_kafka(folder: Path) -> None:
+    with Cluster(folder) as cluster:
+        servers = f"--spring.kafka.bootstrap-servers={cluster.addresses('kafka')}"
+        run(*program(folder, "SpringKafka", servers), cwd=folder)
+
+
+def check_spring_amqp(folder: Path) -> None:
+    with Cluster(folder) as cluster:
+        servers = f"--spring.rabbitmq.addresses={cluster.addresses('amqp')}"
+        run(*program(folder, "SpringAmqp", servers), cwd=folder)
+
+
+def check_aws_sdk(folder: Path) -> None:
+    # The SDK must read neither the user's profiles nor the instance metadata service.
+    env = {
+        "AWS_CONFIG_FILE": str(folder / "none"),
+        "AWS_SHARED_CREDENTIALS_FILE": str(folder / "none"),
+        "AWS_EC2_METADATA_DISABLED": "true",
+    }
+    with Cluster(folder) as cluster:
+        run(*program(folder, "AwsQueues", cluster.address("sqs")), env=env)
+
+
+def check_tls_sasl(folder: Path) -> None:
+    with Cluster(folder, secure=True) as cluster:
+        for topic in "hers", "others":
+            cluster.command("topic", "create", topic)
+        cluster.create_user("ann", "read,write topic hers", "read group hers")
+        servers = cluster.addresses("kafka")
+        run(*program(folder, "KafkaLogins", servers, cluster.authority, PASSWORD))
