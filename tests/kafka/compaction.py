@@ -44,6 +44,7 @@ expected = sorted(record for record in latest.values() if record[2] is not None)
 
 servers: dict[str, Any] = {"bootstrap.servers": sys.argv[1]}
 admin = AdminClient(servers)
+# The consumers seek over 100 times, and each seek waits for the previous fetch.
 confluent_consumer = Consumer(
     {
         **servers,

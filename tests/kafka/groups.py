@@ -18,19 +18,13 @@ from typing import Any
 SERVERS = sys.argv[1]
 PARTITIONS = 6
 RECORDS = 300
-OPTIONS = {
-    "bootstrap_servers": SERVERS,
-    "auto_offset_reset": "earliest",
-    "auto_commit_interval_ms": 200,
-}
-# A live member whose session expires on a loaded machine causes records to be reread.
-CLASSIC = {**OPTIONS, "session_timeout_ms": 15_000, "heartbeat_interval_ms": 500}
+OPTIONS = {"bootstrap_servers": SERVERS, "auto_offset_reset": "earliest"}
 
 
 def kafka_python(name: str) -> None:
     from kafka import KafkaConsumer
 
-    consumer = KafkaConsumer(name, group_id=name, **CLASSIC)
+    consumer = KafkaConsumer(name, group_id=name, **OPTIONS)
     while True:
         batches = consumer.poll(500).values()
         say(consumer, [record.value for batch in batches for record in batch])
@@ -39,7 +33,7 @@ def kafka_python(name: str) -> None:
 async def aiokafka(name: str) -> None:
     from aiokafka import AIOKafkaConsumer
 
-    async with AIOKafkaConsumer(name, group_id=name, **CLASSIC) as consumer:
+    async with AIOKafkaConsumer(name, group_id=name, **OPTIONS) as consumer:
         while True:
             batches = (await consumer.getmany(timeout_ms=500)).values()
             say(consumer, [record.value for batch in batches for record in batch])
@@ -68,9 +62,9 @@ def say(consumer: Any, values: list[Any]) -> None:
 CLIENTS: dict[str, Callable[[str], None]] = {
     "kafka-python": kafka_python,
     "aiokafka": lambda name: asyncio.run(aiokafka(name)),
-    "confluent": lambda name: confluent(name, **CLASSIC),
+    "confluent": lambda name: confluent(name, **OPTIONS),
     "cooperative": lambda name: confluent(
-        name, partition_assignment_strategy="cooperative-sticky", **CLASSIC
+        name, partition_assignment_strategy="cooperative-sticky", **OPTIONS
     ),
     "kip-848": lambda name: confluent(name, group_protocol="consumer", **OPTIONS),
 }

@@ -30,14 +30,15 @@ KEYS = [f"word {number}" for number in range(12)]
 COUNT = 200
 TOTAL = len(KEYS) * COUNT
 PARTITIONS = 3
-# The run takes about a minute. This limit only ends one that makes no progress.
-TIMEOUT_S = 300
+# The run takes about three minutes: each worker has a new transactional id, so it waits
+# until the transaction of a killed one times out. This limit only ends a hang.
+TIMEOUT_S = 500
 deadline = time.monotonic() + TIMEOUT_S
 
 
 def count(_: object, state: Any) -> dict[str, int]:
-    # The delay keeps a transaction open for most of the time.
-    time.sleep(0.005)
+    # The delay spreads the records over ten of the default commit intervals of 5 s.
+    time.sleep(0.02)
     total = state.get("total", 0) + 1
     state.set("total", total)
     return {"total": total}
@@ -49,19 +50,7 @@ def work(servers: str, state_dir: str) -> None:
         consumer_group="counters",
         auto_offset_reset="earliest",
         processing_guarantee="exactly-once",
-        commit_interval=0.5,
         state_dir=state_dir,
-        # Each worker has a new transactional id, so it must wait until the
-        # transaction and the session of a killed worker have timed out.
-        producer_extra_config={
-            "transaction.timeout.ms": 6000,
-            # librdkafka finds a new group coordinator only after a failed reconnect.
-            "reconnect.backoff.max.ms": 1000,
-        },
-        consumer_extra_config={
-            "session.timeout.ms": 6000,
-            "heartbeat.interval.ms": 500,
-        },
         loglevel="WARNING",
     )
     words = app.dataframe(app.topic("words"))

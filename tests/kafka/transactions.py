@@ -33,7 +33,7 @@ class Client(Protocol):
 
 def confluent_consumer(group: str) -> confluent_kafka.Consumer:
     settings: dict[str, Any] = {"bootstrap.servers": SERVERS, "group.id": group}
-    settings |= {"enable.auto.commit": False, "fetch.wait.max.ms": 10}
+    settings |= {"enable.auto.commit": False}
     return confluent_kafka.Consumer({**settings, "isolation.level": "read_committed"})
 
 
@@ -163,7 +163,6 @@ def read_with_kafka_python(topic: str, partition: int) -> list[bytes | None]:
         isolation_level="read_committed",
         auto_offset_reset="earliest",
         consumer_timeout_ms=TIMEOUT_S * 1000,
-        fetch_max_wait_ms=10,
     )
     consumer.assign([kafka.TopicPartition(topic, partition)])
     values: list[bytes | None] = []
@@ -180,7 +179,6 @@ def read_with_aiokafka(topic: str, partition: int) -> list[bytes | None]:
             bootstrap_servers=SERVERS,
             isolation_level="read_committed",
             auto_offset_reset="earliest",
-            fetch_max_wait_ms=10,
         ) as consumer:
             consumer.assign([aiokafka.TopicPartition(topic, partition)])
             while b"end" not in values:

@@ -159,9 +159,7 @@ class Kafka(Client):
             {**servers, "compression.type": "zstd", "transactional.id": "protocols"}
         )
         self.producer.init_transactions(TIMEOUT_S)
-        self.consumer = confluent_kafka.Consumer(
-            {**servers, "group.id": "protocols", "fetch.wait.max.ms": 20}
-        )
+        self.consumer = confluent_kafka.Consumer({**servers, "group.id": "protocols"})
 
     def write(self, name: str, message: Message) -> None:
         headers: Any = message.all_headers()

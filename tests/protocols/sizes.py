@@ -48,9 +48,7 @@ def kafka(name: str, sent: list[bytes]) -> None:
     for body in sent:
         producer.produce(name, body, on_delivery=lambda it, _: errors.append(it))
     assert producer.flush(TIMEOUT_S) == 0 and not any(errors), set(errors)
-    consumer = confluent_kafka.Consumer(
-        {**servers, "group.id": name, "fetch.wait.max.ms": 20}
-    )
+    consumer = confluent_kafka.Consumer({**servers, "group.id": name})
     consumer.assign([confluent_kafka.TopicPartition(name, 0, 0)])
     records = consumer.consume(len(sent), TIMEOUT_S)
     expect("fetch", (record.value() or b"" for record in records), sent)

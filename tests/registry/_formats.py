@@ -35,7 +35,7 @@ def unique() -> str:
 def connect(addresses: list[str]) -> Any:
     """Returns a client with an empty cache."""
     urls = ",".join(f"http://{address}" for address in addresses)
-    return SchemaRegistryClient({"url": urls, "retries.wait.ms": 200, "max.retries": 4})
+    return SchemaRegistryClient({"url": urls})
 
 
 @dataclass

@@ -9,7 +9,6 @@ from celery import Celery
 
 app = Celery("jobs", broker=f"sqs://none:none@{NODES[0]}")
 app.conf.broker_transport_options = {"region": "us-east-1", "is_secure": False}
-app.conf.task_acks_late = True
 
 
 def square(task: Any, number: int, results: str) -> None:
