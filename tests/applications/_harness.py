@@ -220,11 +220,19 @@ class Cluster:
             self.command("rule", "allow", name, *rule.split())
         self.command("user", "create", name, f"--new-password-file={file}")
 
+    def pid(self, node: int) -> int:
+        rows = [line.split() for line in self.dev.lines()]
+        return int(next(row[1] for row in rows if row[:1] == [str(node)]))
+
     def kill(self, node: int) -> None:
         """Kills a node with SIGKILL. It stays down."""
-        rows = [line.split() for line in self.dev.lines()]
-        pid = next(row[1] for row in rows if row[:1] == [str(node)])
-        os.kill(int(pid), signal.SIGKILL)
+        os.kill(self.pid(node), signal.SIGKILL)
+
+    def stop(self, node: int) -> None:
+        """Stops a node cleanly, and waits until it has exited. It stays down."""
+        pid = self.pid(node)
+        os.kill(pid, signal.SIGTERM)
+        until(f"the exit of node {node}", lambda: not Path(f"/proc/{pid}").exists())
 
     def back_up(self) -> None:
         self.command("backup", "create", self.folder / "backup")

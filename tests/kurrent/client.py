@@ -32,8 +32,7 @@ TIMEOUT_S = 60
 
 
 def connect(addresses: str) -> KurrentDBClient:
-    options = f"Tls=false&DefaultDeadline={TIMEOUT_S}"
-    return KurrentDBClient(f"kurrentdb://{addresses}?{options}")
+    return KurrentDBClient(f"kurrentdb://{addresses}?Tls=false")
 
 
 client = connect(NODES[-1])

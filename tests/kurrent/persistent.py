@@ -34,8 +34,7 @@ LONG_S = 600
 
 
 def connect(address: str) -> KurrentDBClient:
-    options = f"Tls=false&DefaultDeadline={TIMEOUT_S}"
-    return KurrentDBClient(f"kurrentdb://{address}?{options}")
+    return KurrentDBClient(f"kurrentdb://{address}?Tls=false")
 
 
 client, other = connect(NODES[0]), connect(NODES[-1])
@@ -49,7 +48,7 @@ def append(stream: str, count: int) -> list[uuid.UUID]:
 
 def consume(stream: str, buffer: int = 10, on: KurrentDBClient = client) -> Consumer:
     return on.read_subscription_to_stream(
-        GROUP, stream, event_buffer_size=buffer, max_ack_delay=0.01, timeout=TIMEOUT_S
+        GROUP, stream, event_buffer_size=buffer, timeout=TIMEOUT_S
     )
 
 
@@ -201,7 +200,7 @@ def check_pinned_keeps_each_stream_in_order(prefix: str) -> None:
 
     def work(on: KurrentDBClient) -> None:
         with on.read_subscription_to_all(
-            prefix, event_buffer_size=3, max_ack_delay=0.01, timeout=TIMEOUT_S
+            prefix, event_buffer_size=3, timeout=TIMEOUT_S
         ) as consumer:
             joined.wait(TIMEOUT_S)
             with raises(exceptions.CancelledError, "was dropped"):
@@ -304,9 +303,7 @@ def check_events_with_the_same_id_are_settled_separately(prefix: str) -> None:
     first, second = f"{prefix}-1", f"{prefix}-2"
     for stream in (first, second):
         client.append_to_stream(stream, current_version=StreamState.ANY, events=event)
-    with client.read_subscription_to_all(
-        prefix, max_ack_delay=0.01, timeout=TIMEOUT_S
-    ) as consumer:
+    with client.read_subscription_to_all(prefix, timeout=TIMEOUT_S) as consumer:
         assert next(consumer).stream_name == first
         consumer.ack(event.id)
         assert next(consumer).stream_name == second

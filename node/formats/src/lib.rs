@@ -27,6 +27,7 @@ mod schema;
 mod text;
 mod value;
 
+pub use avro::inline_avro;
 pub use dependency::Dependency;
 pub use error::{Incompatibility, SchemaError, Violation};
 pub use json::BatchBudget;

@@ -93,9 +93,13 @@ impl Schema {
         self.json().and_then(Json::obstacle)
     }
 
-    /// Whether the schema is within the limits that older releases apply to every JSON Schema.
+    /// Whether older releases can parse the schema.
     pub fn is_portable(&self) -> bool {
-        self.json().is_none_or(Json::is_portable)
+        match &self.0 {
+            Parsed::Avro(schema) => schema.is_portable(),
+            Parsed::Json(schema) => schema.is_portable(),
+            Parsed::Protobuf(schema) => schema.is_portable(),
+        }
     }
 
     /// Like [`can_read`](Self::can_read), but with the keywords that validation enforces although

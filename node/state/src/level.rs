@@ -145,6 +145,8 @@ impl FeatureLevel {
     /// The feature level from which an SNS FIFO topic deduplicates by its own scope, whatever the
     /// scope of a subscribed queue. Older nodes would not recognize a retry.
     pub const SNS_TOPIC_SCOPE: Self = Self(9);
+    /// The feature level that introduces the consumer strategy `PinnedByCorrelation`.
+    pub const PINNED_BY_CORRELATION: Self = Self(9);
     /// The feature level from which a store's leader tells whether copied events are still visible.
     pub const EVENT_VISIBILITY: Self = Self(9);
     /// The feature level from which the outputs of a unit of work follow those of the units that it
@@ -155,6 +157,16 @@ impl FeatureLevel {
     /// The feature level from which a redelivery does not overtake a higher priority at
     /// `in_flight_max`.
     pub const PRIORITY_AT_LIMIT: Self = Self(9);
+    /// The feature level that introduces the configs of groups and brokers for Kafka clients.
+    pub const KAFKA_CONFIGS: Self = Self(9);
+    /// The feature level from which a Kafka reassignment stores the order of the replicas.
+    pub const REPLICA_ORDER: Self = Self(9);
+    /// The feature level from which a queue or topic policy may have any IAM condition.
+    pub const POLICY_KEYS: Self = Self(9);
+    /// The feature level that introduces the settings for data contracts in the schema registry.
+    pub const DATA_CONTRACTS: Self = Self(9);
+    /// The feature level from which the registry stores JSON schemas that older nodes cannot parse.
+    pub const ANY_JSON_SCHEMA: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }

@@ -1,5 +1,7 @@
 //! Compares a schema with the versions that a compatibility level selects.
 
+use std::collections::BTreeSet;
+
 use kontiki_formats::{Incompatibility, Schema};
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::schemas::{Compatibility, Registry, Selector};
@@ -19,11 +21,13 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
-    /// Selects `against`, or else the live versions that the subject's level requires.
+    /// Selects `against`, or else the live versions that the subject's level requires, ignoring
+    /// those of `other_groups`.
     pub(crate) fn new(
         registry: &Registry,
         subject: &str,
         against: Option<Selector>,
+        other_groups: &BTreeSet<u32>,
     ) -> Result<Self, Error> {
         let level = registry.configs(subject).compatibility;
         if let Some(selector) = against {
@@ -39,6 +43,7 @@ impl Comparison {
             | Compatibility::FullTransitive => usize::MAX,
         };
         let live = registry.subject(subject).into_iter().flat_map(|one| one.versions(false));
+        let live = live.filter(|one| !other_groups.contains(&one.number));
         let versions = live.rev().take(count).map(|one| (one.number, one.id)).collect();
         Ok(Self { subject: subject.to_owned(), level, versions })
     }

@@ -10,6 +10,7 @@
 //! * `change`: deletions, settings and converters; `proposal`: conditional proposals
 //! * `compile`: parses schemas; `view`: subjects for the data path; `cache`: keeps both
 //! * `validation`: checks written values; [`reading`]: converts and decodes values for readers
+//! * `enforcement`: keeps schemas that cannot be enforced out of validated subjects
 //! * `identity`: the version of a value, for both of these
 //! * `metrics`: the registry's size
 
@@ -18,6 +19,7 @@ mod change;
 mod compatibility;
 mod compile;
 pub mod contract;
+mod enforcement;
 mod identity;
 mod matching;
 mod metrics;

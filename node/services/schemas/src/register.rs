@@ -68,6 +68,7 @@ impl Schemas {
             }
             Admission::New { .. } | Admission::Unlabelled(_) => {}
         }
+        self.check_portable(&schema)?;
         self.cache_compiled(guid, schema);
         Ok((new, None))
     }

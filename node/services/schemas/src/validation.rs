@@ -7,7 +7,8 @@
 //! 2. For a JSON subject with labels, the version whose label the value declares in its header
 //!    `version`, or else in its member `version`. A value without either is read as
 //!    [`DEFAULT_VERSION`], so the version with that label applies, if there is one. If only a
-//!    soft-deleted version has that label, the value is refused.
+//!    soft-deleted version has that label, the value is refused. A latest version without a label
+//!    cannot be declared, so such a value may match that one instead.
 //! 3. The latest version that can be enforced.
 
 use std::collections::BTreeMap;
@@ -194,7 +195,7 @@ impl Subject {
     fn check_labeled(&self, compiled: &mut Compiled, value: &mut Value<'_>) -> Result<(), Failure> {
         let (bytes, header) = (value.bytes, value.label);
         let json = value.json(bytes).map_err(|it| Failure::Invalid(None, it))?;
-        let declared = declared_label(header, json);
+        let declared = declared_label(Some(&*self.view), header, json);
         let found = identify(&self.view.versions, None, declared.as_deref()).version;
         let version = match (found, declared.as_deref()) {
             (Some(version), _) if !version.is_deleted => version,
@@ -214,6 +215,10 @@ impl Subject {
         let hint = if declared.is_none() { UNDECLARED_HINT } else { "" };
         let mut checked = compiled.check_unframed(version, value, bytes);
         if let Err(Failure::Invalid(_, violation)) = &mut checked {
+            let latest = &self.view.versions[self.latest];
+            if !hint.is_empty() && latest.label.is_empty() && latest.version != version.version {
+                return compiled.check_unframed(latest, value, bytes);
+            }
             violation.reason.push_str(hint);
         }
         checked

@@ -134,7 +134,10 @@ fn parse_name(text: &str) -> Result<SettingName, Error> {
     let found = SettingName::ALL.into_iter().find(|name| name.as_str() == text);
     found.ok_or_else(|| {
         let known: Vec<&str> = SettingName::ALL.iter().map(|name| name.as_str()).collect();
-        let expected = format!("one of {}", known.join(", "));
+        let expected = match text {
+            "confluent.value.schema.validation" => "schema_subject, with a subject".to_owned(),
+            _ => format!("one of {}", known.join(", ")),
+        };
         Error::invalid("setting name", quoted(text), &expected)
     })
 }

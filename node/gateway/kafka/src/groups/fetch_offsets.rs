@@ -12,7 +12,7 @@ use kafka_protocol::messages::{ApiKey, OffsetFetchRequest, OffsetFetchResponse, 
 use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::groups::coordinator::{Committer, CoordinatorRequest, GroupKind, Partitions};
 use kontiki_broker::groups::offsets::Position;
-use kontiki_broker::{Code, Error, Session};
+use kontiki_broker::{Code, Error, Routing, Session};
 
 use super::error::{code, offset_code};
 use super::{optional_string, stored_name, text};
@@ -140,7 +140,8 @@ async fn read(
         });
         each.collect()
     });
-    let (session, routing, group) = (&call.session, call.session.routing(), stored_name(group));
+    // librdkafka's admin client caches the coordinator, and crashes on `NOT_COORDINATOR`.
+    let (session, routing, group) = (&call.session, Routing::Forward, stored_name(group));
     let mut found: Vec<Fetched> = if require_stable {
         session.fetch_stable_offsets(group, named, routing).await?
     } else {

@@ -390,7 +390,9 @@ impl Members {
         by: &Committer,
         partitions: &Partitions,
     ) -> Result<(), GroupRejection> {
-        if by.epoch.is_none() && by.member.is_empty() {
+        // A Kafka client may keep its member id after it has left.
+        let has_left = by.connection.is_none() && self.is_empty();
+        if by.epoch.is_none() && (by.member.is_empty() || has_left) {
             return if self.is_empty() { Ok(()) } else { Err(GroupRejection::UnknownMember) };
         }
         match self {

@@ -53,9 +53,14 @@ impl SettingChanges {
         let mut changes = Self::default();
         for (name, change) in requested {
             let row = table::find(name).ok_or_else(|| {
-                invalid_config(format!(
-                    "unknown topic config {name}: DescribeConfigs lists the valid names"
-                ))
+                let advice = match name {
+                    "confluent.value.schema.validation" => {
+                        "to validate values, run `kontiki topic alter TOPIC --set \
+                         schema_subject=TOPIC-value`"
+                    }
+                    _ => "DescribeConfigs lists the valid names",
+                };
+                invalid_config(format!("unknown topic config {name}: {advice}"))
             })?;
             let value = new_value(row, change, current)?;
             if let Some(value) = &value {
@@ -402,6 +407,7 @@ mod tests {
             ),
             ("segment.bytes", ConfigChange::Set("much"), "type Int"),
             ("retention.ms", ConfigChange::Append("1"), "is not a list"),
+            ("confluent.value.schema.validation", ConfigChange::Set("true"), "schema_subject"),
             ("retention", ConfigChange::Reset, "unknown topic config"),
         ] {
             let message = read(name, change).expect_err("the change is invalid");
