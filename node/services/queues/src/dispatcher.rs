@@ -86,7 +86,7 @@ impl Queues {
     }
 
     /// Whether a receive request waits for a queue's messages, or did so within [`IDLE_TIMEOUT`].
-    pub(crate) fn has_receivers(&self, queue: PartitionId) -> bool {
+    pub(crate) fn has_dispatcher(&self, queue: PartitionId) -> bool {
         self.dispatchers.0.lock().expect("nothing panics under this lock").contains_key(&queue)
     }
 

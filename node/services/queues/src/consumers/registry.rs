@@ -44,7 +44,7 @@ pub(crate) struct ConsumerRules {
     exclusive: bool,
     auto_delete: bool,
     timeout: Duration,
-    expires: Option<Duration>,
+    pub(super) expires: Option<Duration>,
 }
 
 impl ConsumerRules {
