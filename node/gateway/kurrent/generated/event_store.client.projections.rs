@@ -105,7 +105,9 @@ pub mod projections_server {
                 "/event_store.client.projections.Projections/Enable" => {
                     #[allow(non_camel_case_types)]
                     struct EnableSvc<T: Projections>(pub Arc<T>);
-                    impl<T: Projections> tonic::server::UnaryService<super::EnableRequest>
+                    impl<
+                        T: Projections,
+                    > tonic::server::UnaryService<super::EnableRequest>
                     for EnableSvc<T> {
                         type Response = super::super::Empty;
                         type Future = BoxFuture<

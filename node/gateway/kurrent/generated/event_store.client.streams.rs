@@ -136,7 +136,6 @@ pub struct StreamReference {
 pub struct Target {
     #[prost(message, optional, tag = "1")]
     pub stream: ::core::option::Option<super::StreamName>,
-    /// Only in `BatchAppend`, whose call has no deadline: the append must not start after this time.
     #[prost(message, optional, tag = "6")]
     pub deadline: ::core::option::Option<::prost_types::Timestamp>,
     #[prost(oneof = "target::Expected", tags = "2, 3, 4, 5")]
