@@ -59,6 +59,7 @@ pub use kontiki_shards::{
 pub use kontiki_state::accounting;
 pub use kontiki_state::catalog::{
     Component, FeatureLevel, Parameter, ParameterKey, ReplicaOrder, ReplicaOrders, configs, host,
+    validate_name,
 };
 pub use kontiki_state::partition::ProducerEpoch;
 pub use kontiki_topics as topics;

@@ -26,12 +26,15 @@ mod scram;
 mod topic_partitions;
 pub(crate) mod update_features;
 
+use std::collections::BTreeMap;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::{Code, Error, Kind, Session};
 
 use crate::api::ApiEntry;
+use crate::data::metadata::topic_code;
 use crate::error;
 use crate::groups::text;
 
@@ -105,6 +108,16 @@ impl AdminError {
         Self::of(&error, ResourceKind::Topic)
     }
 
+    /// Reports an unknown topic as invalid if no topic can have its name.
+    fn for_name(self, name: &str) -> Self {
+        Self { code: topic_code(self.code, name), ..self }
+    }
+
+    /// The error of a topic that a request lists more than once.
+    fn duplicate_topic() -> Self {
+        Self::invalid_request("the request lists the topic more than once")
+    }
+
     /// Converts a broker error that concerns the cluster.
     fn of_cluster(error: Error) -> Self {
         Self::of(&error, ResourceKind::Cluster)
@@ -119,6 +132,17 @@ fn authorize_cluster_change(session: &Session, verb: &'static str) -> Result<(),
         session.audit_denial(verb, ResourceKind::Cluster.name(), "");
     }
     permitted.map_err(AdminError::of_cluster)
+}
+
+/// Returns the first item of each key, and whether the key is repeated. Kafka has one result for
+/// such a key.
+fn distinct<T, K: Ord>(items: Vec<T>, key: impl Fn(&T) -> K) -> Vec<(T, bool)> {
+    let mut counts: BTreeMap<K, usize> = BTreeMap::new();
+    for item in &items {
+        *counts.entry(key(item)).or_default() += 1;
+    }
+    let first = |item: T| counts.remove(&key(&item)).map(|count| (item, count > 1));
+    items.into_iter().filter_map(first).collect()
 }
 
 /// Checks the number of items in a request against [`ITEMS_MAX`].

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{ApiKey, CreatePartitionsRequest, CreatePartitions
 use kontiki_broker::Code;
 
 use super::placement::Placement;
-use super::{AdminError, error_fields};
+use super::{AdminError, distinct, error_fields};
 use crate::api::{Api, RequestContext};
 
 pub(crate) struct CreatePartitions;
@@ -23,8 +23,13 @@ impl Api for CreatePartitions {
         request: CreatePartitionsRequest,
     ) -> CreatePartitionsResponse {
         let mut results = Vec::with_capacity(request.topics.len());
-        for topic in request.topics {
-            let (code, reason) = error_fields(&add(&call, &topic, request.validate_only).await);
+        for (topic, is_repeated) in distinct(request.topics, |topic| topic.name.clone()) {
+            let added = if is_repeated {
+                Err(AdminError::duplicate_topic())
+            } else {
+                add(&call, &topic, request.validate_only).await
+            };
+            let (code, reason) = error_fields(&added);
             let result = CreatePartitionsTopicResult::default().with_name(topic.name);
             results.push(result.with_error_code(code).with_error_message(reason));
         }

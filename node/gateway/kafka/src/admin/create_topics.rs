@@ -14,7 +14,7 @@ use kontiki_broker::topics::{NewTopic, settings};
 use super::configs::changes::{ConfigChange, SettingChanges};
 use super::configs::entry::{self, ConfigEntry};
 use super::placement::Placement;
-use super::{AdminError, error_fields};
+use super::{AdminError, distinct, error_fields};
 use crate::api::{Api, RequestContext, WriteResponse};
 use crate::frame::Frame;
 use crate::groups::text;
@@ -63,17 +63,11 @@ impl Api for CreateTopics {
 
     async fn handle(call: RequestContext, request: CreateTopicsRequest) -> VersionedResponse {
         let placement = &Placement::of(&call.session);
-        let mut name_counts = BTreeMap::new();
-        for topic in &request.topics {
-            *name_counts.entry(topic.name.clone()).or_insert(0) += 1;
-        }
-        let (call, validate_only, name_counts) = (&call, request.validate_only, &name_counts);
-        let topics = stream::iter(request.topics).map(|topic| async move {
+        let (call, validate_only) = (&call, request.validate_only);
+        let topics = distinct(request.topics, |topic| topic.name.clone());
+        let topics = stream::iter(topics).map(|(topic, is_repeated)| async move {
             let created = match placement {
-                Ok(_) if name_counts[&topic.name] > 1 => {
-                    let reason = format!("duplicate topic {} in the request", topic.name.0);
-                    Err(AdminError::new(ResponseError::InvalidRequest, reason))
-                }
+                Ok(_) if is_repeated => Err(AdminError::duplicate_topic()),
                 Ok(placement) => create(call, placement, &topic, validate_only).await,
                 Err(rejection) => Err(rejection.clone()),
             };
@@ -190,7 +184,7 @@ fn topic_result(
         .with_name(topic.name)
         .with_error_code(code)
         .with_error_message(reason)
-        .with_configs(None);
+        .with_configs(Some(Vec::new()));
     let (Ok(created), Some(placement)) = (created, placement) else { return result };
     if version < 5 {
         return result;

@@ -37,12 +37,13 @@ impl Api for DeleteRecords {
             request.topics.into_iter().zip(compact_only).map(|(topic, is_compact_only)| {
                 let partitions = topic.partitions.iter().map(|partition| {
                     let result = DeleteRecordsPartitionResult::default()
-                        .with_partition_index(partition.partition_index);
+                        .with_partition_index(partition.partition_index)
+                        .with_low_watermark(-1);
                     match outcomes.next().expect("each partition has an outcome") {
                         Ok(_) if is_compact_only => {
                             result.with_error_code(ResponseError::PolicyViolation.code())
                         }
-                        _ if partition.offset < -1 => {
+                        Ok(_) if partition.offset < -1 => {
                             result.with_error_code(ResponseError::OffsetOutOfRange.code())
                         }
                         Ok(start) => result.with_low_watermark(start.cast_signed()),

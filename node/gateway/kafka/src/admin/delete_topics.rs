@@ -4,10 +4,11 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{ApiKey, DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
+use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::metadata::TopicSelector;
 
 use super::placement::Placement;
-use super::{AdminError, error_fields};
+use super::{AdminError, distinct, error_fields};
 use crate::api::{Api, RequestContext};
 use crate::groups::text;
 
@@ -23,19 +24,27 @@ impl Api for DeleteTopics {
         let named = request.topic_names.into_iter();
         let named = named.map(|name| DeleteTopicState::default().with_name(Some(name)));
         let mut responses = Vec::new();
-        for topic in named.chain(request.topics) {
-            let found = match &topic.name {
-                Some(name) => Ok(name.clone()),
-                None => resolve_topic_id(&call, topic.topic_id),
+        let topics = named.chain(request.topics).collect();
+        for (topic, is_repeated) in
+            distinct(topics, |it: &DeleteTopicState| (it.name.clone(), it.topic_id))
+        {
+            let found = match (&topic.name, topic.topic_id.is_nil()) {
+                _ if is_repeated => Err(AdminError::duplicate_topic()),
+                (Some(name), true) => Ok(name.clone()),
+                (None, false) => resolve_topic_id(&call, topic.topic_id),
+                (Some(_), false) | (None, true) => {
+                    Err(AdminError::invalid_request("specify either the topic's name or its id"))
+                }
             };
+            let id = found.as_ref().ok().and_then(|name| topic_id(&call, name));
             let deleted = match &found {
                 Ok(name) => call.session.delete_topic(name).await.map_err(AdminError::of_topic),
                 Err(rejection) => Err(rejection.clone()),
             };
             let (code, reason) = error_fields(&deleted);
             let result = DeletableTopicResult::default()
-                .with_name(found.ok())
-                .with_topic_id(topic.topic_id)
+                .with_name(found.ok().or(topic.name))
+                .with_topic_id(id.unwrap_or(topic.topic_id))
                 .with_error_code(code);
             responses.push(result.with_error_message(reason));
         }
@@ -43,6 +52,16 @@ impl Api for DeleteTopics {
             .with_throttle_time_ms(call.throttle_ms)
             .with_responses(responses)
     }
+}
+
+/// Returns the ID of a topic, if the response has one and the client may describe the topic.
+fn topic_id(call: &RequestContext, name: &str) -> Option<uuid::Uuid> {
+    if call.version < 6 || !call.session.client().allowed(Right::Describe, Kind::Topic, name) {
+        return None;
+    }
+    let mut found = call.session.metadata(TopicSelector::ByName(vec![name.to_owned()])).ok()?;
+    let (number, _) = found.topics.pop().filter(|it| !it.is_queue)?.outcome.ok()?;
+    Some(call.cluster.topic_id(number))
 }
 
 /// Resolves a topic ID to the topic's name.

@@ -28,7 +28,8 @@ impl Api for DescribeProducers {
             let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
             for number in topic.partition_indexes {
                 let found = call.session.describe_producers(&topic.name, number.cast_unsigned());
-                let found = found.await.map_err(AdminError::of_topic);
+                let found =
+                    found.await.map_err(|it| AdminError::of_topic(it).for_name(&topic.name));
                 let (code, reason) = error_fields(&found);
                 let producers = found.unwrap_or_default().into_iter().map(producer);
                 let partition = PartitionResponse::default()

@@ -11,11 +11,11 @@ use kafka_protocol::messages::{
 };
 use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::metadata::{Metadata, PartitionInfo, TopicInfo, TopicSelector};
-use kontiki_broker::{Error, Session};
+use kontiki_broker::{Error, Kind, Session};
 
 use crate::api::{Api, RequestContext};
 use crate::brokers::Brokers;
-use crate::data::metadata::epoch_of_leader;
+use crate::data::metadata::{epoch_of_leader, topic_code};
 use crate::error::code;
 use crate::groups::text;
 use crate::operations;
@@ -38,6 +38,10 @@ impl Api for DescribeTopicPartitions {
     ) -> DescribeTopicPartitionsResponse {
         let response =
             DescribeTopicPartitionsResponse::default().with_throttle_time_ms(call.throttle_ms);
+        let is_cursor_valid = request.cursor.as_ref().is_none_or(|cursor| {
+            let is_requested = request.topics.iter().any(|it| it.name == cursor.topic_name);
+            cursor.partition_index >= 0 && (is_requested || request.topics.is_empty())
+        });
         let from = request.cursor.map(|cursor| {
             (cursor.topic_name.to_string(), usize::try_from(cursor.partition_index).unwrap_or(0))
         });
@@ -47,11 +51,17 @@ impl Api for DescribeTopicPartitions {
         let mut remaining =
             usize::try_from(request.response_partition_limit.clamp(1, PAGE_PARTITIONS_MAX))
                 .expect("the limit is at least 1");
-        let found = match find(&call.session, names, &from, remaining) {
+        let found = if is_cursor_valid {
+            find(&call.session, names, &from, remaining)
+                .map_err(|it| code(&it, ResourceKind::Topic))
+        } else {
+            Err(ResponseError::InvalidRequest)
+        };
+        let found = match found {
             Ok(found) => found,
             Err(error) => {
                 // The response has no top-level error code, so report the error for each topic.
-                let error_code = code(&error, ResourceKind::Topic).code();
+                let error_code = error.code();
                 let topics = request.topics.into_iter().map(|topic| {
                     let shown = DescribeTopicPartitionsResponseTopic::default();
                     shown.with_name(Some(topic.name)).with_error_code(error_code)
@@ -142,7 +152,7 @@ impl<'a> TopicDescriber<'a> {
         let client = self.session.client();
         let operations = operations::allowed(client, ResourceKind::Topic, &topic.topic);
         let shown = DescribeTopicPartitionsResponseTopic::default()
-            .with_name(Some(text(topic.topic).into()));
+            .with_name(Some(text(topic.topic.as_str()).into()));
         match topic.outcome {
             Ok(_) if topic.is_queue => {
                 shown.with_error_code(ResponseError::InvalidTopicException.code())
@@ -156,7 +166,14 @@ impl<'a> TopicDescriber<'a> {
                         partitions.iter().map(|one| self.partition(number, one)).collect(),
                     )
             }
-            Err(error) => shown.with_error_code(code(&error, ResourceKind::Topic).code()),
+            Err(error) => {
+                let code = topic_code(code(&error, ResourceKind::Topic), &topic.topic);
+                let shown = shown.with_error_code(code.code());
+                if error.kind == Kind::Denied {
+                    return shown;
+                }
+                shown.with_topic_authorized_operations(operations)
+            }
         }
     }
 

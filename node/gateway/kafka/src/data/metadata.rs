@@ -17,7 +17,7 @@ use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::metadata::{self, NodeInfo, PartitionInfo, TopicInfo, TopicSelector};
 use kontiki_broker::topics::NewTopic;
-use kontiki_broker::{Error, Kind, Session};
+use kontiki_broker::{Error, Kind, Session, validate_name};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -239,28 +239,28 @@ impl TopicDescriber<'_> {
     fn topic(&self, topic: TopicInfo, version: i16) -> MetadataResponseTopic {
         let shown = MetadataResponseTopic::default();
         let name = StrBytes::from_string(topic.topic.clone()).into();
-        let (number, partitions) = match topic.outcome {
-            Ok(_) if topic.is_queue => {
-                let error_code = ResponseError::InvalidTopicException.code();
-                return shown.with_name(Some(name)).with_error_code(error_code);
+        let shown = shown.with_name(Some(name));
+        let with_operations = |shown: MetadataResponseTopic| {
+            if !self.operations || version < 8 {
+                return shown;
             }
-            Ok(found) => found,
-            Err(error) => {
-                let error_code = code(&error, ResourceKind::Topic).code();
-                return shown.with_name(Some(name)).with_error_code(error_code);
-            }
-        };
-        let shown = if self.operations && version >= 8 {
             let client = self.session.client();
             let operations = operations::allowed(client, ResourceKind::Topic, &topic.topic);
             shown.with_topic_authorized_operations(operations)
-        } else {
-            shown
         };
-        shown
-            .with_name(Some(name))
-            .with_topic_id(self.cluster.topic_id(number))
-            .with_partitions(partitions.iter().map(|it| self.partition(number, it)).collect())
+        match &topic.outcome {
+            Ok(_) if topic.is_queue => {
+                shown.with_error_code(ResponseError::InvalidTopicException.code())
+            }
+            Ok((number, partitions)) => with_operations(shown)
+                .with_topic_id(self.cluster.topic_id(*number))
+                .with_partitions(partitions.iter().map(|it| self.partition(*number, it)).collect()),
+            Err(error) => {
+                let code = topic_code(code(error, ResourceKind::Topic), &topic.topic);
+                let shown = shown.with_error_code(code.code());
+                if error.kind == Kind::Denied { shown } else { with_operations(shown) }
+            }
+        }
     }
 
     fn partition(&self, topic: u64, partition: &PartitionInfo) -> MetadataResponsePartition {
@@ -274,6 +274,15 @@ impl TopicDescriber<'_> {
             .with_offline_replicas(replicas.offline)
             .with_replica_nodes(replicas.replicas)
     }
+}
+
+/// Replaces the code of an unknown topic if no topic can have its name, so that clients stop
+/// retrying.
+pub(crate) fn topic_code(code: ResponseError, name: &str) -> ResponseError {
+    if code == ResponseError::UnknownTopicOrPartition && validate_name(name).is_err() {
+        return ResponseError::InvalidTopicException;
+    }
+    code
 }
 
 /// Converts a Raft term to a leader epoch. An unknown term (0) becomes -1.

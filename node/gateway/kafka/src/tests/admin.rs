@@ -135,7 +135,7 @@ async fn invalid_topics_are_rejected_with_specific_codes() {
     }
     let twice = create(&mut client, 7, vec![new_topic("b"), new_topic("c"), new_topic("b")]).await;
     let codes: Vec<i16> = twice.iter().map(|one| one.error_code).collect();
-    assert_eq!(codes, [42, 0, 42]);
+    assert_eq!(codes, [42, 0]);
 }
 
 #[tokio::test]
@@ -219,6 +219,7 @@ async fn records_are_deleted_up_to_an_offset() {
         let partitions = &client.call(version, &request).await.topics[0].partitions;
         let codes: Vec<i16> = partitions.iter().map(|one| one.error_code).collect();
         assert_eq!((codes, partitions[0].low_watermark), (vec![0, 1, 1, 3], 0));
+        assert!(partitions[1..].iter().all(|one| one.low_watermark == -1));
     }
 }
 
@@ -393,4 +394,24 @@ async fn a_feature_can_be_updated_only_to_its_current_level() {
             assert_eq!((response.error_code, response.results.len()), (code, results), "{name}");
         }
     }
+}
+
+#[tokio::test]
+async fn an_ambiguous_deletion_deletes_nothing() {
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    let id = create(&mut client, 7, vec![new_topic("a")]).await[0].topic_id;
+    let named = DeleteTopicState::default().with_name(Some(topic("a")));
+    for (topics, code, topic_id) in [
+        (vec![named.clone(), named.clone()], 42, uuid::Uuid::nil()),
+        (vec![named.clone().with_topic_id(id)], 42, id),
+        (vec![named], 0, id),
+    ] {
+        let response = client.call(6, &DeleteTopicsRequest::default().with_topics(topics)).await;
+        let results: Vec<_> =
+            response.responses.iter().map(|it| (it.error_code, it.topic_id)).collect();
+        assert_eq!(results, [(code, topic_id)]);
+    }
+    let request = super::basics::metadata_request("a b").with_allow_auto_topic_creation(false);
+    assert_eq!(client.call(12, &request).await.topics[0].error_code, 17);
 }

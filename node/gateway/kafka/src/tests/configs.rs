@@ -364,3 +364,16 @@ async fn configs_of_kafka_4_4_are_accepted_by_all_three_calls() {
         assert_eq!(value(&describe(&mut client, 4, TOPIC, "orders").await, THROTTLED).0, list);
     }
 }
+
+#[tokio::test]
+async fn an_empty_list_of_names_selects_all_configs() {
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(NODE)
+        .with_resource_name(text("1"))
+        .with_configuration_keys(Some(Vec::new()));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let count = client.call(4, &request).await.results[0].configs.len();
+    assert_eq!(count, describe(&mut client, 4, NODE, "1").await.len());
+}

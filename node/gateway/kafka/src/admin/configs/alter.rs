@@ -77,14 +77,19 @@ impl ConfigAlteration<'_> {
             let reason = "duplicate config name in the request";
             return Err(AdminError::new(ResponseError::InvalidRequest, reason));
         }
+        if self.kind == resource::TOPIC && self.name.is_empty() {
+            return Err(AdminError::invalid_request("the topic name is empty: name a topic"));
+        }
         match self.kind {
             // Box the large future, to keep the enclosing futures small.
-            resource::TOPIC => Box::pin(self.alter_topic(call, requested)).await,
+            resource::TOPIC => {
+                let altered = Box::pin(self.alter_topic(call, requested)).await;
+                altered.map_err(|error| error.for_name(self.name))
+            }
             resource::NODE => Box::pin(self.alter_broker(call, requested)).await,
             resource::GROUP => Box::pin(self.alter_group(call, requested)).await,
             kind => {
-                let reason = format!("resource type {kind} has no configs");
-                Err(AdminError::new(ResponseError::InvalidConfig, reason))
+                Err(AdminError::invalid_request(format!("resource type {kind} has no configs")))
             }
         }
     }

@@ -172,13 +172,17 @@ impl SettingChanges {
             ConfigMapping::Fixed(_, reason) => {
                 Err(invalid_config(format!("{}={value} is not supported: {reason}", row.name)))
             }
-            ConfigMapping::Limit(_) if value.parse().is_ok_and(|limit: i32| limit > 0) => Ok(()),
-            ConfigMapping::Limit(_) => Err(invalid_config(format!(
+            ConfigMapping::Limit(_) | ConfigMapping::Segment(_)
+                if value.parse().is_ok_and(|limit: i64| limit > 0) =>
+            {
+                Ok(())
+            }
+            ConfigMapping::Limit(_) | ConfigMapping::Segment(_) => Err(invalid_config(format!(
                 "invalid value for config {}={value}: expected at least 1",
                 row.name
             ))),
             ConfigMapping::Ignored(_) if row.kind == ConfigType::List => check_replicas(row, value),
-            ConfigMapping::Ignored(_) | ConfigMapping::Segment(_) => Ok(()),
+            ConfigMapping::Ignored(_) => Ok(()),
             // Kafka caps the value at the number of replicas, so 2 holds with any number of them.
             ConfigMapping::Quorum if (1..=quorum.max(2)).contains(&value.parse().unwrap_or(0)) => {
                 Ok(())
@@ -398,6 +402,7 @@ mod tests {
                 "archive is not supported (supported values: compact, delete)",
             ),
             ("max.decompressed.message.bytes", ConfigChange::Set("0"), "at least 1"),
+            ("segment.ms", ConfigChange::Set("0"), "at least 1"),
             ("min.insync.replicas", ConfigChange::Set("3"), "once stored on 2 replicas"),
             ("remote.storage.enable", ConfigChange::Set("true"), "not available"),
             (

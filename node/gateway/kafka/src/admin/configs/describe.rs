@@ -33,7 +33,7 @@ impl Api for DescribeConfigs {
             let found = settings(&call, &requested).await;
             let (code, reason) = error_fields(&found);
             let mut found = found.unwrap_or_default();
-            if let Some(names) = &requested.configuration_keys {
+            if let Some(names) = requested.configuration_keys.as_ref().filter(|it| !it.is_empty()) {
                 found.retain(|one| names.iter().any(|name| **name == *one.name));
             }
             let configs = found.into_iter().map(|one| {
@@ -70,8 +70,8 @@ async fn settings(
     let name = &requested.resource_name;
     match requested.resource_type {
         resource::TOPIC => {
-            let (settings, given) =
-                call.session.topic_settings(name).await.map_err(AdminError::of_topic)?;
+            let found = call.session.topic_settings(name).await;
+            let (settings, given) = found.map_err(|it| AdminError::of_topic(it).for_name(name))?;
             Ok(entry::of_topic(&settings, &given, Placement::of(&call.session)?.quorum()))
         }
         resource::NODE => node::settings(call, name),

@@ -40,8 +40,8 @@ pub(super) enum ConfigMapping {
     /// A config that tunes a Kafka mechanism that Kontiki lacks. Any value is stored, and has no
     /// effect. Holds Kafka's default.
     Ignored(&'static str),
-    /// A limit of Kafka's active segment. Any value is stored, and bounds the recent records that
-    /// compaction spares. Holds Kafka's default.
+    /// A limit of Kafka's active segment. A positive value is stored, and bounds the recent records
+    /// that compaction spares. Holds Kafka's default.
     Segment(&'static str),
     /// A limit without a setting. The produce path reads its stored value. Holds the default.
     Limit(&'static str),
