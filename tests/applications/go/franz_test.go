@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
@@ -141,6 +142,26 @@ func TestPlainFranzCopiesExactlyOnce(t *testing.T) {
 	check(t, franzProduce(t, nil, output, numbers(50, 51)))
 	equal(t, franzReadCommitted(t, output, 51), numbers(0, 51))
 	equal(t, committedOffsets(t, name), map[int32]int64{0: 50})
+}
+
+// After a coordinator has moved, kafka-go commits to the former one until its next heartbeat, and
+// returns an error to the application. Only franz-go can send the request to a chosen node.
+func TestPlainEveryNodeAcceptsCommits(t *testing.T) {
+	t.Parallel()
+	name, client := createTopic(t, nil, testName(t), 1), franzClient(t, nil)
+	for node := 1; node <= 3; node++ {
+		partition := kmsg.NewOffsetCommitRequestTopicPartition()
+		partition.Offset = int64(node)
+		request := kmsg.NewPtrOffsetCommitRequest()
+		request.Group = name
+		request.Topics = []kmsg.OffsetCommitRequestTopic{
+			{Topic: name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{partition}},
+		}
+		response, err := request.RequestWith(t.Context(), client.Broker(node))
+		check(t, err)
+		check(t, kerr.ErrorForCode(response.Topics[0].Partitions[0].ErrorCode))
+		equal(t, committedOffsets(t, name), map[int32]int64{0: partition.Offset})
+	}
 }
 
 func TestPlainFranzReportsLag(t *testing.T) {

@@ -62,12 +62,13 @@ func kafkaGoConsume(t *testing.T, login *login, topic, group string, count int) 
 	}
 	reader := kafka.NewReader(config)
 	var values []string
+	var messages []kafka.Message
 	for range count {
-		// This call also commits.
-		message, err := reader.ReadMessage(t.Context())
+		message, err := reader.FetchMessage(t.Context())
 		check(t, err)
-		values = append(values, string(message.Value))
+		values, messages = append(values, string(message.Value)), append(messages, message)
 	}
+	check(t, reader.CommitMessages(t.Context(), messages...))
 	check(t, reader.Close())
 	return values
 }
