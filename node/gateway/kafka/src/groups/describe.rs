@@ -84,12 +84,9 @@ async fn describe(call: &RequestContext, group: GroupId) -> DescribedGroup {
         Err(error) => return entry.with_group_id(group).with_error_code(code(&error).code()),
     };
     if matches!(description.state, GroupState::Joining | GroupState::Syncing) {
-        // As in Kafka, because these belong to a generation that is ending or incomplete.
+        // As in Kafka, because the rebalance may select another protocol.
         description.protocol.clear();
-        for member in &mut description.members {
-            member.metadata.clear();
-            member.encoded_assignment.clear();
-        }
+        description.members.iter_mut().for_each(|member| member.metadata.clear());
     }
     let GroupDescription { kind, protocol_type, protocol, members, .. } = description;
     let members = members.into_iter().map(|member| describe_member(&call.session, kind, member));

@@ -330,7 +330,7 @@ async fn unset_member_fields_and_an_empty_group_id_are_accepted() {
 }
 
 #[tokio::test]
-async fn a_rebalance_is_listed_and_described_without_assignments() {
+async fn a_rebalance_is_listed_and_described_without_its_protocol() {
     let (_node, mut client) = setup().await;
     join(&mut client, 3, "g", "").await;
     let listed = client.call(4, &ListGroupsRequest::default()).await;
@@ -358,6 +358,11 @@ async fn malformed_joins_get_the_codes_of_kafka() {
     {
         assert_eq!(client.call(1, &request).await.error_code, 42);
     }
+    client.call(9, &commit("g", -1, "")).await;
+    let refused = joins.clone().with_server_assignor(Some(text("none")));
+    assert_eq!(client.call(1, &refused).await.error_code, 112);
+    let describe = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group("g")]);
+    assert_eq!(client.call(1, &describe).await.groups[0].error_code, 69, "the type is unchanged");
     assert_eq!(client.call(1, &joins).await.member_epoch, 1);
     assert_eq!(client.call(9, &commit("g", 7, "me")).await.topics[0].partitions[0].error_code, 113);
     assert_eq!(client.call(1, &joins.with_member_epoch(-1)).await.member_id, Some(text("me")));
