@@ -231,14 +231,14 @@ class ConsumerGroup(Group):
         self.send(**request | changes)
 
     def rejoin(self):
-        if self.instance and self.run.usually(True, False):
-            self.leave()
-        self.join()
+        restarts = self.instance and self.run.usually(True, False)
+        (self.leave if restarts else self.join)()
 
     def join_invalid(self):
-        faults = {"GroupId": "", "InstanceId": "", "RackId": "", "MemberEpoch": -3}
-        faults |= {"RebalanceTimeoutMs": -1, "SubscribedTopicNames": None}
-        faults |= {"ServerAssignor": self.run.pick("", "none"), "TopicPartitions": None}
+        refused = {"GroupId": "", "InstanceId": "", "MemberEpoch": -3}
+        refused["ServerAssignor"] = self.run.pick("", "none")
+        unset = {"RackId": "", "RebalanceTimeoutMs": -1, "SubscribedTopicNames": None}
+        faults = self.run.usually(refused, unset, {"TopicPartitions": None})
         self.join(**dict([self.run.pick(*faults.items())]))
 
     def heartbeat(self):
@@ -254,6 +254,10 @@ class ConsumerGroup(Group):
 
     def leave(self):
         self.send(MemberId="member", MemberEpoch=-2 if self.instance else -1)
+        if self.instance:
+            # A static member leaves only to restart.
+            self.describe()
+            self.join()
 
 
 @scenario

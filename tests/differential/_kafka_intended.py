@@ -5,6 +5,8 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
+from _kafka_wire import CONTROL
+
 # Stands for an item that only the other server's list has.
 ABSENT = "absent"
 # The timestamp of produced records. It is earlier than any that a server assigns.
@@ -56,6 +58,12 @@ def only_kafka(d):
 
 def only_kontiki(d):
     return d.kontiki if d.kafka == ABSENT else {}
+
+
+def has_records_from(d, offset):
+    """Whether the first fetched batch from this offset on is not a marker."""
+    later = [it for it in d.field("Records") if it["BaseOffset"] >= offset]
+    return later and not later[0]["Attributes"] & CONTROL
 
 
 def is_internal(topic):
@@ -123,7 +131,7 @@ FEATURES = [
     ),
     Intended(
         "Shards store groups and transactions, so there are no internal topics",
-        "Topics|ReplicaElectionResults|ConfigResources",
+        "Topics|ConfigResources",
         lambda d: is_internal(only_kafka(d)),
     ),
     Intended(
@@ -139,7 +147,10 @@ FEATURES = [
     Intended(
         "Topics inherit no broker configs, so a config is its only synonym",
         "Synonyms|Synonyms.Source",
-        lambda d: d.request["IncludeSynonyms"] and d.field("ConfigSource") != 1,
+        lambda d: (
+            d.field("ConfigSource") != 1
+            or any(it["Source"] == 3 for it in d.field("Synonyms"))
+        ),
     ),
     Intended(
         "Log levels are not configs",
@@ -186,6 +197,12 @@ ACCEPTED = [
         "An empty list of assignments means none",
         "CreatePartitions.Results.ErrorCode",
         lambda d: d.kafka == 39 and d.request["Topics"][0]["Assignments"] == [],
+        diverges=True,
+    ),
+    Intended(
+        "A null value resets a config, as leaving it out does",
+        "AlterConfigs.Responses.ErrorCode",
+        lambda d: d.kafka == 42 and "Null value" in d.field("ErrorMessage"),
         diverges=True,
     ),
     Intended(
@@ -290,7 +307,9 @@ REFUSED = [
     Intended(
         "An empty transactional id is refused one request earlier",
         "FindCoordinator.*ErrorCode",
-        lambda d: (d.kafka, d.kontiki, d.request.get("KeyType")) == (0, 42, 1),
+        lambda d: (
+            (d.kafka, d.kontiki, d.request.get("KeyType")) in ((0, 42, 1), (0, 53, 1))
+        ),
     ),
     Intended(
         "A batch's producer is checked before its timestamps",
@@ -298,11 +317,57 @@ REFUSED = [
         values((32, 45), (32, 47)),
     ),
     Intended(
-        "A static member that has left is unknown. Clients rejoin either way",
+        "A replaced static member is unknown, and is refused when it joins again",
         "ConsumerGroupHeartbeat.ErrorCode",
+        values((82, 25)),
+    ),
+    Intended(
+        "A group without members has no protocol, so its member is unknown",
+        "ConsumerGroupHeartbeat.ErrorCode",
+        lambda d: d.kontiki == 25 and "not a consumer group" in d.field("ErrorMessage"),
+    ),
+    Intended(
+        "The committer is checked before the producer",
+        "TxnOffsetCommit.Topics.Partitions.ErrorCode",
+        values((47, 25), (49, 25)),
+    ),
+    Intended(
+        "A request's arguments are checked before its topic, and its count before configs",
+        r"(CreatePartitions|CreateTopics)\.\w+\.ErrorCode",
+        values((3, 39), (40, 37), (40, 38)),
+    ),
+    Intended(
+        "A topic is looked up before the operation on its config is checked",
+        "IncrementalAlterConfigs.Responses.ErrorCode",
+        values((40, 3)),
+    ),
+    Intended(
+        "A repeated change is refused before the credential is looked up",
+        "AlterUserScramCredentials.Results.ErrorCode",
+        values((91, 92)),
+    ),
+    Intended(
+        "A request for another quorum is refused as a whole, and still lists the nodes",
+        "DescribeQuorum.(ErrorCode|Nodes)",
         lambda d: (
-            (d.kafka, d.kontiki) == (110, 25) and "(-2)" in d.field("ErrorMessage")
+            not d.request["Topics"]
+            or d.field("Topics")[0]["Partitions"][0]["ErrorCode"]
         ),
+    ),
+    Intended(
+        "Kafka invents an id for a topic that it only validates",
+        "CreateTopics.Topics.TopicId",
+        lambda d: d.request["validateOnly"],
+    ),
+    Intended(
+        "Kafka lists a topic even if none of its partitions needs an election",
+        "ReplicaElectionResults",
+        lambda d: only_kafka(d).get("PartitionResult") == [],
+    ),
+    Intended(
+        "During a rebalance, the protocol of a SyncGroup request is not checked",
+        "SyncGroup.ErrorCode",
+        values((23, 27)),
     ),
     Intended(
         "The offset is checked before the leader epoch",
@@ -330,10 +395,11 @@ DESIGN = [
         diverges=True,
     ),
     Intended(
-        "Each transactional batch needs the right id, which authorizes it",
-        "PartitionResponses.ErrorCode",
+        "Each transactional write needs the right id, which authorizes it",
+        "(PartitionResponses|TxnOffsetCommit.Topics.Partitions).ErrorCode",
         lambda d: (
-            d.kontiki in (49, 53) and not d.request["TransactionalId"].endswith("-id")
+            d.kontiki in (42, 49, 53)
+            and not d.request["TransactionalId"].endswith("-id")
         ),
         diverges=True,
     ),
@@ -353,15 +419,7 @@ DESIGN = [
     Intended(
         "An aborted transaction is listed only if the response has its records",
         "AbortedTransactions",
-        lambda d: (
-            only_kafka(d)
-            and not any(
-                it["ProducerId"] >= 0
-                and not it["Attributes"] & 32
-                and it["BaseOffset"] == d.kafka["FirstOffset"]
-                for it in d.field("Records")
-            )
-        ),
+        lambda d: only_kafka(d) and not has_records_from(d, d.kafka["FirstOffset"]),
     ),
     Intended(
         "Logs never diverge, so an offset beyond the end is out of range",
@@ -397,9 +455,12 @@ DESIGN = [
         ),
     ),
     Intended(
-        "A deleted record is not found, even if it has the highest timestamp",
+        "The record with the highest timestamp is one that exists, and has a timestamp",
         r"ListOffsets.*\.(Offset|Timestamp|LeaderEpoch)",
-        lambda d: d.partition()["Timestamp"] == -3 and d.follows("DeleteRecords"),
+        lambda d: (
+            d.partition()["Timestamp"] == -3
+            and (d.follows("DeleteRecords") or d.field("Timestamp") == -1)
+        ),
     ),
     Intended(
         "A producer's last timestamp is its append time, from which its state expires",
@@ -420,6 +481,29 @@ DESIGN = [
             or only_kafka(d)
             and d.request.get("DurationFilter", -1) >= 0
         ),
+    ),
+    Intended(
+        "A stable fetch of all offsets also waits for a partition's first offset",
+        r"OffsetFetch.*\.(Topics|Partitions)",
+        lambda d: (
+            (topic := only_kontiki(d))
+            and all(it["ErrorCode"] == 88 for it in topic.get("Partitions", [topic]))
+        ),
+    ),
+    Intended(
+        "A description omits the partitions that a member must give up",
+        "Members.Assignment.TopicPartitions|MemberAssignment",
+        lambda d: (
+            d.kontiki in (ABSENT, b"")
+            and d.field("GroupState")
+            in ("Reconciling", "CompletingRebalance", "PreparingRebalance")
+        ),
+    ),
+    Intended(
+        "A restarted static member cannot commit with an epoch from before its restart",
+        "OffsetCommit.Topics.Partitions.ErrorCode",
+        lambda d: d.kontiki == 113 and d.request["GenerationIdOrMemberEpoch"] == 0,
+        diverges=True,
     ),
     Intended(
         "A marker does not make a producer that wrote nothing an active one",

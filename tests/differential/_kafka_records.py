@@ -184,23 +184,27 @@ class Producer:
         return producer | {"TransactionalId": name}
 
     def adopt(self, response):
-        """Takes the identity in a response, and waits for Kafka's markers."""
+        """Takes the identity in a response, and waits until a transaction has ended."""
         if response["ErrorCode"] == 0 and "ProducerId" in response:
             self.identities.append(
                 {it: response[it] for it in ("ProducerId", "ProducerEpoch")}
             )
-        until(lambda: not self.state().startswith("Prepare"), "Kafka's markers")
+        until(lambda: "Prepare" not in self.state(0) + self.state(1), "the markers")
 
-    def state(self):
-        kafka = self.run.client("main").kafka
-        found = kafka.call("DescribeTransactions", 0, TransactionalIds=[self.name])
+    def state(self, server=0):
+        connection = self.run.client("main")[server]
+        found = connection.call("DescribeTransactions", 0, TransactionalIds=[self.name])
         return found["TransactionStates"][0]["TransactionState"]
 
     def init(self):
         run, request = self.run, {"TransactionalId": self.name}
         request["TransactionTimeoutMs"] = 600_000
         if self.identities:
-            request |= run.pick({}, self.identity(), {"ProducerEpoch": 0})
+            # Kafka lets even a fenced producer abort an open transaction.
+            named = (
+                self.identities[-1] if self.state() == "Ongoing" else self.identity()
+            )
+            request |= run.pick({}, named, {"ProducerEpoch": 0})
             request["TransactionTimeoutMs"] = run.usually(600_000, 0, -1, 2**31 - 1)
         self.adopt(run.call("InitProducerId", **request))
 
