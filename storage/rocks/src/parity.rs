@@ -24,35 +24,28 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rocksdb::properties;
-
-use self::code::Parity;
-use crate::engine::Store;
-use crate::low_space;
-
-/// The bytes of SST files that one update reads at most, unless one file is larger.
-const UPDATE_BYTES_MAX: u64 = 256 << 20;
+pub use self::code::Parity;
 
 /// The parity files of one store.
 pub struct ParityFiles {
-    dir: PathBuf,
+    pub dir: PathBuf,
     /// The version of RocksDB's list of files for which the parity files are complete.
-    version: AtomicU64,
+    pub version: AtomicU64,
     /// The SST files that were repaired. Also allows only one repair at a time.
     repaired: Mutex<BTreeSet<u64>>,
     repaired_pages: AtomicU64,
 }
 
-fn table_path(dir: &Path, number: u64) -> PathBuf {
+pub fn table_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:06}.sst"))
 }
 
-fn parity_path(table: &Path) -> PathBuf {
+pub fn parity_path(table: &Path) -> PathBuf {
     table.with_extension("parity")
 }
 
 /// Returns the number of the SST file that an error names. RocksDB reports it only as text.
-fn named_table(text: &str) -> Option<u64> {
+pub fn named_table(text: &str) -> Option<u64> {
     let (before, _) = text.split_once(".sst")?;
     before.rsplit('/').next()?.parse().ok()
 }
@@ -129,58 +122,7 @@ impl ParityFiles {
     }
 }
 
-impl Store {
-    /// Returns the numbers of the SST files in the MANIFEST. RocksDB never reuses those.
-    pub fn live_tables(&self) -> io::Result<BTreeSet<u64>> {
-        let files = self.db.live_files().map_err(io::Error::other)?;
-        Ok(files.iter().filter_map(|file| named_table(&file.name)).collect())
-    }
-
-    /// Writes missing parity files and removes obsolete ones. The next call continues its work.
-    /// Calls must not run concurrently.
-    pub fn update_parity(&self) {
-        let version = self.property_sum(properties::CURRENT_SUPER_VERSION_NUMBER);
-        if self.parity.version.load(Ordering::Relaxed) == version {
-            return;
-        }
-        match self.try_update_parity() {
-            Ok(true) => self.parity.version.store(version, Ordering::Relaxed),
-            Ok(false) => {}
-            Err(error) => tracing::debug!(%error, "failed to list the SST or parity files"),
-        }
-    }
-
-    /// Returns whether no work remains.
-    fn try_update_parity(&self) -> io::Result<bool> {
-        let live = self.live_tables()?;
-        self.parity.remove_obsolete(&live)?;
-        let mut read_bytes = 0;
-        // The oldest files are the most likely to stay.
-        for path in live.into_iter().map(|number| table_path(&self.parity.dir, number)) {
-            // A compaction may have removed the file meanwhile.
-            let Ok(length) = fs::metadata(&path).map(|it| it.len()) else { continue };
-            let needed = Parity::encoded_bytes(length);
-            if fs::metadata(parity_path(&path)).is_ok_and(|it| it.len() == needed) {
-                continue;
-            }
-            let free = self.writable_bytes().saturating_sub(needed);
-            if read_bytes >= UPDATE_BYTES_MAX
-                || free == 0
-                || low_space::is_low(&self.options, free, true)
-            {
-                return Ok(false);
-            }
-            read_bytes += length;
-            // This is tried again when the list of files changes.
-            if let Err(error) = write_parity(&path) {
-                tracing::debug!(file = %path.display(), %error, "failed to write a parity file");
-            }
-        }
-        Ok(true)
-    }
-}
-
-fn write_parity(table: &Path) -> io::Result<()> {
+pub fn write_parity(table: &Path) -> io::Result<()> {
     let encoded = Parity::of(&File::open(table)?)?.encode();
     let (body, crc) = encoded.split_at(encoded.len() - 4);
     let mut file = File::create(parity_path(table))?;

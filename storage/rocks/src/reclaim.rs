@@ -9,6 +9,7 @@
 //! also maintains the [parity files](crate::parity).
 
 pub mod erase;
+mod parity_files;
 
 use std::cell::OnceCell;
 use std::io;

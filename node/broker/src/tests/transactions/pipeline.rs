@@ -247,7 +247,7 @@ pub(super) fn acknowledge(receipt: &str) -> Vec<Settle> {
     vec![Settle { receipt: receipt.to_owned(), action: Action::Acknowledge, cause: None }]
 }
 
-pub(super) fn offset() -> Offset {
+pub(in crate::tests) fn offset() -> Offset {
     let (topic, metadata) = (TOPIC.to_owned(), String::new());
     Offset { topic, partition: CONSUMED, offset: 7, leader_epoch: None, metadata }
 }

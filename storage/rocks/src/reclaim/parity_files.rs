@@ -1,0 +1,65 @@
+//! Keeps one [parity file](crate::parity) for each live SST file.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::{fs, io};
+
+use rocksdb::properties;
+
+use crate::engine::Store;
+use crate::low_space;
+use crate::parity::{Parity, named_table, parity_path, table_path, write_parity};
+
+/// The bytes of SST files that one update reads at most, unless one file is larger.
+const UPDATE_BYTES_MAX: u64 = 256 << 20;
+
+impl Store {
+    /// Returns the numbers of the SST files in the MANIFEST. RocksDB never reuses those.
+    pub fn live_tables(&self) -> io::Result<BTreeSet<u64>> {
+        let files = self.db.live_files().map_err(io::Error::other)?;
+        Ok(files.iter().filter_map(|file| named_table(&file.name)).collect())
+    }
+
+    /// Writes missing parity files and removes obsolete ones. The next call continues its work.
+    /// Calls must not run concurrently.
+    pub fn update_parity(&self) {
+        let version = self.property_sum(properties::CURRENT_SUPER_VERSION_NUMBER);
+        if self.parity.version.load(Ordering::Relaxed) == version {
+            return;
+        }
+        match self.try_update_parity() {
+            Ok(true) => self.parity.version.store(version, Ordering::Relaxed),
+            Ok(false) => {}
+            Err(error) => tracing::debug!(%error, "failed to list the SST or parity files"),
+        }
+    }
+
+    /// Returns whether no work remains.
+    fn try_update_parity(&self) -> io::Result<bool> {
+        let live = self.live_tables()?;
+        self.parity.remove_obsolete(&live)?;
+        let mut read_bytes = 0;
+        // The oldest files are the most likely to stay.
+        for path in live.into_iter().map(|number| table_path(&self.parity.dir, number)) {
+            // A compaction may have removed the file meanwhile.
+            let Ok(length) = fs::metadata(&path).map(|it| it.len()) else { continue };
+            let needed = Parity::encoded_bytes(length);
+            if fs::metadata(parity_path(&path)).is_ok_and(|it| it.len() == needed) {
+                continue;
+            }
+            let free = self.writable_bytes().saturating_sub(needed);
+            if read_bytes >= UPDATE_BYTES_MAX
+                || free == 0
+                || low_space::is_low(&self.options, free, true)
+            {
+                return Ok(false);
+            }
+            read_bytes += length;
+            // This is tried again when the list of files changes.
+            if let Err(error) = write_parity(&path) {
+                tracing::debug!(file = %path.display(), %error, "failed to write a parity file");
+            }
+        }
+        Ok(true)
+    }
+}
