@@ -18,6 +18,8 @@ mod table;
 mod resource {
     pub(super) const TOPIC: i8 = 2;
     pub(super) const NODE: i8 = 4;
+    /// The log levels of a broker; they are not supported.
+    pub(super) const LOGGER: i8 = 8;
     /// Client metrics subscriptions; there are none.
     pub(super) const CLIENT_METRICS: i8 = 16;
     pub(super) const GROUP: i8 = 32;

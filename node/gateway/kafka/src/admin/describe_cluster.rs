@@ -16,6 +16,7 @@ use crate::topic_id::ClusterId;
 
 /// The broker endpoint type. There are no separate controller endpoints.
 const BROKERS: i8 = 1;
+const CONTROLLERS: i8 = 2;
 
 pub(crate) struct DescribeCluster;
 
@@ -35,9 +36,13 @@ impl Api for DescribeCluster {
                 .session
                 .metadata(TopicSelector::ByName(Vec::new()))
                 .map_err(AdminError::of_cluster),
-            _ => {
+            CONTROLLERS => {
                 let reason = "controller endpoints are not supported: connect to a broker instead";
                 Err(AdminError::new(ResponseError::MismatchedEndpointType, reason))
+            }
+            other => {
+                let reason = format!("unknown endpoint type {other}: use {BROKERS} for brokers");
+                Err(AdminError::new(ResponseError::UnsupportedEndpointType, reason))
             }
         };
         let (code, reason) = error_fields(&found);

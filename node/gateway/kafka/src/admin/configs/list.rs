@@ -1,5 +1,6 @@
 //! `ListConfigResources`: the topics, brokers and groups that have configs.
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ApiKey, ListConfigResourcesRequest, ListConfigResourcesResponse};
 use kontiki_broker::metadata::TopicSelector;
@@ -8,6 +9,9 @@ use super::resource;
 use crate::admin::{AdminError, error_fields};
 use crate::api::{Api, RequestContext};
 use crate::groups::text;
+
+const RESOURCE_TYPES: [i8; 5] =
+    [resource::TOPIC, resource::NODE, resource::LOGGER, resource::CLIENT_METRICS, resource::GROUP];
 
 pub(crate) struct ListConfigResources;
 
@@ -27,6 +31,9 @@ impl Api for ListConfigResources {
             // In version 0, this API lists only client metrics subscriptions, which Kontiki does
             // not have.
             return response;
+        }
+        if !request.resource_types.iter().all(|kind| RESOURCE_TYPES.contains(kind)) {
+            return response.with_error_code(ResponseError::UnsupportedVersion.code());
         }
         let found = call.session.metadata(TopicSelector::All).map_err(AdminError::of_cluster);
         let (code, _) = error_fields(&found);
