@@ -86,7 +86,7 @@ impl Coordinator {
         Ok(Self { limits, epoch, members, ..Self::default() })
     }
 
-    /// Sets the session timeout of members that request none, and the heartbeat interval. They
+    /// Sets the session timeout of Kafka members, and the heartbeat interval. They
     /// apply to a member from its next heartbeat.
     pub fn set_timeouts(&mut self, session_ms: u32, heartbeat_ms: u32) {
         self.limits.session_ms = session_ms;

@@ -125,7 +125,10 @@ impl Member {
     /// Applies a heartbeat's settings. Returns whether the group needs a new assignment.
     pub(super) fn update(&mut self, context: &mut Context<'_>, request: Heartbeat) -> bool {
         let row = &mut self.row;
-        let session_ms = request.session_ms.unwrap_or(context.limits.session_ms);
+        // A gRPC member sends its timeout only when it connects. A Kafka member has the group's.
+        let is_kafka = request.connection.is_none();
+        let fallback = if is_kafka { context.limits.session_ms } else { row.session_ms };
+        let session_ms = request.session_ms.unwrap_or(fallback);
         *context.changed |= row.session_ms != session_ms;
         row.session_ms = session_ms;
         row.rebalance_ms = request.rebalance_ms.unwrap_or(row.rebalance_ms);

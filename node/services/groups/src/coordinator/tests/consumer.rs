@@ -396,6 +396,23 @@ fn a_new_session_timeout_applies_from_the_next_heartbeat_and_after_a_failover() 
 }
 
 #[test]
+fn a_grpc_member_keeps_the_session_timeout_that_it_connected_with() {
+    let mut group = Group::new();
+    let mut ann = Client { connection: Some(0), ..Client::default() };
+    let join = Heartbeat { session_ms: Some(2_000), ..heartbeat_request(&group, &ann, "orders") };
+    let Ok(CoordinatorResponse::Heartbeat(joined)) =
+        group.call(CoordinatorRequest::Heartbeat(join))
+    else {
+        panic!("the member was refused");
+    };
+    (ann.name, ann.epoch, ann.connection) = (joined.member, joined.epoch, Some(joined.connection));
+    send_heartbeat(&mut group, &mut ann);
+    assert!(ann.epoch > 0 && !group.coordinator.is_empty());
+    group.advance(2_001);
+    assert!(group.coordinator.is_empty());
+}
+
+#[test]
 fn rejected_member_is_not_added() {
     let mut group = Group::new();
     let too_short = Heartbeat {
