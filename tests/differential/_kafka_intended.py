@@ -332,7 +332,7 @@ REFUSED = [
         values((47, 25), (49, 25)),
     ),
     Intended(
-        "A request's arguments are checked before its topic, and its count before configs",
+        "Assignments are checked before the topic, and counts before configs",
         r"(CreatePartitions|CreateTopics)\.\w+\.ErrorCode",
         values((3, 39), (40, 37), (40, 38)),
     ),

@@ -12,7 +12,8 @@ from _kafka_wire import NO_ID, Connection, codec
 # The fields that identify an item of a list. Kafka's lists have no defined order.
 KEYS = """Name Topic TopicName GroupId TransactionalId User ResourceName ResourceType
     PatternType Principal Operation PermissionType Entity EntityType Key ApiKey
-    PartitionIndex Partition PartitionId Index BatchIndex Mechanism FirstOffset""".split()
+    PartitionIndex Partition PartitionId Index BatchIndex Mechanism
+    FirstOffset""".split()
 ISSUED_KEYS = ["MemberId", "TopicId", "ProducerId"]
 # The start of every name, so that a scenario can ignore the objects of the others.
 PREFIX = "diff-"
