@@ -180,7 +180,7 @@ impl Unlinked {
         }
         scan::check(text)?;
         // Only the debug form has the line and column.
-        let file = File::from_source(name, text).map_err(|error| {
+        let file = File::from_source(name, &scan::with_full_ranges(text)).map_err(|error| {
             let reason = format!("{error:?}").replace(
                 "reached maximum recursion limit for nested messages",
                 &format!("messages are nested more than {MESSAGE_DEPTH_MAX} levels deep"),

@@ -65,6 +65,29 @@ pub(super) fn check(source: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// Spells `extensions 5 [` as `extensions 5 to 5 [`, because `protox` accepts options only after a
+/// range. Recent versions of `descriptor.proto` have such statements.
+pub(super) fn with_full_ranges(source: &str) -> String {
+    let (mut result, mut copied, mut index) = (String::new(), 0, 0);
+    let mut previous: [&[u8]; 2] = [&[], &[]];
+    let bytes = source.as_bytes();
+    while index < bytes.len() {
+        let Ok(length) = token_length(&bytes[index..]) else { break };
+        let token = &bytes[index..index + length];
+        if let (b"extensions", [b'0'..=b'9', ..], b"[") = (previous[0], previous[1], token) {
+            result.push_str(&source[copied..index]);
+            result.push_str(" to ");
+            result.push_str(&String::from_utf8_lossy(previous[1]));
+            copied = index;
+        }
+        if !matches!(token[0], b'/' | b'#' | b' ' | b'\t'..=b'\r') {
+            previous = [previous[1], token];
+        }
+        index += length;
+    }
+    result + &source[copied..]
+}
+
 fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }

@@ -189,6 +189,15 @@ fn undeclared_options_are_kept_as_text() {
 }
 
 #[test]
+fn a_single_extension_number_can_have_options() {
+    let schema = parse(
+        "message M { extensions 5 [verification = UNVERIFIED];
+         optional int32 extensions = 1 [deprecated = true]; }",
+    );
+    assert!(schema.canonical().contains("extensions 5"), "{}", schema.canonical());
+}
+
+#[test]
 fn hidden_names_keep_their_meaning() {
     let text =
         "package p; message A {} message M { message A {} message p {} .p.A x = 1; A y = 2; }";
