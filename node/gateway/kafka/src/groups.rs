@@ -1,7 +1,7 @@
 //! The consumer group APIs, one file per API.
 //!
 //! A client finds its group's coordinator and connects to it. Other nodes respond with
-//! `NOT_COORDINATOR`, but forward `OffsetFetch`.
+//! `NOT_COORDINATOR`, but forward `OffsetCommit` and `OffsetFetch`.
 
 mod commit;
 mod consumer_describe;

@@ -9,7 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::groups::coordinator::Committer;
 use kontiki_broker::groups::offsets::Offset;
-use kontiki_broker::{Error, Kind};
+use kontiki_broker::{Error, Kind, Routing};
 
 use super::error::{code, offset_code};
 use super::{check_name_bytes, optional_string, stored_name};
@@ -31,7 +31,9 @@ impl Api for OffsetCommit {
             check_name_bytes(request.topics.iter().map(|it| (it.name.len(), it.partitions.len())))?;
             let offsets = request.topics.iter().flat_map(offsets).collect();
             let group = stored_name(&request.group_id.0);
-            call.session.commit_offsets(group, committer, offsets, call.session.routing()).await
+            // Coordinators move when a healthy cluster balances its leaders, and kafka-go would
+            // return `NOT_COORDINATOR` to the application. Members learn of the move by heartbeat.
+            call.session.commit_offsets(group, committer, offsets, Routing::Forward).await
         };
         let mut outcomes = match committed.await {
             Ok(outcomes) => {

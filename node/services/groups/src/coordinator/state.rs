@@ -231,6 +231,7 @@ impl Members {
             (CoordinatorRequest::Heartbeat(heartbeat), Self::Empty | Self::Classic(_))
                 if is_empty && heartbeat.epoch == 0 =>
             {
+                ConsumerGroup::check_settings(context, heartbeat)?;
                 *self = Self::Consumer(ConsumerGroup::default());
             }
             // A mixed group proves the feature level, even if this node's catalog is behind.

@@ -179,6 +179,7 @@ fn kafka_transactions_share_a_partition_up_to_a_limit() {
         stage(&mut shard, number, &kafka(100 + u64::from(number))).unwrap();
     }
     assert!(is_contended(&stage(&mut shard, limit, &kafka(1))));
+    shard.write();
     let most = group::most_pending(&shard.rows, shard.space).unwrap();
     assert_eq!(most, Some(("billing".to_owned(), PENDING_MAX)));
     finish(&mut shard, 7, Decision::Commit);
