@@ -86,12 +86,29 @@ enum Principal {
 impl Policy {
     /// Evaluates the policy. Returns `None` if no statement applies.
     pub(crate) fn evaluate(&self, request: &AccessRequest<'_>) -> Option<Effect> {
-        self.statements.iter().filter(|one| one.applies(request)).map(|one| one.effect).max()
+        // A condition that cannot be evaluated must never widen access.
+        self.evaluate_favoring(request, Effect::Deny)
+    }
+
+    /// A condition that cannot be evaluated holds only in statements with the effect `favored`.
+    fn evaluate_favoring(&self, request: &AccessRequest<'_>, favored: Effect) -> Option<Effect> {
+        let applying = self.statements.iter().filter(|one| one.applies(request, favored));
+        applying.map(|one| one.effect).max()
     }
 
     /// Evaluates a queue's policy for a delivery from the topic with this ARN.
     pub(crate) fn evaluate_delivery(&self, topic: &str, account: &str) -> Option<Effect> {
-        let request = AccessRequest {
+        self.evaluate(&Self::delivery(topic, account))
+    }
+
+    /// Whether a delivery from this topic depends on a condition that cannot be evaluated.
+    pub(crate) fn is_undecided(&self, topic: &str, account: &str) -> bool {
+        let request = Self::delivery(topic, account);
+        self.evaluate_favoring(&request, Effect::Allow) != self.evaluate(&request)
+    }
+
+    fn delivery<'a>(topic: &'a str, account: &'a str) -> AccessRequest<'a> {
+        AccessRequest {
             user: "",
             roles: &[],
             action: Action::Sqs(Sqs::SendMessage),
@@ -99,8 +116,7 @@ impl Policy {
             endpoint: None,
             account,
             is_secure: true,
-        };
-        self.evaluate(&request)
+        }
     }
 
     /// Whether a queue's policy lists the topics or other sources that may send.
@@ -134,7 +150,7 @@ fn actions_of(service: Service) -> Vec<Action> {
 }
 
 impl Statement {
-    fn applies(&self, request: &AccessRequest<'_>) -> bool {
+    fn applies(&self, request: &AccessRequest<'_>, favored: Effect) -> bool {
         let matches_principal = |principal: &Principal| match principal {
             // `*` limited by `aws:SourceOwner`, as in the default policy of a topic, means the own
             // account. It must not give every user access.
@@ -150,8 +166,7 @@ impl Statement {
             Principal::Sns => request.topic.is_some(),
             Principal::OtherService => false,
         };
-        // A condition that cannot be evaluated must never widen access.
-        let holds = |it: &Condition| it.holds(request).unwrap_or(self.effect == Effect::Deny);
+        let holds = |it: &Condition| it.holds(request).unwrap_or(self.effect == favored);
         self.actions.contains(&request.action)
             && self.principals.iter().any(matches_principal)
             && self.conditions.iter().all(holds)

@@ -121,6 +121,11 @@ impl Condition {
         };
         let mut actual = Vec::from_iter(single);
         if self.key == ConditionKey::PrincipalArn && request.topic.is_none() {
+            // Another account is a role here, so its users and roles cannot be told apart.
+            let mut accounts = self.values.iter().filter_map(|arn| arn.split(':').nth(4));
+            if accounts.any(|id| id != request.account && request.roles.iter().any(|it| it == id)) {
+                return None;
+            }
             identities = identity_arns(request);
             actual.extend(identities.iter().map(String::as_str));
         }

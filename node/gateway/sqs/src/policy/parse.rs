@@ -207,9 +207,11 @@ fn conditions(value: &Value, region: &str) -> Result<Vec<Condition>, String> {
     let mut all = Vec::new();
     for (operator, keys) in value.as_object().ok_or("Condition must be an object")? {
         for (name, values) in keys.as_object().ok_or("A condition must be an object")? {
-            // A boolean may be written without quotes.
+            // A boolean may be written without quotes, and so may a number that is compared as one.
+            let is_numeric = operator.contains("Numeric") || operator.contains("Date");
+            let is_bare = |it: &Value| it.is_boolean() || is_numeric && it.is_number();
             let quote =
-                |it: &Value| it.as_bool().map_or_else(|| it.clone(), |is| is.to_string().into());
+                |it: &Value| if is_bare(it) { Value::from(it.to_string()) } else { it.clone() };
             let values = Value::Array(one_or_many(values).iter().map(quote).collect());
             all.push(Condition::new(operator, name, &strings(name, &values)?, region)?);
         }

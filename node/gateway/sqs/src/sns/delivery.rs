@@ -64,9 +64,12 @@ pub(super) fn exceptions(
         if is_permitted(call.gateway, &topic.arn, &queue, needs_policy) {
             continue;
         }
-        if it.dead_letter.is_none() && policy.is_some_and(|one| one.is_invalid) {
+        let is_unclear = policy
+            .is_some_and(|one| one.is_invalid || one.is_undecided(&topic.arn, &options.account));
+        if it.dead_letter.is_none() && is_unclear {
             return Err(Code::AccessDenied.with(format!(
-                "The subscribed queue {} has an invalid policy: replace or remove the policy.",
+                "The subscribed queue {} has a policy that is invalid, or has a condition that \
+                 cannot be evaluated: replace or remove the policy.",
                 it.queue
             )));
         }

@@ -269,6 +269,11 @@ async fn a_policy_that_omits_the_topic_or_is_invalid_loses_no_message() {
     set_policy("{".to_owned()).await;
     let refused = node.get(&format!("/?Action=Publish&TopicArn={TOPIC}:a&Message=a")).await;
     assert_eq!(refused.outcome(), "403 AuthorizationError");
+    let outside = json!({"StringNotEquals": {"aws:SourceOrgID": "o-1"}});
+    let deny = json!({"Effect": "Deny", "Principal": "*", "Action": "*", "Condition": outside});
+    set_policy(json!({"Statement": deny}).to_string()).await;
+    let refused = node.get(&format!("/?Action=Publish&TopicArn={TOPIC}:a&Message=a")).await;
+    assert_eq!(refused.outcome(), "403 AuthorizationError");
     let other = json!({"ArnEquals": {"aws:SourceArn": format!("{TOPIC}:b")}});
     let allow = json!({"Effect": "Allow", "Principal": "*", "Action": "*", "Condition": other});
     set_policy(json!({"Statement": allow}).to_string()).await;
