@@ -59,7 +59,7 @@ async fn add_places(
             offsets::event(store, oldest).and_then(|event| cursor(&event).checked_sub(1))
         }
         (None, Some(last)) if last.position <= copied => Some(cursor(&last)),
-        (None, _) => key.stream.is_none().then_some(copied),
+        (None, _) => stream.is_none().then_some(copied),
     };
     info.checkpoint = settled.map(|cursor| place(key, cursor)).unwrap_or_default();
     Ok(())

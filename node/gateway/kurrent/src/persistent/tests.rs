@@ -389,6 +389,17 @@ async fn a_subscription_to_a_category_delivers_links_that_are_settled_by_their_i
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_category_without_a_recent_event_has_a_checkpoint() {
+    let it = Box::pin(Fixture::on("$ce-a", "DispatchToSingle")).await;
+    it.append("b-1", 1).await;
+    let has_checkpoint = async || {
+        let found = subscription::find(&it.session, STORE, &it.key).await.unwrap();
+        info::describe(it.session.clone(), STORE.to_owned(), found).await.checkpoint == "1"
+    };
+    Box::pin(eventually("the checkpoint passes the other category", has_checkpoint)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replay_includes_an_event_whose_nack_is_still_in_transit() {
     let it = Box::pin(Fixture::start("DispatchToSingle")).await;
     let mut consumer = it.connect(1).await;
