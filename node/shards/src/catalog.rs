@@ -1,10 +1,10 @@
 //! This node's in-memory copy of the catalog.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use kontiki_state::catalog::{Catalog, CatalogVersion};
+use kontiki_state::catalog::{Catalog, CatalogVersion, ReplicaOrders};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::settings::Settings;
 use kontiki_state::shard::ShardMachine;
@@ -39,6 +39,8 @@ pub struct CatalogCopy {
     /// Notified when this copy of the catalog may have become stale. Open client streams wait on it
     /// instead of each running a timer.
     expiry: Notify,
+    /// The replica orders of the version that was last asked for.
+    orders: Mutex<Option<(CatalogVersion, Arc<ReplicaOrders>)>>,
 }
 
 struct CopyState {
@@ -100,6 +102,7 @@ impl CatalogCopy {
             created,
             lease_end_ms,
             expiry,
+            orders: Mutex::default(),
         }))
     }
 
@@ -114,6 +117,18 @@ impl CatalogCopy {
     /// Runs a closure on the catalog under a read lock. Not reentrant.
     pub fn read<T>(&self, read: impl FnOnce(&Catalog) -> T) -> T {
         read(self.state().visible())
+    }
+
+    /// Returns the replica orders. They are computed once per version, because that balances the
+    /// leaders of all shards.
+    #[must_use]
+    pub fn replica_orders(&self) -> Arc<ReplicaOrders> {
+        self.read(|catalog| {
+            let mut cached = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
+            cached.take_if(|(version, _)| *version != catalog.version());
+            let compute = || (catalog.version(), Arc::new(ReplicaOrders::of(catalog)));
+            Arc::clone(&cached.get_or_insert_with(compute).1)
+        })
     }
 
     /// Runs a closure under the write lock. Only for the state machine of shard 0.

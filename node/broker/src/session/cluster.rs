@@ -1,6 +1,7 @@
 //! Administration of nodes and shards.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_access::{Kind, Right};
@@ -144,8 +145,8 @@ impl Session {
 
     /// Returns the preferred leaders and replica orders. Like metadata, this needs no permission.
     #[must_use]
-    pub fn replica_orders(&self) -> ReplicaOrders {
-        self.services.node.catalog.read(ReplicaOrders::of)
+    pub fn replica_orders(&self) -> Arc<ReplicaOrders> {
+        self.services.node.catalog.replica_orders()
     }
 
     /// Transfers the leadership of a shard to another node.

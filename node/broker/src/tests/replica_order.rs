@@ -22,6 +22,9 @@ async fn a_reassignment_sets_the_preferred_leader_until_the_next_rebalance() {
     for node in cluster.nodes.values() {
         assert_eq!(node.session.replica_orders().preferred(shard), Some(nodes[0]));
     }
+    let orders = || session.replica_orders();
+    let is_shared = || std::sync::Arc::ptr_eq(&orders(), &orders());
+    super::node::eventually("requests share the orders", is_shared).await;
     session.rebalance(false).await.unwrap();
     super::node::eventually("the order is forgotten", || preferred() == Some(balanced)).await;
 }

@@ -1,6 +1,7 @@
 //! This node's view of the live brokers and in-sync replicas, as reported to clients.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -19,7 +20,7 @@ pub(crate) struct Brokers {
     down: BTreeSet<u32>,
     /// The shard and node of each replica that is catching up.
     lagging: BTreeSet<(u32, u32)>,
-    orders: ReplicaOrders,
+    orders: Arc<ReplicaOrders>,
 }
 
 /// The leader and replica sets of a partition.
@@ -70,13 +71,7 @@ impl Brokers {
         if !is_isolated {
             listed.retain(|node| !down.contains(node) || is_recent(*node));
         }
-        Self {
-            local_node,
-            listed,
-            down,
-            lagging: BTreeSet::new(),
-            orders: ReplicaOrders::default(),
-        }
+        Self { local_node, listed, down, lagging: BTreeSet::new(), orders: Arc::default() }
     }
 
     /// Whether `node` is included in the broker list.

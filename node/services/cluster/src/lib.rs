@@ -312,7 +312,10 @@ impl Cluster {
         if self.0.shards.supports(FeatureLevel::RANGE_COPY) {
             self.0.raft.allow_range_copy();
         }
-        self.0.raft.throttle_copies(self.with_catalog(|it| it.copy_throttle(self.0.node)));
+        let mut up = self.known_nodes();
+        up.retain(|node, _| self.0.raft.reachable(*node));
+        let is_up = |node| node == self.0.node || up.contains_key(&node);
+        self.0.raft.throttle_copies(self.with_catalog(|it| it.copy_throttle(self.0.node, is_up)));
         self.record_feature_level().await;
         self.update_peers(peers);
         self.store_members().await;

@@ -63,13 +63,14 @@ impl Catalog {
     }
 
     /// Returns the [`THROTTLED_RATE`] of a node, if it is in effect: while a shard moves and no
-    /// replica is lost. A throttle must not prolong the time with too few replicas.
-    pub fn copy_throttle(&self, node: NodeId) -> Option<u64> {
+    /// replica is lost or down. A throttle must not prolong the time with too few replicas.
+    pub fn copy_throttle(&self, node: NodeId, is_up: impl Fn(NodeId) -> bool) -> Option<u64> {
         let brokers = self.configs(ConfigResource::Broker);
         let rate_of = |name: &str| brokers.get(name)?.get(THROTTLED_RATE);
         let rate = rate_of(&node.0.to_string()).or_else(|| rate_of(""))?.parse().ok()?;
         let applies = self.placements().any(|it| it.target.is_some())
-            && self.placements().all(|it| it.lost.is_empty());
+            && self.placements().all(|it| it.lost.is_empty())
+            && self.placements().flat_map(|it| &it.voters).all(|voter| is_up(voter.node()));
         applies.then_some(rate)
     }
 

@@ -2,6 +2,7 @@
 //! the same leader.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
@@ -106,7 +107,7 @@ fn find(
 /// The elections of one request: at most one per shard.
 struct Elections<'a> {
     session: &'a Session,
-    orders: ReplicaOrders,
+    orders: Arc<ReplicaOrders>,
     outcomes: BTreeMap<u32, Result<(), AdminError>>,
 }
 

@@ -100,13 +100,16 @@ fn a_throttle_applies_only_while_a_shard_moves_and_no_replica_is_lost() {
     shard.apply(&set_rate(ConfigResource::Broker, "1", Some("5"))).unwrap();
     shard.apply(&set_rate(ConfigResource::Broker, "", Some("7"))).unwrap();
     shard.reload();
-    let rates = |shard: &Shard| [1, 2].map(|node| shard.catalog.copy_throttle(NodeId(node)));
+    let rates =
+        |shard: &Shard| [1, 2].map(|node| shard.catalog.copy_throttle(NodeId(node), |_| true));
     assert_eq!(rates(&shard), [None, None]);
     shard.apply(&Command::JoinNode(spec(4, 1, None))).unwrap();
     let placement = shard.catalog.placement(SHARD).unwrap().clone();
     let (version, nodes) = (placement.version, [1, 2, 4].map(NodeId).to_vec());
     shard.apply(&Command::PlaceShard { shard: SHARD, version, nodes }).unwrap();
     assert_eq!(rates(&shard), [Some(5), Some(7)]);
+    // The replicas of a dead node are moved without being marked as lost.
+    assert_eq!(shard.catalog.copy_throttle(NodeId(1), |node| node != NodeId(3)), None);
     shard.apply(&Command::MarkReplicaLost { shard: SHARD, replica: placement.voters[0] }).unwrap();
     assert_eq!(rates(&shard), [None, None]);
 }
