@@ -95,7 +95,7 @@ impl Json {
     pub(crate) fn is_portable(&self) -> bool {
         let graph = self.compared();
         graph.obstacle.is_none()
-            && !graph.has_automata
+            && graph.has_portable_patterns
             && graph.nodes.len() <= PORTABLE_SUBSCHEMAS_MAX
     }
 

@@ -68,7 +68,7 @@ pub(super) fn build(
     let Builder { mut graph, patterns, .. } = builder;
     graph.shorten_aliases();
     graph.nodes.shrink_to_fit();
-    graph.has_automata = patterns.has_automata;
+    graph.has_portable_patterns = patterns.is_portable();
     graph.bytes = patterns.bytes + graph.nodes.iter().map(Node::bytes).sum::<usize>();
     Ok(graph)
 }
@@ -152,7 +152,7 @@ impl<'a> Builder<'a> {
             node.reference = self.reference(reference)?;
         }
         // Older drafts ignore the keywords beside `$ref`.
-        if node.reference.is_none() || draft >= Draft::V2019_09 {
+        if node.reference.is_none() || self.has_keywords_of(Draft::V2019_09) {
             self.read_scalars(&mut node, draft);
             self.read_combinations(&mut node, draft)?;
             self.read_object(&mut node, draft)?;

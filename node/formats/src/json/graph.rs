@@ -286,7 +286,7 @@ pub(super) struct Graph {
     pub missing_reference: Option<String>,
     /// Whether a subschema without a declared draft has a keyword that draft 7 lacks.
     pub has_newer_keywords: bool,
-    pub has_automata: bool,
+    pub has_portable_patterns: bool,
     /// The estimated memory.
     pub bytes: usize,
 }

@@ -42,6 +42,8 @@ struct Resource<'a> {
     document: usize,
     url: Url,
     draft: Draft,
+    /// Whether its own `$schema` names a supported draft.
+    is_declared: bool,
     anchors: HashMap<&'a str, &'a Value>,
 }
 
@@ -103,7 +105,7 @@ impl<'a> Resolver<'a> {
 
     /// Whether the draft of a subschema is only the default.
     pub fn has_default_draft(&self, schema: Located<'a>) -> bool {
-        let is_declared = |resource: usize| draft_of(self.resources[resource].value).is_some();
+        let is_declared = |resource: usize| self.resources[resource].is_declared;
         self.draft(schema) == Draft::V7 && !is_declared(0) && !is_declared(schema.resource)
     }
 
@@ -216,7 +218,8 @@ impl<'a> Resolver<'a> {
         self.by_address.insert(value, resource);
         self.by_local_url.entry((document, url.clone())).or_insert(resource);
         self.by_url.entry(url.clone()).or_insert(resource);
-        self.resources.push(Resource { value, document, url, draft, anchors: HashMap::new() });
+        let (is_declared, anchors) = (draft_of(value).is_some(), HashMap::new());
+        self.resources.push(Resource { value, document, url, draft, is_declared, anchors });
         Ok(resource)
     }
 

@@ -1,6 +1,8 @@
 //! Confluent's data contracts: how a schema's `metadata` and `ruleSet` are inherited, merged with
 //! the settings, and compared. Nodes never execute rules.
 
+use std::collections::BTreeSet;
+
 use kontiki_formats::JsonValue;
 use kontiki_shards::Error;
 use kontiki_state::catalog::schemas::{self as stored, Config, METADATA_BYTES_MAX, Registry};
@@ -183,7 +185,8 @@ fn merge(all: &mut Object, newer: Object) {
             (_, Value::Null) => {}
             (Value::Object(old), Value::Object(new)) => old.extend(new),
             (Value::Array(old), Value::Array(new)) => {
-                old.retain(|item| new.iter().all(|other| name_of(other) != name_of(item)));
+                let replaced: BTreeSet<_> = new.iter().map(|it| name_of(it).to_string()).collect();
+                old.retain(|item| !replaced.contains(&name_of(item).to_string()));
                 old.extend(new);
             }
             (old, new) => *old = new,

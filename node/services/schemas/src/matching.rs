@@ -3,7 +3,7 @@
 //! A version matches if it has the same parsed schema and the same contract. A request without
 //! references also matches a version whose references it has inlined.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 
 use kontiki_state::catalog::schemas::{self as stored, Reference, SchemaFormat};
@@ -11,6 +11,10 @@ use kontiki_state::catalog::schemas::{self as stored, Reference, SchemaFormat};
 use crate::Schemas;
 use crate::compile::Candidate;
 use crate::contract::Contract;
+
+/// The bytes of inlined versions that one search compares, newest first. References can make each
+/// version far larger than its stored text.
+const INLINED_BYTES_MAX: usize = 64 << 20;
 
 /// A version and its schema.
 pub(crate) type Row = (stored::Version, Arc<stored::Schema>);
@@ -22,11 +26,12 @@ pub(crate) struct Search<'a> {
     /// Whether versions that were not stored in their normal form are compared in it.
     normalize: bool,
     inlined: OnceCell<Option<String>>,
+    inlined_bytes: Cell<usize>,
 }
 
 impl<'a> Search<'a> {
     pub(crate) fn new(schemas: &'a Schemas, wanted: &'a Candidate, normalize: bool) -> Self {
-        Self { schemas, wanted, normalize, inlined: OnceCell::new() }
+        Self { schemas, wanted, normalize, inlined: OnceCell::new(), inlined_bytes: Cell::new(0) }
     }
 
     /// Returns the last row that has the schema with `contract`. One with the same text is
@@ -69,7 +74,14 @@ impl<'a> Search<'a> {
                 return false;
             }
             let inlined = self.inlined.get_or_init(|| self.schemas.inlined(want));
-            return inlined.is_some() && *inlined == self.schemas.inlined(have);
+            if inlined.is_none() || self.inlined_bytes.get() >= INLINED_BYTES_MAX {
+                return false;
+            }
+            let other = self.schemas.inlined(have);
+            // A failure counts too, because it may come late.
+            let bytes = other.as_ref().map_or(INLINED_BYTES_MAX / 16, String::len);
+            self.inlined_bytes.set(self.inlined_bytes.get() + bytes);
+            return *inlined == other;
         }
         have.text == want.text
             || self.normalize

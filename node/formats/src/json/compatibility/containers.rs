@@ -30,8 +30,10 @@ impl<'a> Model<'a> {
                 conditions.steps = conditions.steps.saturating_add(steps);
                 if conditions.is_over_limit() { Err(()) } else { Ok(()) }
             };
-            if pattern.is_match(name, &mut spend) == Ok(true) {
-                return Self::Partial(object.at(*id));
+            match pattern.is_match(name, &mut spend) {
+                Ok(true) => return Self::Partial(object.at(*id)),
+                Ok(false) => {}
+                Err(()) => break,
             }
         }
         Self::new(object, node.additional_properties.or(node.unevaluated_properties))

@@ -57,6 +57,14 @@ fn schemas_that_multiply_work_are_not_enforced() {
 }
 
 #[test]
+fn a_comparison_stops_matching_names_at_its_limit() {
+    // Invalid patterns are not compiled, so nothing else limits their number.
+    let names: Value = (0..50_000).map(|index| (format!("({index}"), true)).collect();
+    let reader = parse(&json!({"patternProperties": names}));
+    assert_ne!(reader.can_read(&parse(&json!({"properties": names}))), []);
+}
+
+#[test]
 fn large_patterns_are_not_enforced() {
     assert!(obstacle(&json!({"pattern": r"\s".repeat(3000)})).contains("limit of 4096"));
     assert!(obstacle(&json!({"pattern": "(a{1000}){1000}"})).contains("250000 states"));
@@ -90,6 +98,12 @@ fn a_tagged_recursive_union_works_at_any_depth() {
         let violation = validate(&schema, &value(json!({"op": "abs"}))).unwrap_err();
         assert_eq!(violation.path, "/arg".repeat(100));
     });
+}
+
+#[test]
+fn a_long_draft_url_is_not_searched_for_each_subschema() {
+    let url = "json-schema.org/draf".repeat(40_000);
+    assert!(accepts(&json!({"$schema": url, "items": vec![json!({}); 20_000]}), &json!([])));
 }
 
 #[test]

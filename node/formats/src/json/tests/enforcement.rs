@@ -26,6 +26,13 @@ fn a_schema_that_cannot_be_enforced_is_stored_and_compared() {
 }
 
 #[test]
+fn older_releases_count_every_use_of_a_pattern() {
+    let uses = |count: usize| parse(&json!({"items": vec![json!({"pattern": "a{30000}"}); count]}));
+    assert!(uses(16).is_portable());
+    assert!(!uses(17).is_portable() && uses(17).obstacle().is_none());
+}
+
+#[test]
 fn only_an_import_can_refer_to_an_unknown_url() {
     let schema = parse(&json!({"$ref": "https://example.test/a.json"}));
     assert!(schema.check_new().unwrap_err().0.contains("never loaded"));
