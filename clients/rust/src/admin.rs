@@ -136,6 +136,8 @@ calls! {
     FeedsClient IfNoEffect create_feed(CreateFeedRequest) -> CreateFeedResponse;
     /// Returns the definition and progress of a feed.
     FeedsClient Always describe_feed(DescribeFeedRequest) -> DescribeFeedResponse;
+    /// Omits the record at which a feed is paused because its queue refuses that record.
+    FeedsClient IfNoEffect skip_feed_record(SkipFeedRecordRequest) -> SkipFeedRecordResponse;
 
     /// Adds a schema to a subject as its next version, or returns the version that already has it.
     SchemasClient Always register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse;

@@ -58,6 +58,23 @@ impl Session {
         call.finish(result)
     }
 
+    /// Omits the record at which a feed is paused because its queue refuses that record.
+    ///
+    /// # Errors
+    /// The feed does not exist, it is not paused at this record, or a shard is unavailable.
+    pub async fn skip_feed_record(
+        &self,
+        name: &str,
+        topic: &str,
+        partition: u32,
+        offset: u64,
+    ) -> Result<(), Error> {
+        let detail = || format!("topic={topic:?} partition={partition} offset={offset}");
+        let call = self.caller.start_with(Verb::SkipFeedRecord, name, detail)?;
+        let result = Box::pin(self.services.feeds.skip(name, topic, partition, offset)).await;
+        call.finish(result)
+    }
+
     /// Returns the feeds with this name prefix that the client may describe, sorted by name.
     ///
     /// # Errors

@@ -32,6 +32,8 @@ pub enum SubscriptionCommand {
         /// Subscription name
         subscription: String,
     },
+    /// Omit the invalid or oversized record at which a subscription with a queue is paused
+    Skip(SkipArgs),
     /// Delete a durable subscription
     Delete {
         /// Subscription name
@@ -63,6 +65,22 @@ pub struct CreateArgs {
     if_not_exists: bool,
 }
 
+/// Arguments of `subscription skip`.
+#[derive(Debug, Args)]
+pub struct SkipArgs {
+    /// Subscription name
+    subscription: String,
+    /// Topic of the record
+    #[arg(long)]
+    topic: String,
+    /// Partition of the record
+    #[arg(long)]
+    partition: u32,
+    /// Offset of the record, as `subscription describe` shows it
+    #[arg(long)]
+    offset: u64,
+}
+
 /// Runs a `kontiki subscription` subcommand.
 pub(super) async fn run(
     command: SubscriptionCommand,
@@ -76,6 +94,7 @@ pub(super) async fn run(
         SubscriptionCommand::Describe { subscription } => {
             describe(&admin, subscription, json).await
         }
+        SubscriptionCommand::Skip(args) => skip(&admin, args, json).await,
         SubscriptionCommand::Delete { subscription } => {
             let request = v1::DeleteSubscriptionRequest { subscription: subscription.clone() };
             admin.delete_subscription(request).await?;
@@ -105,6 +124,24 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
     }
     let text = format!("{} subscription {subscription}", create_verb(false, if_not_exists));
     print_result(json, &text, || json!({ "subscription": subscription }))
+}
+
+async fn skip(admin: &Admin, args: SkipArgs, json: bool) -> Result<(), CommandError> {
+    let SkipArgs { subscription, topic, partition, offset } = args;
+    let mut request = v1::SkipFeedRecordRequest::default();
+    request.subscription.clone_from(&subscription);
+    request.topic.clone_from(&topic);
+    (request.partition, request.offset) = (partition, offset);
+    admin.skip_feed_record(request).await?;
+    let text = format!("Skipped record {topic}/{partition}/{offset} for {subscription}");
+    print_result(json, &text, || {
+        json!({
+            "subscription": subscription,
+            "topic": topic,
+            "partition": partition,
+            "offset": offset,
+        })
+    })
 }
 
 async fn describe(admin: &Admin, subscription: String, json: bool) -> Result<(), CommandError> {

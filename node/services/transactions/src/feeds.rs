@@ -5,6 +5,7 @@
 //! * `scheduler`: runs one copier for each feed and partition that this node leads
 //! * `copier`: commits the units of work; `source`: reads a partition; `pacing`: batches and delays
 //! * `message`: converts records to messages; `status`: the reasons why copiers are paused
+//! * `skip`: moves a paused feed past a record that its queue refuses
 //! * `sweep`: removes hidden events from the queues of persistent subscriptions
 
 mod admin;
@@ -13,6 +14,7 @@ mod message;
 mod pacing;
 mod request;
 mod scheduler;
+mod skip;
 mod source;
 mod status;
 mod sweep;

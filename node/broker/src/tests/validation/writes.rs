@@ -329,3 +329,33 @@ async fn a_feed_pauses_at_an_invalid_record_and_loses_nothing() {
     let bodies: Vec<_> = node.receive("q", 10, 0).await.into_iter().map(|it| it.body).collect();
     assert_eq!(bodies, [VALID, "", INVALID, VALID]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_skip_omits_only_the_record_at_which_the_feed_is_paused() {
+    let node = validating_node().await;
+    node.create("source", 1, Overrides::default()).await;
+    let records = [VALID, INVALID, INVALID, VALID].map(|value| record(value.as_bytes()));
+    node.produce("source", 0, records.to_vec()).await.unwrap();
+    let [name, topic, queue] = ["f", "source", "q"].map(str::to_owned);
+    let feed = NewFeed { name, topic, queue, ..NewFeed::default() };
+    node.session.create_topic_feed(feed).await.unwrap();
+    let skip = async |offset: u64| node.session.skip_feed_record("f", "source", 0, offset).await;
+    let reader = ann(&node, &["allow read subscription f"]).await;
+    for offset in [1, 2] {
+        let command = format!("subscription skip f --topic source --partition 0 --offset {offset}");
+        eventually("the feed names the command", async || {
+            node.session.describe_feed("f").await.unwrap().1.remove(0).error.contains(&command)
+        })
+        .await;
+        let denied = reader.skip_feed_record("f", "source", 0, offset).await.unwrap_err();
+        assert_eq!(denied.code, Code::NOT_PERMITTED);
+        for other in [offset - 1, offset + 1, u64::MAX] {
+            assert_eq!(skip(other).await.unwrap_err().code, Code::POSITION_CHANGED);
+        }
+        skip(offset).await.unwrap();
+        assert_eq!(skip(offset).await.unwrap_err().code, Code::POSITION_CHANGED);
+    }
+    eventually("the feed continues", async || count(&node, "q").await == 2).await;
+    let bodies: Vec<_> = node.receive("q", 10, 0).await.into_iter().map(|it| it.body).collect();
+    assert_eq!(bodies, [VALID, VALID]);
+}

@@ -14,6 +14,7 @@ calls! {
     impl Feeds {
         timed self::create_feed(CreateFeedRequest) -> CreateFeedResponse;
         timed self::describe_feed(DescribeFeedRequest) -> DescribeFeedResponse;
+        timed self::skip_feed_record(SkipFeedRecordRequest) -> SkipFeedRecordResponse;
     }
 }
 
@@ -37,6 +38,17 @@ async fn describe_feed(
     (response.pattern, response.queue) = (feed.pattern, feed.queue);
     response.partitions = partitions.into_iter().map(partition_to_wire).collect();
     Ok(response)
+}
+
+async fn skip_feed_record(
+    service: &Service,
+    request: v1::SkipFeedRecordRequest,
+) -> Result<v1::SkipFeedRecordResponse, Error> {
+    let (name, topic) = (&request.subscription, &request.topic);
+    fields::non_empty("subscription", name)?;
+    fields::non_empty("topic", topic)?;
+    service.session.skip_feed_record(name, topic, request.partition, request.offset).await?;
+    Ok(v1::SkipFeedRecordResponse::default())
 }
 
 fn feed_from_wire(request: v1::CreateFeedRequest) -> Result<CreateFeed, Error> {

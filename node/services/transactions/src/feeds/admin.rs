@@ -167,7 +167,7 @@ impl Feeds {
         }
     }
 
-    async fn pause_reasons(
+    pub(super) async fn pause_reasons(
         &self,
         shard: ShardId,
         request: Positions,

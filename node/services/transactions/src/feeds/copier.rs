@@ -9,24 +9,24 @@ use std::time::Duration;
 
 use kontiki_queues::{NewMessage, staging};
 use kontiki_records::Record;
-use kontiki_shards::Error;
 use kontiki_shards::batch::replication_time;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::trace::{MessageSpan, Operation};
+use kontiki_shards::{Error, Kind};
 use kontiki_state::Rejection;
 use kontiki_state::partition::transaction::AdvancePosition;
 use kontiki_state::rejection::TransactionRejection;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::feeds::Feeds;
 use crate::feeds::pacing::{self, Pacing};
 use crate::feeds::source::{self, Selection, Source};
+use crate::feeds::{Feeds, skip};
 use crate::unit::{Unit, UnitWrite};
 
 /// The size at which a unit of work takes no further message.
 const UNIT_BYTES: usize = 1 << 20;
 /// The timeout of a unit of work. If its node fails, the position stays pinned for this long.
-const UNIT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const UNIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which an idle copier checks for records, in case it has missed a notification.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Minimum time between two log lines of a copier. A queue with slow consumers is full repeatedly.
@@ -197,11 +197,28 @@ impl Copier {
                     records = &records[count..];
                 }
                 Err(error) if self.pacing.shrink(count, &error) => {}
-                Err(error) => return Err(error.about(format_args!("record at offset {first}"))),
+                Err(error) => return Err(self.stop_at(first, error).await),
             }
         }
         self.next = end;
         Ok(())
+    }
+
+    /// Returns the reason why copying stops at `offset`. If the queue refuses that record itself,
+    /// first stores its offset as the position, which a [`skip`] expects.
+    async fn stop_at(&mut self, offset: u64, error: Error) -> Error {
+        let mut error = error.about(format_args!("record at offset {offset}"));
+        if error.kind != Kind::Invalid {
+            return error;
+        }
+        if self.needs_checkpoint()
+            && let Err(failure) = Box::pin(self.commit(Vec::new(), offset)).await
+        {
+            return failure;
+        }
+        let Source { row, topic, number, .. } = &self.source;
+        error.detail.push_str(&skip::hint(&row.name, topic, *number, offset));
+        error
     }
 
     /// Returns the messages for the first of `records`: at least one.
