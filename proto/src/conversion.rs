@@ -9,8 +9,10 @@ pub const SUBJECT_KEY: &str = "kontiki-convert-subject";
 pub const VERSION_KEY: &str = "kontiki-convert-version";
 /// The key that asks for registered formats as plain JSON.
 pub const DECODE_KEY: &str = "kontiki-decode";
-/// The only value of [`DECODE_KEY`].
+/// The usual value of [`DECODE_KEY`].
 pub const DECODE_JSON: &str = "json";
+/// The value of [`DECODE_KEY`] that also asks for Avro decimals as strings of digits.
+pub const DECODE_JSON_DECIMALS: &str = "json-decimals";
 /// The header that says why a value is returned unchanged. Its name is not reserved, so that a
 /// consumer can forward it; a converted read removes any stored one.
 pub const ERROR_HEADER: &str = "kontiki-convert-error";

@@ -120,6 +120,12 @@ impl Client {
         Self { conversion: self.conversion.decoding(), ..self.clone() }
     }
 
+    /// Like [`Client::decoding`], but an Avro decimal is a string such as `"12.30"`, not base64.
+    #[must_use]
+    pub fn decoding_decimals(&self) -> Self {
+        Self { conversion: self.conversion.decoding_decimals(), ..self.clone() }
+    }
+
     /// Returns the isolation level of this client's consumers.
     #[must_use]
     pub fn isolation(&self) -> Isolation {

@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use kontiki_proto::conversion::{DECODE_JSON, DECODE_KEY, SUBJECT_KEY, VERSION_KEY};
+use kontiki_proto::conversion::{
+    DECODE_JSON, DECODE_JSON_DECIMALS, DECODE_KEY, SUBJECT_KEY, VERSION_KEY,
+};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 
@@ -22,6 +24,10 @@ impl Conversion {
 
     pub(crate) fn decoding(&self) -> Self {
         self.with(DECODE_KEY, DECODE_JSON)
+    }
+
+    pub(crate) fn decoding_decimals(&self) -> Self {
+        self.with(DECODE_KEY, DECODE_JSON_DECIMALS)
     }
 
     pub(crate) fn is_active(&self) -> bool {

@@ -5,6 +5,7 @@
 
 mod canonical;
 mod compatibility;
+mod decimal;
 mod decode;
 mod defaults;
 mod document;
@@ -14,6 +15,7 @@ mod parse;
 mod tests;
 mod types;
 
+use self::decimal::Scales;
 use self::document::Value;
 pub use self::inline::inline_avro;
 use self::types::{Id, Type, Types};
@@ -25,6 +27,7 @@ use crate::error::{Incompatibility, SchemaError, Violation};
 #[derive(Debug)]
 pub(crate) struct Avro {
     types: Types,
+    scales: Scales,
     root: Id,
     canonical: String,
     /// The first invalid default. Nodes never use the values of defaults.
@@ -49,7 +52,8 @@ impl Avro {
         let canonical = canonical::text(&document, false);
         let default_error = parser.check_defaults().err().map(invalid);
         let is_portable = !parser.has_repeats;
-        Ok(Self { types: parser.finish(), root, canonical, default_error, is_portable })
+        let (types, scales) = parser.finish();
+        Ok(Self { types, scales, root, canonical, default_error, is_portable })
     }
 
     /// Whether older releases can parse the canonical text.
@@ -62,7 +66,7 @@ impl Avro {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.types.iter().map(Type::bytes).sum()
+        self.types.iter().map(Type::bytes).sum::<usize>() + 48 * self.scales.len()
     }
 
     pub(crate) fn canonical(&self) -> &str {
@@ -84,12 +88,20 @@ impl Avro {
     }
 
     pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
-        decode::read(&self.types, self.root, payload, None)
+        decode::read(&self.types, self.root, payload, None, None)
     }
 
     pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String, Violation> {
+        self.write_json(payload, None)
+    }
+
+    pub(crate) fn to_json_with_decimals(&self, payload: &[u8]) -> Result<String, Violation> {
+        self.write_json(payload, Some(&self.scales))
+    }
+
+    fn write_json(&self, payload: &[u8], scales: Option<&Scales>) -> Result<String, Violation> {
         let mut output = Output::default();
-        decode::read(&self.types, self.root, payload, Some(&mut output))?;
+        decode::read(&self.types, self.root, payload, Some(&mut output), scales)?;
         output.finish()
     }
 }

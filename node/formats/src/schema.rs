@@ -245,6 +245,16 @@ impl Schema {
         }
         .map_err(Violation::truncated)
     }
+
+    /// Like [`to_json`](Self::to_json), but an Avro decimal becomes a string such as `"12.30"`.
+    ///
+    /// # Errors
+    ///
+    /// The payload cannot be decoded, or the text or a decimal would be too large.
+    pub fn to_json_with_decimals(&self, payload: &[u8]) -> Result<String, Violation> {
+        let Parsed::Avro(schema) = &self.0 else { return self.to_json(payload) };
+        schema.to_json_with_decimals(payload).map_err(Violation::truncated)
+    }
 }
 
 impl fmt::Debug for Schema {

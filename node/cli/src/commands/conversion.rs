@@ -13,6 +13,9 @@ pub struct ConversionArgs {
     /// JSON
     #[arg(long)]
     decode: bool,
+    /// With --decode: print Avro decimals as strings such as "12.30", instead of base64
+    #[arg(long, requires = "decode")]
+    decimals: bool,
     /// Subject whose converters --as-version uses
     #[arg(long, requires = "as_version", value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
@@ -26,7 +29,11 @@ pub struct ConversionArgs {
 impl ConversionArgs {
     /// Returns a client that reads as the flags ask.
     pub(super) fn apply(&self, client: &Client) -> Client {
-        let client = if self.decode { client.decoding() } else { client.clone() };
+        let client = match (self.decode, self.decimals) {
+            (true, true) => client.decoding_decimals(),
+            (true, false) => client.decoding(),
+            (false, _) => client.clone(),
+        };
         match (&self.subject, &self.as_version) {
             (Some(subject), Some(version)) => client.converting(subject, version),
             _ => client,

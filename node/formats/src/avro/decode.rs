@@ -1,8 +1,9 @@
 //! Reads Avro's binary encoding, to validate it or to write it as JSON.
 //!
 //! Validation of valid data does not allocate. In the JSON, a union is the value of its branch, and
-//! bytes are base64.
+//! bytes are base64. So are decimals, unless the caller passes their scales.
 
+use super::decimal::{self, Scales};
 use super::types::{Id, Primitive, Type, Types};
 use crate::binary::{Input, Output, deeper, utf8, violation, within};
 use crate::error::Violation;
@@ -16,9 +17,10 @@ pub(super) fn read(
     root: Id,
     payload: &[u8],
     output: Option<&mut Output>,
+    scales: Option<&Scales>,
 ) -> Result<(), Violation> {
     let values_left = payload.len().saturating_mul(VALUES_PER_BYTE).saturating_add(VALUES_BASE);
-    let mut decoder = Decoder { types, input: Input(payload), output, values_left };
+    let mut decoder = Decoder { types, input: Input(payload), output, scales, values_left };
     decoder.value(root, 0)?;
     match decoder.input.0.len() {
         0 => Ok(()),
@@ -30,6 +32,7 @@ struct Decoder<'a> {
     types: &'a Types,
     input: Input<'a>,
     output: Option<&'a mut Output>,
+    scales: Option<&'a Scales>,
     values_left: usize,
 }
 
@@ -47,7 +50,7 @@ impl<'a> Decoder<'a> {
             ))
         })?;
         match &self.types[id] {
-            Type::Primitive(primitive) => self.primitive(*primitive),
+            Type::Primitive(primitive) => self.primitive(id, *primitive),
             Type::Array(item) => {
                 self.write(|json| json.raw('['))?;
                 self.blocks(*item, false, deeper(depth)?)?;
@@ -77,12 +80,20 @@ impl<'a> Decoder<'a> {
             }
             Type::Fixed(_, size) => {
                 let bytes = self.input.take(*size)?;
-                self.write(|json| json.bytes(bytes))
+                self.binary(id, bytes)
             }
         }
     }
 
-    fn primitive(&mut self, primitive: Primitive) -> Result<(), Violation> {
+    fn binary(&mut self, id: Id, bytes: &[u8]) -> Result<(), Violation> {
+        let Some(scale) = self.scales.and_then(|scales| scales.get(&id)) else {
+            return self.write(|json| json.bytes(bytes));
+        };
+        let text = decimal::text(bytes, *scale)?;
+        self.write(|json| json.string(&text))
+    }
+
+    fn primitive(&mut self, id: Id, primitive: Primitive) -> Result<(), Violation> {
         match primitive {
             Primitive::Null => self.write(|json| json.raw("null")),
             Primitive::Boolean => match self.input.array()? {
@@ -108,7 +119,7 @@ impl<'a> Decoder<'a> {
             }
             Primitive::Bytes => {
                 let bytes = self.bytes()?;
-                self.write(|json| json.bytes(bytes))
+                self.binary(id, bytes)
             }
             Primitive::String => {
                 let text = utf8(self.bytes()?)?;

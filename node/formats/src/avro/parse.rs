@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::decimal::{self, Scales};
 use super::defaults;
 use super::document::Value;
 use super::types::{self, Enum, Field, Id, Name, Primitive, Record, Type, Types, Union};
@@ -10,6 +11,7 @@ use crate::limits::DEPTH_MAX;
 
 pub(super) struct Parser {
     types: Types,
+    scales: Scales,
     named: BTreeMap<String, Id>,
     /// The first id of the current document.
     first: Id,
@@ -22,7 +24,14 @@ pub(super) struct Parser {
 impl Default for Parser {
     fn default() -> Self {
         let types = Primitive::ALL.into_iter().map(Type::Primitive).collect();
-        Self { types, named: BTreeMap::new(), first: 0, has_repeats: false, defaults: Vec::new() }
+        Self {
+            types,
+            scales: Scales::new(),
+            named: BTreeMap::new(),
+            first: 0,
+            has_repeats: false,
+            defaults: Vec::new(),
+        }
     }
 }
 
@@ -39,13 +48,20 @@ impl Parser {
         defaults::check(&self.types, &self.defaults)
     }
 
-    pub(super) fn finish(self) -> Types {
-        self.types
+    pub(super) fn finish(self) -> (Types, Scales) {
+        (self.types, self.scales)
     }
 
     fn push(&mut self, new: Type) -> Id {
         self.types.push(new);
         self.types.len() - 1
+    }
+
+    /// Adds a type that can be a decimal.
+    fn push_binary(&mut self, new: Type, schema: &Value) -> Id {
+        let id = self.push(new);
+        self.scales.extend(decimal::scale(schema).map(|scale| (id, scale)));
+        id
     }
 
     fn schema(&mut self, schema: &Value, namespace: &str, depth: usize) -> Result<Id, String> {
@@ -88,7 +104,10 @@ impl Parser {
                 let size = size.filter(|size| i32::try_from(*size).is_ok()).ok_or_else(|| {
                     format!("the size of {:?} must be an integer from 0 to {}", name.full, i32::MAX)
                 })?;
-                Ok(self.push(Type::Fixed(name, size)))
+                Ok(self.push_binary(Type::Fixed(name, size), schema))
+            }
+            "bytes" if decimal::scale(schema).is_some() => {
+                Ok(self.push_binary(Type::Primitive(Primitive::Bytes), schema))
             }
             name => self.resolve(name, namespace),
         }

@@ -267,3 +267,20 @@ proptest! {
         prop_assert!((0..data.len()).all(|end| schema.validate(&data[..end]).is_err()));
     }
 }
+
+#[test]
+fn decimals_are_text_only_on_request() {
+    let schema = parse(&record(
+        "{'name':'a','type':['null',{'type':'bytes','logicalType':'decimal','precision':4,\
+         'scale':2}]},{'name':'b','type':{'type':'fixed','name':'F','size':1,\
+         'logicalType':'decimal','precision':2}},{'name':'c','type':'F'},\
+         {'name':'d','type':{'type':'bytes','logicalType':'decimal','precision':1,'scale':2}}",
+    ));
+    let payload = b"\x02\x04\x04\xce\xff\x07\x02\x01";
+    assert_eq!(
+        schema.to_json(payload).unwrap(),
+        r#"{"a":"BM4=","b":"/w==","c":"Bw==","d":"AQ=="}"#
+    );
+    let readable = schema.to_json_with_decimals(payload).unwrap();
+    assert_eq!(readable, r#"{"a":"12.30","b":"-1","c":"7","d":"AQ=="}"#);
+}

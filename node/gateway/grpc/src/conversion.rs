@@ -15,7 +15,9 @@ mod streams;
 
 use kontiki_broker::Error;
 use kontiki_broker::schemas::reading::{Target, ValueReader};
-use kontiki_proto::conversion::{DECODE_JSON, DECODE_KEY, SUBJECT_KEY, VERSION_KEY};
+use kontiki_proto::conversion::{
+    DECODE_JSON, DECODE_JSON_DECIMALS, DECODE_KEY, SUBJECT_KEY, VERSION_KEY,
+};
 use kontiki_proto::latest as v1;
 use percent_encoding::percent_decode;
 use tokio::sync::{mpsc, oneshot};
@@ -33,6 +35,15 @@ const VERSION_BYTES_MAX: usize = 64;
 
 /// The conversion that one call asks for; usually none.
 pub(crate) struct Conversion(Option<Box<Active>>);
+
+/// The form in which a call asks for values and keys that have a registered format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Decoding {
+    Off,
+    Json,
+    /// JSON in which Avro decimals are strings of digits.
+    JsonDecimals,
+}
 
 struct Active {
     service: Service,
@@ -57,14 +68,19 @@ impl Service {
 
     async fn start_conversion(
         &self,
-        (target, decodes_keys): (Option<Target>, bool),
+        (target, decoding): (Option<Target>, Decoding),
     ) -> Result<Conversion, Error> {
+        let decodes_keys = decoding != Decoding::Off;
         if target.is_none() && !decodes_keys {
             return Ok(Conversion(None));
         }
         let bytes_max = self.options.answer_bytes_max;
         // Boxed, so that the futures of calls without a conversion stay small.
-        let reader: ValueReader = Box::pin(self.session.value_reader(target, bytes_max)).await?;
+        let mut reader: ValueReader =
+            Box::pin(self.session.value_reader(target, bytes_max)).await?;
+        if decoding == Decoding::JsonDecimals {
+            reader.show_decimals();
+        }
         let converter = ItemConverter::new(self.session.clone(), reader, decodes_keys, bytes_max);
         Ok(Conversion(Some(Box::new(Active { service: self.clone(), converter, failure: None }))))
     }
@@ -157,26 +173,31 @@ impl Conversion {
 }
 
 /// Returns the version to convert to, and whether the call asks for decoding.
-fn parse(metadata: &MetadataMap) -> Result<(Option<Target>, bool), Error> {
+fn parse(metadata: &MetadataMap) -> Result<(Option<Target>, Decoding), Error> {
     const PREFIX: &str = "the metadata ";
     let text = |key: &str| {
         let value = metadata.get(key)?.as_encoded_bytes();
         Some(percent_decode(value).decode_utf8_lossy().into_owned())
     };
-    let decodes = match text(DECODE_KEY).as_deref() {
-        None => false,
-        Some(DECODE_JSON) => true,
-        other @ Some(_) => return Err(invalid(PREFIX, DECODE_KEY, other, DECODE_JSON)),
+    let decoding = match text(DECODE_KEY).as_deref() {
+        None => Decoding::Off,
+        Some(DECODE_JSON) => Decoding::Json,
+        Some(DECODE_JSON_DECIMALS) => Decoding::JsonDecimals,
+        other @ Some(_) => {
+            let expected = format!("{DECODE_JSON} or {DECODE_JSON_DECIMALS}");
+            return Err(invalid(PREFIX, DECODE_KEY, other, &expected));
+        }
     };
     let names = [PREFIX, SUBJECT_KEY, VERSION_KEY];
-    Ok((parse_target(text(SUBJECT_KEY), text(VERSION_KEY), names)?, decodes))
+    Ok((parse_target(text(SUBJECT_KEY), text(VERSION_KEY), names)?, decoding))
 }
 
 /// Like [`parse`], for the field of a request.
-fn parse_field(field: &v1::Conversion) -> Result<(Option<Target>, bool), Error> {
+fn parse_field(field: &v1::Conversion) -> Result<(Option<Target>, Decoding), Error> {
     let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     let names = ["conversion.", "subject", "version"];
-    Ok((parse_target(text(&field.subject), text(&field.version), names)?, field.decode_json))
+    let decoding = if field.decode_json { Decoding::Json } else { Decoding::Off };
+    Ok((parse_target(text(&field.subject), text(&field.version), names)?, decoding))
 }
 
 fn parse_target(

@@ -57,6 +57,7 @@ pub struct ValueReader {
     /// The subjects whose schemas the client may read.
     readable: NameFilter,
     bytes_max: usize,
+    shows_decimals: bool,
     view: Option<Arc<SubjectView>>,
     /// The last schema that was used. Consecutive values usually have the same one.
     last: Option<WriterSchema>,
@@ -84,7 +85,15 @@ impl ValueReader {
         bytes_max: usize,
     ) -> Self {
         let schemas = Arc::clone(schemas);
-        let mut reader = Self { schemas, target, readable, bytes_max, view: None, last: None };
+        let mut reader = Self {
+            schemas,
+            target,
+            readable,
+            bytes_max,
+            shows_decimals: false,
+            view: None,
+            last: None,
+        };
         reader.reload();
         reader
     }
@@ -102,6 +111,11 @@ impl ValueReader {
         }
         self.reload();
         Ok(())
+    }
+
+    /// Returns Avro decimals as strings of digits from now on, instead of base64.
+    pub fn show_decimals(&mut self) {
+        self.shows_decimals = true;
     }
 
     /// Replaces the subjects whose schemas the client may read.
@@ -261,12 +275,13 @@ impl ValueReader {
                 None => return Ok(None),
             },
         };
-        let bytes_max = self.bytes_max;
+        let (bytes_max, shows_decimals) = (self.bytes_max, self.shows_decimals);
         let WriterSchema { schema, .. } = self.writer_schema(key)?;
         if schema.format() == Format::Json {
             return Ok(Some(Decoded { json: Cow::Borrowed(payload), key }));
         }
         let json = match indexes.filter(|_| schema.format() == Format::Protobuf) {
+            None if shows_decimals => schema.to_json_with_decimals(payload),
             None => schema.to_json(payload),
             // A header without message indexes selects the first message.
             Some([]) => schema.to_json(&[&[0][..], payload].concat()),

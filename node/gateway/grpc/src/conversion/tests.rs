@@ -128,6 +128,17 @@ async fn registered_formats_are_decoded_and_other_values_are_not_touched() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn avro_decimals_are_digits_only_on_request() {
+    let service = start().await;
+    let avro = r#"{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}"#;
+    let id = register(&service, "a", v1::SchemaFormat::Avro, avro).await;
+    send(&service, vec![message([&[0][..], &id.to_be_bytes(), &[4, 4, 0xce]].concat())]).await;
+    for (form, expected) in [(DECODE_JSON, r#""BM4=""#), (DECODE_JSON_DECIMALS, r#""12.30""#)] {
+        assert_eq!(peeked(&service, with(peek(0), &[(DECODE_KEY, form)])).await, [expected]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_an_unknown_schema_can_need_a_barrier() {
     let service = start().await;
     let target = Target { subject: "s".to_owned(), version: "9.0".to_owned() };
@@ -410,7 +421,7 @@ async fn the_field_takes_precedence_over_the_metadata() {
 
     let mut decode = v1::Conversion::default();
     decode.decode_json = true;
-    assert!(matches!(parse_field(&decode), Ok((None, true))));
+    assert!(matches!(parse_field(&decode), Ok((None, Decoding::Json))));
 }
 
 #[tokio::test(start_paused = true)]
