@@ -37,6 +37,14 @@ pub(crate) struct Avro {
 
 impl Avro {
     pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<Self, SchemaError> {
+        // Only a schema that needs it is reordered, so that stored ones keep their canonical text.
+        Self::parse_in_order(text, dependencies).or_else(|error| {
+            let ordered = error.0.contains("unknown type").then(|| inline::in_order(text));
+            Self::parse_in_order(&ordered.flatten().ok_or(error)?, dependencies)
+        })
+    }
+
+    fn parse_in_order(text: &str, dependencies: &[Dependency<'_>]) -> Result<Self, SchemaError> {
         let invalid = |reason| SchemaError(format!("invalid Avro schema: {reason}"));
         let mut parser = parse::Parser::default();
         for (index, Dependency { name, text }) in dependencies.iter().enumerate() {

@@ -14,16 +14,38 @@ use crate::limits::DEPTH_MAX;
 pub fn inline_avro(text: &str, dependencies: &[Dependency<'_>]) -> Option<String> {
     let documents = dependencies.iter().map(|dependency| Value::parse(dependency.text).ok());
     let (documents, root) = (documents.collect::<Option<Vec<_>>>()?, Value::parse(text).ok()?);
-    let mut inliner = Inliner { definitions: BTreeMap::new(), defined: BTreeSet::new() };
+    let mut inliner = Inliner::default();
     for document in &documents {
         inliner.collect(document, "");
     }
     Some(canonical::text(&inliner.schema(&root, "", 0)?, true))
 }
 
+/// Moves each definition of a schema to the type's first use, as Avro's Java library prints it.
+///
+/// Returns `None` if the result is nested too deeply, or would hide that the schema is invalid.
+pub(super) fn in_order(text: &str) -> Option<String> {
+    let root = Value::parse(text).ok()?;
+    let mut inliner = Inliner::default();
+    inliner.collect(&root, "");
+    let lacks_fields = |schema: &Value| {
+        matches!(schema.text("type"), Some("record" | "error"))
+            && schema.get("fields").and_then(Value::items).is_none()
+    };
+    if inliner.collected > inliner.definitions.len()
+        || inliner.definitions.values().any(|(schema, _)| lacks_fields(schema))
+    {
+        return None;
+    }
+    serde_json::to_string(&inliner.schema(&root, "", 0)?).ok()
+}
+
+#[derive(Default)]
 struct Inliner<'a> {
     /// The types of the references by full name, each with its enclosing namespace.
     definitions: BTreeMap<String, (&'a Value, &'a str)>,
+    /// The number of definitions, including those that repeat a name.
+    collected: usize,
     /// The full names that the result defines so far.
     defined: BTreeSet<String>,
 }
@@ -38,6 +60,7 @@ impl<'a> Inliner<'a> {
             self.collect(inner, enclosing);
         } else if is_named(kind) {
             let name = types::defined_name(schema, enclosing);
+            self.collected += 1;
             self.definitions.entry(types::join(name)).or_insert((schema, enclosing));
             let fields = schema.get("fields").and_then(Value::items).unwrap_or_default();
             for inner in fields.iter().filter_map(|field| field.get("type")) {

@@ -99,6 +99,19 @@ fn invalid_schemas_are_refused_with_the_reason() {
 }
 
 #[test]
+fn a_type_can_be_used_before_its_definition() {
+    let both =
+        |a: &str, b: &str| record(&format!("{{'name':'a','type':{a}}},{{'name':'b','type':{b}}}"));
+    let fixed = "{'type':'fixed','name':'F','namespace':'n','size':2}";
+    for (name, definition) in [("'n.F'", fixed), ("'L'", LIST)] {
+        let ordered = parse(&both(definition, name));
+        assert_eq!(parse(&both(name, definition)).canonical(), ordered.canonical());
+    }
+    check_new(&both("'n.F'", &format!("[{fixed},{}]", fixed.replace('2', "3")))).unwrap_err();
+    check_new(&both("'S'", "{'type':'record','name':'S'}")).unwrap_err();
+}
+
+#[test]
 fn a_default_that_needs_exponential_time_is_refused() {
     let inner = "{'type':'record','name':'S','fields':[{'name':'f','type':['R','S']}]}";
     let value = "{'f':".repeat(60) + "1" + &"}".repeat(60);

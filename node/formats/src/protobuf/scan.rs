@@ -66,7 +66,8 @@ pub(super) fn check(source: &str) -> Result<(), String> {
 }
 
 /// Spells `extensions 5 [` as `extensions 5 to 5 [`, because `protox` accepts options only after a
-/// range. Recent versions of `descriptor.proto` have such statements.
+/// range. Recent versions of `descriptor.proto` have such statements. Also blanks the slashes in
+/// block comments, in which `protox` would take `/*` for the start of a nested comment.
 pub(super) fn with_full_ranges(source: &str) -> String {
     let (mut result, mut copied, mut index) = (String::new(), 0, 0);
     let mut previous: [&[u8]; 2] = [&[], &[]];
@@ -79,6 +80,12 @@ pub(super) fn with_full_ranges(source: &str) -> String {
             result.push_str(" to ");
             result.push_str(&String::from_utf8_lossy(previous[1]));
             copied = index;
+        }
+        if token.starts_with(b"/*") {
+            let (start, end) = (index + 2, index + length - 2);
+            result.push_str(&source[copied..start]);
+            result.push_str(&source[start..end].replace('/', " "));
+            copied = end;
         }
         if !matches!(token[0], b'/' | b'#' | b' ' | b'\t'..=b'\r') {
             previous = [previous[1], token];
@@ -97,11 +104,8 @@ fn token_length(text: &[u8]) -> Result<usize, &'static str> {
     match text {
         [b'/', b'/', ..] | [b'#', ..] => Ok(text.iter().take_while(|byte| **byte != b'\n').count()),
         [b'/', b'*', body @ ..] => {
-            match body.windows(2).position(|pair| pair == b"*/" || pair == b"/*") {
-                Some(at) if body[at] == b'*' => Ok(at + 4),
-                Some(_) => Err("a block comment cannot contain \"/*\""),
-                None => Err("the comment is not closed"),
-            }
+            let end = body.windows(2).position(|pair| pair == b"*/");
+            end.map(|at| at + 4).ok_or("the comment is not closed")
         }
         [quote @ (b'"' | b'\''), body @ ..] => {
             let mut is_escaped = false;

@@ -285,7 +285,7 @@ fn invalid_and_excessive_text_is_refused() {
         (proto3("message M { Other o = 1; }"), "Other"),
         (nested(32), "31 levels"),
         (nested(65), "64 levels"),
-        (format!("/* /* */ ' */ {}", nested(10_000)), "block comment"),
+        (format!("/* /* */ ' */ {}", nested(10_000)), "not closed"),
         (format!("option a = '\n{}", nested(10_000)), "not closed"),
         (format!("{options} option (r) = {{{}}};", "r <".repeat(10_000)), "64 levels"),
         (format!("{options} option (r){} = {{}};", ".r".repeat(200)), "16 parts"),
@@ -309,6 +309,15 @@ fn invalid_and_excessive_text_is_refused() {
     ] {
         let error = refusal(&text, &[]);
         assert!(error.contains(reason), "{reason}: {error}");
+    }
+}
+
+#[test]
+fn a_block_comment_ends_at_the_first_terminator() {
+    let plain = parse("message M {} message N {}");
+    for comment in ["/* files/*.proto é */", "/*/* a /*/", "/**/"] {
+        let text = format!("{comment} message M {{}} {comment} message N {{}}");
+        assert_eq!(parse(&text).canonical, plain.canonical, "{comment}");
     }
 }
 
