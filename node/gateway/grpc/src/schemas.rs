@@ -3,7 +3,7 @@
 use kontiki_broker::Error;
 use kontiki_broker::schemas::{
     Compatibility, ConfigChange, Configs, Converter, Definition, Format, Mode, Reference,
-    Registration, SchemaKey, Selector, Subjects, Version,
+    Registration, SchemaKey, Selector, Subjects, Version, contract,
 };
 use kontiki_proto::latest as v1;
 use kontiki_proto::latest::schemas_server::Schemas;
@@ -162,6 +162,7 @@ async fn alter_schema_config(
         force,
         normalize,
         last_id,
+        contract: settings,
         ..
     } = request;
     let levels = "NONE, BACKWARD, FORWARD or FULL, the last three also with _TRANSITIVE";
@@ -171,8 +172,8 @@ async fn alter_schema_config(
     let mode = parse_setting("mode", mode, Mode::from_name, modes)?;
     let normalize =
         parse_setting("normalize", normalize, |text| text.parse::<bool>().ok(), "true or false")?;
-    let change =
-        ConfigChange { compatibility, normalize, mode, force, last_id, ..ConfigChange::default() };
+    let contract = contract::parse_change(settings.as_deref().unwrap_or(contract::NONE))?;
+    let change = ConfigChange { compatibility, normalize, mode, force, last_id, contract };
     Ok(config_to_wire(&service.session.alter_schema_config(&subject, change).await?))
 }
 
@@ -280,5 +281,6 @@ fn config_to_wire(configs: &Configs) -> v1::SchemaConfig {
     (wire.normalize, wire.last_id) = (configs.normalize, configs.last_id);
     wire.own_compatibility = configs.own.compatibility.map(|level| level.name().to_owned());
     wire.own_normalize = configs.own.normalize;
+    wire.own_contract.clone_from(&configs.own.contract);
     wire
 }

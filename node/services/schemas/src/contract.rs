@@ -31,6 +31,28 @@ pub fn settings(config: &Config) -> Map<String, Value> {
     object(config.contract.as_deref().unwrap_or_default())
 }
 
+/// Parses a change of the settings for data contracts.
+///
+/// # Errors
+/// The text is too large, or is not a JSON object of such settings.
+pub fn parse_change(text: &str) -> Result<Map<String, Value>, Error> {
+    let is_valid = |(name, value): (&String, &Value)| {
+        if name == GROUP_SETTING {
+            return value.is_string() || value.is_null();
+        }
+        OBJECT_SETTINGS.contains(&name.as_str()) && (value.is_object() || value.is_null())
+    };
+    let parsed = (text.len() <= METADATA_BYTES_MAX).then(|| serde_json::from_str::<Object>(text));
+    parsed.and_then(Result::ok).filter(|all| all.iter().all(is_valid)).ok_or_else(|| {
+        let expected = format!(
+            "a JSON object of at most {METADATA_BYTES_MAX} bytes, with the string {GROUP_SETTING} \
+             or the objects {}",
+            OBJECT_SETTINGS.join(", ")
+        );
+        Error::invalid("contract", "another text", &expected)
+    })
+}
+
 /// Returns the stored form of the settings after a change.
 pub(crate) fn altered(config: &Config, changes: &Object) -> Option<String> {
     let mut all = settings(config);
@@ -218,5 +240,20 @@ fn normalize(value: &mut Value) {
         items.iter_mut().for_each(normalize);
         // The sort is stable, so rules keep their order.
         items.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_settings_are_a_valid_change() {
+        let stored = r#"{"compatibilityGroup":"major","defaultMetadata":{"properties":{"a":"b"}}}"#;
+        let change = parse_change(stored).unwrap();
+        assert_eq!(altered(&Config::default(), &change).as_deref(), Some(stored));
+        for bad in ["[]", r#"{"alias":{}}"#, r#"{"compatibilityGroup":{}}"#] {
+            assert!(parse_change(bad).is_err(), "{bad}");
+        }
     }
 }

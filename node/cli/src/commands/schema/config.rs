@@ -56,7 +56,8 @@ pub(super) async fn config(
 ) -> Result<(), CommandError> {
     let subject = args.subject.as_deref().unwrap_or(REGISTRY);
     let (compatibility, normalize) = (args.compatibility, args.normalize);
-    let settings = Settings { subject: subject.to_owned(), compatibility, normalize };
+    let settings =
+        Settings { subject: subject.to_owned(), compatibility, normalize, contract: None };
     let config = if args.reset {
         let mut request = settings.into_request();
         (request.compatibility, request.normalize) = (Some(String::new()), Some(String::new()));

@@ -28,11 +28,14 @@ pub(super) struct Settings {
     pub(super) compatibility: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) normalize: Option<bool>,
+    /// The settings for data contracts, as a JSON object.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) contract: Option<String>,
 }
 
 impl Settings {
     pub(super) fn is_empty(&self) -> bool {
-        self.compatibility.is_none() && self.normalize.is_none()
+        self.compatibility.is_none() && self.normalize.is_none() && self.contract.is_none()
     }
 
     /// Returns the request that sets these settings, and leaves the others unchanged.
@@ -40,6 +43,7 @@ impl Settings {
         let mut request = v1::AlterSchemaConfigRequest::default();
         (request.subject, request.compatibility) = (self.subject, self.compatibility);
         request.normalize = self.normalize.as_ref().map(bool::to_string);
+        request.contract = self.contract;
         request
     }
 }

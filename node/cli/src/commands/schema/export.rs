@@ -29,13 +29,14 @@ pub(super) async fn run(admin: &Admin) -> Result<(), CommandError> {
         settings.extend(described.converters.into_iter().map(converter));
         let config = config::get(admin, &subject).await?;
         let (compatibility, normalize) = (config.own_compatibility, config.own_normalize);
-        let own = Settings { subject, compatibility, normalize };
+        let own = Settings { subject, compatibility, normalize, contract: config.own_contract };
         settings.extend((!own.is_empty()).then_some(Entry::Config(own)));
     }
     // The counter is read last, so that it covers every exported id.
     let registry = config::get(admin, REGISTRY).await?;
     let (compatibility, normalize) = (Some(registry.compatibility), Some(registry.normalize));
-    let defaults = Settings { subject: REGISTRY.to_owned(), compatibility, normalize };
+    let (subject, contract) = (REGISTRY.to_owned(), registry.own_contract);
+    let defaults = Settings { subject, compatibility, normalize, contract };
     let head = [Entry::Ids { last: registry.last_id }, Entry::Config(defaults)];
     let versions = references_first(versions, &schemas).into_iter().map(|version| {
         let v1::SchemaVersion { subject, version, id, label, deleted, .. } = version;

@@ -12,7 +12,7 @@ use super::entry::{Entry, Settings, Version};
 use super::input::{Schema, display, read_text};
 use super::subjects::names;
 use crate::commands::CommandError;
-use crate::commands::output::counted;
+use crate::commands::output::{self, counted};
 use crate::commands::topic::print_result;
 
 /// Maximum size of an export. A registry holds 64 MiB of schemas, but an export repeats a schema
@@ -98,9 +98,16 @@ async fn begin(admin: &Admin, lines: &[Line], force: bool) -> Result<Settings, C
     }
     defaults.compatibility.take_if(|level| *level == current.compatibility);
     defaults.normalize.take_if(|normalize| *normalize == current.normalize);
+    defaults.contract.take_if(|contract| current.own_contract.as_ref() == Some(&*contract));
     // This cannot wait until the end: a repeated import no longer finds the registry empty.
     let is_empty = names(admin, String::new(), false).await?.is_empty();
     let adopted = if is_empty { std::mem::take(&mut defaults) } else { Settings::default() };
+    if defaults.contract.take().is_some() {
+        output::notice(
+            "warning: the registry has subjects, so it keeps its settings for data contracts; to \
+             use those of the export, send them with PUT /config",
+        );
+    }
     let mut request = adopted.into_request();
     (request.mode, request.force, request.last_id) = (Some("IMPORT".to_owned()), force, last_id);
     admin.alter_schema_config(request).await?;
@@ -174,7 +181,8 @@ async fn import_settings(
         let current = config::get(admin, subject).await?;
         let compatibility = current.own_compatibility.or_else(|| defaults.compatibility.clone());
         let normalize = current.own_normalize.or(defaults.normalize);
-        let settings = Settings { subject: subject.clone(), compatibility, normalize };
+        let settings =
+            Settings { subject: subject.clone(), compatibility, normalize, contract: None };
         admin.alter_schema_config(settings.into_request()).await?;
     }
     Ok(())
@@ -219,6 +227,17 @@ async fn register(admin: &Admin, version: &Version, label: &str) -> Result<(), C
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_settings_for_data_contracts_reach_the_request() {
+        let contract = r#"{"compatibilityGroup":"major"}"#;
+        let line = json!({ "kind": "config", "subject": "s", "contract": contract });
+        let Some((_, Entry::Config(settings))) = parse(&line.to_string()).unwrap().pop() else {
+            panic!("the line has settings");
+        };
+        assert!(!settings.is_empty());
+        assert_eq!(settings.into_request().contract.as_deref(), Some(contract));
+    }
 
     #[test]
     fn a_malformed_line_is_named() {
