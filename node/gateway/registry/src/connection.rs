@@ -64,6 +64,9 @@ impl Gateway {
         let segments = resource::segments(head.uri.path())?;
         let segments: Vec<&str> = segments.iter().map(|segment| &**segment).collect();
         let resource = Resource::parse(&segments)?;
+        let query = Query::parse(head.uri.query().unwrap_or_default());
+        // This parameter selects the context of an id, which would name another schema here.
+        resource::subject(query.get("subject").unwrap_or_default())?;
         if !body.is_empty() && !media::is_readable(&head.headers) {
             return Err(ApiError::http(StatusCode::UNSUPPORTED_MEDIA_TYPE));
         }
@@ -72,7 +75,7 @@ impl Gateway {
         let accepts_unknown = head.headers.get(ACCEPTS_UNKNOWN);
         let call = Call {
             session,
-            query: Query::parse(head.uri.query().unwrap_or_default()),
+            query,
             body,
             accepts_unknown: accepts_unknown
                 .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true")),

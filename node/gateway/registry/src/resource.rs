@@ -56,6 +56,7 @@ impl<'a> Resource<'a> {
             [] => Self::Root,
             ["v1", "metadata", "id"] => Self::ClusterId,
             ["contexts"] => Self::Contexts,
+            ["contexts", name, _, ..] if name != "." => return Err(other_context(name)),
             ["schemas"] => Self::Schemas,
             ["schemas", "types"] => Self::Types,
             ["schemas", "guids", text] => Self::Schema(guid(text)?),
@@ -122,19 +123,21 @@ impl<'a> Resource<'a> {
 }
 
 /// Returns a subject's name without the default context. Any other context is refused, because its
-/// settings would not apply to its subjects.
+/// ids would be mixed with the registry's, and its settings would not apply to its subjects.
 pub(crate) fn subject(name: &str) -> Result<&str, ApiError> {
     match name.strip_prefix(DEFAULT_CONTEXT) {
         Some(name) => Ok(name),
-        None if name.starts_with(":.") => {
-            let message = format!(
-                "subject {name:?} names a context, but only the default context is supported: use \
-                 a name that does not start with \":.\""
-            );
-            Err(ApiError::new(42208, message))
-        }
+        None if name.starts_with(":.") => Err(other_context(name)),
         None => Ok(name),
     }
+}
+
+fn other_context(name: &str) -> ApiError {
+    let message = format!(
+        "{name:?} names a context, but only the default context is supported, because a cluster \
+         has one set of schema ids: use a separate cluster for each context, and omit the context"
+    );
+    ApiError::new(42208, message)
 }
 
 fn version(text: &str) -> Result<Selector, ApiError> {
