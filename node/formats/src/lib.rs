@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `schema` | [`Schema`], the interface to all formats |
 //! | `avro`, `json`, `protobuf` | parsing, compatibility rules and validation of one format |
+//! | `unparsed` | imported schemas that cannot be parsed |
 //! | `binary` | reading the binary data of Avro and Protobuf |
 //! | [`frame`] | the schema id in a record |
 //! | [`convert`] | converters between versions of JSON messages |
@@ -25,6 +26,7 @@ mod memory;
 mod protobuf;
 mod schema;
 mod text;
+mod unparsed;
 mod value;
 
 pub use avro::inline_avro;

@@ -11,6 +11,7 @@ use crate::limits::{
 };
 use crate::protobuf::Protobuf;
 use crate::text::without_bom;
+use crate::unparsed::Unparsed;
 use crate::value::JsonValue;
 
 /// A schema language.
@@ -31,6 +32,7 @@ enum Parsed {
     Avro(Box<Avro>),
     Json(Box<Json>),
     Protobuf(Box<Protobuf>),
+    Verbatim(Box<Unparsed>),
 }
 
 impl Schema {
@@ -70,13 +72,34 @@ impl Schema {
         Ok(schema)
     }
 
+    /// Like [`parse`](Self::parse), but keeps a text that it refuses as it is. The result then has
+    /// a [`parse_error`](Self::parse_error), accepts no value, and is compatible with nothing.
+    ///
+    /// # Errors
+    ///
+    /// The text is too large, or does not have the general syntax of its format.
+    pub fn parse_or_keep(
+        format: Format,
+        text: &str,
+        dependencies: &[Dependency<'_>],
+    ) -> Result<Self, SchemaError> {
+        Self::parse(format, text, dependencies).or_else(|error| {
+            Unparsed::new(format, text, error).map(|kept| Self(Parsed::Verbatim(Box::new(kept))))
+        })
+    }
+
+    /// The reason why the schema was kept without being parsed, if it was.
+    pub fn parse_error(&self) -> Option<&str> {
+        if let Parsed::Verbatim(schema) = &self.0 { Some(schema.error.0.as_str()) } else { None }
+    }
+
     /// Applies the rules that only new schemas must meet. Older registries accepted Avro defaults
     /// of the wrong type, and their schemas must remain importable.
     ///
     /// # Errors
     ///
     /// The default of an Avro field does not have the field's type, or a JSON Schema refers to a
-    /// URL that is not among its references.
+    /// URL that is not among its references, or the schema was not parsed.
     pub fn check_new(&self) -> Result<(), SchemaError> {
         match &self.0 {
             Parsed::Avro(schema) => {
@@ -84,13 +107,14 @@ impl Schema {
             }
             Parsed::Json(schema) => schema.check_references(),
             Parsed::Protobuf(_) => Ok(()),
+            Parsed::Verbatim(schema) => Err(schema.error.clone()),
         }
     }
 
     /// The reason why values cannot be validated against the schema, if there is one. Such a schema
-    /// can still be stored and compared.
+    /// can still be stored and, if it was parsed, compared.
     pub fn obstacle(&self) -> Option<&str> {
-        self.json().and_then(Json::obstacle)
+        self.json().and_then(Json::obstacle).or_else(|| self.parse_error())
     }
 
     /// Whether older releases can parse the schema.
@@ -99,6 +123,7 @@ impl Schema {
             Parsed::Avro(schema) => schema.is_portable(),
             Parsed::Json(schema) => schema.is_portable(),
             Parsed::Protobuf(schema) => schema.is_portable(),
+            Parsed::Verbatim(_) => false,
         }
     }
 
@@ -119,6 +144,7 @@ impl Schema {
             Parsed::Avro(schema) => schema.bytes(),
             Parsed::Json(schema) => schema.bytes(),
             Parsed::Protobuf(schema) => schema.bytes(),
+            Parsed::Verbatim(schema) => schema.error.0.len(),
         };
         parsed + self.canonical().len()
     }
@@ -129,6 +155,7 @@ impl Schema {
             Parsed::Avro(_) => Format::Avro,
             Parsed::Json(_) => Format::Json,
             Parsed::Protobuf(_) => Format::Protobuf,
+            Parsed::Verbatim(schema) => schema.format,
         }
     }
 
@@ -139,6 +166,7 @@ impl Schema {
             Parsed::Avro(schema) => schema.canonical(),
             Parsed::Json(schema) => schema.canonical(),
             Parsed::Protobuf(schema) => schema.canonical(),
+            Parsed::Verbatim(schema) => &schema.text,
         }
     }
 
@@ -148,14 +176,15 @@ impl Schema {
             Parsed::Avro(schema) => schema.normalized(),
             Parsed::Json(schema) => schema.normalized(),
             Parsed::Protobuf(schema) => schema.normalized(),
+            Parsed::Verbatim(schema) => schema.text.clone(),
         }
     }
 
-    /// The base64 `FileDescriptorProto` of a Protobuf schema; `None` for the other formats.
+    /// The base64 `FileDescriptorProto` of a parsed Protobuf schema; `None` for other schemas.
     pub fn serialized(&self) -> Option<String> {
         match &self.0 {
             Parsed::Avro(schema) => schema.serialized(),
-            Parsed::Json(_) => None,
+            Parsed::Json(_) | Parsed::Verbatim(_) => None,
             Parsed::Protobuf(schema) => schema.serialized(),
         }
     }
@@ -167,6 +196,13 @@ impl Schema {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.can_read(writer),
             (Parsed::Json(reader), Parsed::Json(writer)) => reader.can_read(writer),
             (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.can_read(writer),
+            (Parsed::Verbatim(schema), _) | (_, Parsed::Verbatim(schema)) => {
+                vec![Incompatibility {
+                    kind: "SCHEMA_NOT_PARSED",
+                    path: String::new(),
+                    reason: schema.error.0.clone(),
+                }]
+            }
             _ => vec![Incompatibility {
                 kind: "SCHEMA_TYPE_CHANGED",
                 path: String::new(),
@@ -195,6 +231,7 @@ impl Schema {
             Parsed::Avro(schema) => schema.validate(payload),
             Parsed::Json(schema) => schema.validate(payload),
             Parsed::Protobuf(schema) => schema.validate(payload),
+            Parsed::Verbatim(schema) => Err(schema.violation()),
         }
         .map_err(Violation::truncated)
     }
@@ -207,7 +244,7 @@ impl Schema {
     /// The value does not match the schema.
     pub fn validate_unframed(&self, payload: &[u8]) -> Result<(), Violation> {
         match &self.0 {
-            Parsed::Avro(_) | Parsed::Json(_) => self.validate(payload),
+            Parsed::Avro(_) | Parsed::Json(_) | Parsed::Verbatim(_) => self.validate(payload),
             Parsed::Protobuf(schema) => {
                 schema.validate_message(payload).map_err(Violation::truncated)
             }
@@ -226,6 +263,7 @@ impl Schema {
     ) -> Result<(), Violation> {
         match &self.0 {
             Parsed::Json(schema) => schema.validate_json(value, budget),
+            Parsed::Verbatim(schema) => Err(schema.violation()),
             Parsed::Avro(_) | Parsed::Protobuf(_) => {
                 Err(Violation::new("", format!("expected {:?} data, found JSON", self.format())))
             }
@@ -242,6 +280,10 @@ impl Schema {
             Parsed::Avro(schema) => schema.to_json(payload),
             Parsed::Json(_) => JsonValue::parse(payload).map(JsonValue::into_text),
             Parsed::Protobuf(schema) => schema.to_json(payload),
+            Parsed::Verbatim(schema) if schema.format == Format::Json => {
+                JsonValue::parse(payload).map(JsonValue::into_text)
+            }
+            Parsed::Verbatim(schema) => Err(schema.violation()),
         }
         .map_err(Violation::truncated)
     }

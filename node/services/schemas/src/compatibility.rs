@@ -65,6 +65,13 @@ impl Comparison {
                 Err(error) if error.code == Code::SCHEMA_NOT_FOUND => continue,
                 old => old?,
             };
+            if let Some(reason) = old.parse_error().filter(|_| backward || forward) {
+                return Ok(vec![format!(
+                    "version {number} was imported as text and cannot be compared ({reason}): \
+                     check the change yourself and register it at the compatibility level NONE, \
+                     or delete that version"
+                )]);
+            }
             let mut found = Vec::new();
             if backward {
                 let text = |one: Incompatibility| {

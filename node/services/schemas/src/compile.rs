@@ -93,7 +93,8 @@ impl Schemas {
         self.compiled.insert(guid, schema, bytes);
     }
 
-    /// Resolves the references of a client's schema, and parses it. Call it on a worker.
+    /// Resolves the references of a client's schema, and parses it if possible: an imported version
+    /// may have a text that cannot be parsed. Call it on a worker.
     pub(crate) fn candidate(
         &self,
         definition: &Definition,
@@ -110,8 +111,9 @@ impl Schemas {
             dependencies(registry, &references).map(|all| (targets, all))
         })?;
         let mut schema = parse(definition.format, &definition.text, &dependencies)?;
-        if normalize {
+        if normalize && schema.parse_error().is_none() {
             schema = parse(definition.format, &schema.normalized(), &dependencies)?;
+            require_parsed(&schema)?;
         }
         let definition = stored::Definition {
             format: stored_format(definition.format),
@@ -207,7 +209,11 @@ fn parse(format: Format, text: &str, dependencies: &Dependencies) -> Result<Sche
         }
         texts.push(Dependency { name, text: &schema.definition.text });
     }
-    Schema::parse(format, text, &texts).map_err(|error| invalid(error.0))
+    Schema::parse_or_keep(format, text, &texts).map_err(|error| invalid(error.0))
+}
+
+pub(crate) fn require_parsed(schema: &Schema) -> Result<(), Error> {
+    schema.parse_error().map_or(Ok(()), |reason| Err(invalid(reason)))
 }
 
 /// Computes a schema's identity. Clients store it in records, so it must never change. It covers

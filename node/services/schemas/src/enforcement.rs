@@ -9,7 +9,7 @@ use kontiki_formats::Schema;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::FeatureLevel;
 
-use crate::{Format, Schemas};
+use crate::Schemas;
 
 impl Schemas {
     /// Checks that a destination can require a subject. A missing subject passes, because the
@@ -22,8 +22,7 @@ impl Schemas {
         self.node.ensure_current_catalog(deadline).await?;
         let check = move |schemas: &Self| -> Result<(), Error> {
             let Some(view) = schemas.subject_view(&subject) else { return Ok(()) };
-            let live = view.versions.iter().filter(|it| !it.is_deleted);
-            for version in live.filter(|it| it.definition.format == Format::Json) {
+            for version in view.versions.iter().filter(|it| !it.is_deleted) {
                 let schema = match schemas.compiled(version.id) {
                     // The version was just deleted permanently.
                     Err(error) if error.code == Code::SCHEMA_NOT_FOUND => continue,

@@ -68,6 +68,9 @@ impl<'a> Search<'a> {
         if !is_inlined && !has_references {
             return false;
         }
+        if self.wanted.schema.parse_error().is_some() {
+            return have.text == want.text;
+        }
         if have.format == SchemaFormat::Avro {
             // Texts that differ only in the order of properties have the same length.
             if !is_inlined && !self.normalize && have.text.len() != want.text.len() {

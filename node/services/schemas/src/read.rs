@@ -31,7 +31,8 @@ impl Schemas {
         self.find(key).ok_or_else(|| unknown_schema(key))
     }
 
-    /// Returns a Protobuf schema as a `FileDescriptorProto` in base64; `None` for other formats.
+    /// Returns a Protobuf schema as a `FileDescriptorProto` in base64; `None` for other formats,
+    /// and for a schema that cannot be parsed.
     ///
     /// # Errors
     /// This node's copy of the catalog lacks the schema, or the node is overloaded.

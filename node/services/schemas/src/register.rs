@@ -10,7 +10,7 @@ use kontiki_state::catalog::schemas::{
 };
 
 use crate::compatibility::Comparison;
-use crate::compile::{Candidate, invalid};
+use crate::compile::{Candidate, invalid, require_parsed};
 use crate::contract::{self, Contract, Policy};
 use crate::matching::{Row, Search};
 use crate::proposal::Proposal;
@@ -60,13 +60,17 @@ impl Schemas {
         let (admission, comparison) = self.registry(|registry| {
             (registry.admit(subject, &new), Comparison::new(registry, subject, None, &others))
         });
+        if admission.is_err() && configs.mode != Mode::Import {
+            require_parsed(&schema)?;
+        }
         match admission? {
             Admission::Existing(row) => return Ok((new, Some(row))),
             Admission::New { .. } if configs.mode != Mode::Import => {
                 schema.check_new().map_err(|error| invalid(error.0))?;
                 comparison?.require(self, subject, &schema)?;
             }
-            Admission::New { .. } | Admission::Unlabelled(_) => {}
+            Admission::New { .. } => check_context(subject)?,
+            Admission::Unlabelled(_) => {}
         }
         self.check_portable(&schema)?;
         self.cache_compiled(guid, schema);
@@ -166,6 +170,9 @@ impl Schemas {
             let found = search.find(&history.rows, &Contract::given(&definition)).or_else(|| {
                 search.find(&history.rows, &history.policy.apply(&definition, history.latest()))
             });
+            if found.is_none() {
+                require_parsed(&wanted.schema)?;
+            }
             let (row, schema) = found.ok_or_else(|| {
                 let detail = format!("subject {subject:?} does not have this schema: register it");
                 Error::new(Kind::NotFound, Code::SCHEMA_NOT_FOUND, detail)
@@ -174,6 +181,16 @@ impl Schemas {
         };
         self.on_worker(deadline, find).await
     }
+}
+
+/// Refuses the import of a subject in one of Confluent's contexts, each of which has its own ids.
+fn check_context(subject: &str) -> Result<(), Error> {
+    if !subject.starts_with(":.") {
+        return Ok(());
+    }
+    let expected = "a name without a context, because a cluster has only one set of schema ids: \
+                    import each context into its own cluster, without the prefix";
+    Err(Error::invalid("subject", format!("{subject:?}"), expected))
 }
 
 /// The state of a subject on which the metadata and rules of a request depend.

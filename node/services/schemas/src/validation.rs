@@ -123,9 +123,8 @@ impl Subject {
         let view = compiled.schemas.subject_view(name)?;
         let newest = view.versions.iter().rposition(|version| !version.is_deleted)?;
         let usable = view.versions.iter().rposition(|version| {
-            let is_json = version.definition.format == Format::Json;
             let has_obstacle = |schema: &Arc<Schema>| schema.obstacle().is_some();
-            !(version.is_deleted || (is_json && compiled.of(version).is_ok_and(has_obstacle)))
+            !(version.is_deleted || compiled.of(version).is_ok_and(has_obstacle))
         });
         let latest = usable.unwrap_or(newest);
         let has_labels = view.versions.iter().any(|it| !it.is_deleted && !it.label.is_empty());

@@ -148,3 +148,26 @@ async fn a_new_version_does_not_stop_the_producers_of_a_validated_subject() {
     let framed = record(b"\0\0\0\0\x4d{}");
     assert_refused(node.produce("t", 0, vec![framed]).await, 0, "cannot be enforced");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_imported_schema_that_was_not_parsed_is_never_enforced() {
+    let node = validating_node().await;
+    let session = &node.session;
+    let mode = Some(Some(Mode::Import));
+    let change = ConfigChange { mode, force: true, ..ConfigChange::default() };
+    session.alter_schema_config("", change).await.unwrap();
+    let import = |subject: &str| {
+        let definition = Definition::new(Format::Avro, r#""future""#);
+        let import = Registration { id: Some(77), ..Registration::new(subject, definition) };
+        Box::pin(session.register_schema(import))
+    };
+    import(SUBJECT).await.unwrap();
+    node.produce("t", 0, vec![record(VALID.as_bytes())]).await.unwrap();
+    let framed = record(b"\0\0\0\0\x4d{}");
+    assert_refused(node.produce("t", 0, vec![framed]).await, 0, "cannot be enforced");
+    import("other").await.unwrap();
+    let error = session.alter_topic("t", setting("other"), Vec::new(), true).await.map(drop);
+    assert!(error.is_err_and(|it| it.detail.contains("version 1 cannot be enforced")));
+    let error = import(":.staging:other").await.unwrap_err();
+    assert!(error.detail.contains("without a context"), "{error}");
+}

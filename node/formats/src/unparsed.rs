@@ -1,0 +1,72 @@
+//! A schema that another registry admitted, but that cannot be parsed.
+
+use crate::error::{SchemaError, Violation};
+use crate::limits::SCHEMA_BYTES_MAX;
+use crate::schema::Format;
+use crate::text::without_bom;
+
+pub(crate) struct Unparsed {
+    pub(crate) format: Format,
+    pub(crate) text: String,
+    pub(crate) error: SchemaError,
+}
+
+impl Unparsed {
+    /// Returns `error` if the text is too large, or does not even start like its format.
+    pub(crate) fn new(format: Format, text: &str, error: SchemaError) -> Result<Self, SchemaError> {
+        let start = without_bom(text).trim_start();
+        let is_json = start.starts_with(['{', '[', '"']);
+        let is_plausible = match format {
+            Format::Avro | Format::Json => is_json || start.starts_with('/'),
+            Format::Protobuf => !is_json && !start.is_empty(),
+        };
+        if !is_plausible || text.len() > SCHEMA_BYTES_MAX {
+            return Err(error);
+        }
+        Ok(Self { format, text: text.to_owned(), error })
+    }
+
+    pub(crate) fn violation(&self) -> Violation {
+        Violation::new("", format!("the schema cannot be enforced or applied: {}", self.error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{BatchBudget, JsonValue, Schema};
+
+    #[test]
+    fn an_unparsed_schema_keeps_its_text_and_accepts_nothing() {
+        let deep = r#"{ "not": "#.repeat(200) + "{}" + &"}".repeat(200);
+        for (format, text, valid) in [
+            (Format::Avro, r#" { "type": "future" } "#, r#""int""#),
+            (Format::Json, deep.as_str(), "{}"),
+            (Format::Protobuf, "edition = \"2023\";\nmessage M {}", "message M {}"),
+        ] {
+            let schema = Schema::parse_or_keep(format, text, &[]).unwrap();
+            assert_eq!((schema.format(), schema.canonical()), (format, text));
+            assert_eq!(schema.check_new(), Schema::parse(format, text, &[]).map(drop));
+            assert!(schema.obstacle().is_some() && !schema.is_portable(), "{text}");
+            assert!(schema.validate(b"{}").is_err() && schema.validate_unframed(b"").is_err());
+            let value = JsonValue::parse(b"{}").unwrap();
+            assert!(schema.validate_json(&value, &mut BatchBudget::default()).is_err());
+            let valid = Schema::parse_or_keep(format, valid, &[]).unwrap();
+            assert_eq!(valid.parse_error(), None);
+            assert_eq!([valid.can_read(&schema).len(), schema.can_read(&valid).len()], [1, 1]);
+        }
+    }
+
+    #[test]
+    fn text_of_another_syntax_or_beyond_the_size_limit_is_not_kept() {
+        let large = "[".repeat(SCHEMA_BYTES_MAX + 1);
+        for (format, text) in [
+            (Format::Avro, "message M {}"),
+            (Format::Json, large.as_str()),
+            (Format::Protobuf, "{}"),
+            (Format::Protobuf, " "),
+        ] {
+            assert!(Schema::parse_or_keep(format, text, &[]).is_err(), "{format:?}");
+        }
+    }
+}
