@@ -23,6 +23,28 @@ NOT_SENT = {
     # Kafka 4 has removed this version, and its schema. Old clients still send it.
     ("CreateTopics", 1),
 }
+MISSING_APIS = {
+    # WriteTxnMarkers and AlterReplicaLogDirs.
+    *(27, 34),
+    # Delegation tokens.
+    *range(38, 42),
+    # Changes of KRaft's brokers and controllers.
+    *(64, 80, 81, 94),
+    # Share groups and streams groups.
+    *range(76, 80),
+    *range(83, 94),
+}
+MISSING_FEATURES = {
+    f"{it}.version"
+    for it in (
+        "metadata",
+        "kraft",
+        "group",
+        "share",
+        "streams",
+        "eligible.leader.replicas",
+    )
+}
 
 
 class Intended(NamedTuple):
@@ -64,6 +86,13 @@ def has_records_from(d, offset):
     """Whether the first fetched batch from this offset on is not a marker."""
     later = [it for it in d.field("Records") if it["BaseOffset"] >= offset]
     return later and not later[0]["Attributes"] & CONTROL
+
+
+def names_problem(d):
+    """Whether Kontiki reports an error here, or for each topic of the response."""
+    topics = d.field("Responses", 1) or d.field("Topics", 1) or []
+    items = [it for topic in topics for it in topic.get("Partitions") or [topic]]
+    return d.kontiki or items and all(it.get("ErrorCode") for it in items)
 
 
 def is_internal(topic):
@@ -118,11 +147,21 @@ OWN_VALUES = [
 # Features that only one server has.
 FEATURES = [
     Intended(
-        "Kontiki has the APIs of Kafka 4.1, without those that its manual excludes",
-        "ApiKeys|ApiKeys.MaxVersion|SupportedFeatures|FinalizedFeatures",
+        "The manual excludes these APIs",
+        "ApiKeys",
+        lambda d: only_kafka(d).get("ApiKey") in MISSING_APIS,
+    ),
+    Intended(
+        "These APIs have gained a version since Kafka 4.1, which Kontiki implements",
+        "ApiKeys.MaxVersion",
         lambda d: (
-            only_kafka(d) or isinstance(d.kafka, int) and d.kafka == d.kontiki + 1
+            d.field("ApiKey") in (2, 8, 9, 18, 28, 35, 42) and d.kafka == d.kontiki + 1
         ),
+    ),
+    Intended(
+        "Only the version of transactions is negotiated",
+        "SupportedFeatures|FinalizedFeatures",
+        lambda d: only_kafka(d).get("Name") in MISSING_FEATURES,
     ),
     Intended(
         "Kontiki still serves CreateTopics 1, and shows its feature to old clients",
@@ -262,6 +301,11 @@ ACCEPTED = [
         lambda d: d.kafka in (25, 113) and d.kontiki == 0,
     ),
     Intended(
+        "Without a member id, the epoch is ignored. Kafka fails on the null",
+        "OffsetFetch.Groups.ErrorCode",
+        lambda d: d.kafka == -1 and d.request["Groups"][0].get("MemberId", "") is None,
+    ),
+    Intended(
         "An open transaction accepts offsets without AddOffsetsToTxn",
         "TxnOffsetCommit.Topics.Partitions.ErrorCode",
         lambda d: (
@@ -276,7 +320,7 @@ REFUSED = [
     Intended(
         "Kafka fails with UNKNOWN_SERVER_ERROR; Kontiki names the problem",
         "ErrorCode",
-        lambda d: d.kafka == -1,
+        lambda d: d.kafka == -1 and names_problem(d),
     ),
     Intended(
         "These fields of a failed item have no meaning",
@@ -334,7 +378,7 @@ REFUSED = [
     Intended(
         "Assignments are checked before the topic, and counts before configs",
         r"(CreatePartitions|CreateTopics)\.\w+\.ErrorCode",
-        values((3, 39), (40, 37), (40, 38)),
+        values((3, 39), (37, 39), (40, 37), (40, 38)),
     ),
     Intended(
         "A topic is looked up before the operation on its config is checked",
