@@ -172,7 +172,17 @@ impl Admin {
             return Ok(false);
         }
         let queue = self.session.describe_queue(&subscription.queue).await?;
-        Ok(queue.totals.acknowledged + queue.totals.moved + queue.moving > 0)
+        let has_parked = queue.totals.moved + queue.moving > 0;
+        // It also acknowledges the events that pass a projection's filter but have no link.
+        if let Some(projection) = key.projection()
+            && !has_parked
+            && queue.totals.acknowledged > 0
+        {
+            let (session, store) = (&self.session, &self.store);
+            return Box::pin(offsets::has_settled_link(session, store, subscription, projection))
+                .await;
+        }
+        Ok(has_parked || queue.totals.acknowledged > 0)
     }
 
     /// Returns the start of the next generation, if the new settings need one.

@@ -9,6 +9,7 @@ use kontiki_broker::{Error, Session};
 use super::key::Key;
 use super::settings::Start;
 use super::subscription::Subscription;
+use crate::projection::Projection;
 
 /// The number of messages to examine in one request.
 const PEEK_MESSAGES: u32 = 1_000;
@@ -66,6 +67,28 @@ pub(super) async fn unsettled(
     // The feed is read first, so that an event that it copies meanwhile is covered by its offset.
     let copied = copied(session, store, subscription).await?;
     Ok(copied.min(oldest(session, store, &subscription.queue, false).await?))
+}
+
+/// Whether the first link of a subscription to `projection` is settled.
+pub(super) async fn has_settled_link(
+    session: &Session,
+    store: &str,
+    subscription: &Subscription,
+    projection: Projection<'_>,
+) -> Result<bool, Error> {
+    // An event's position is its offset plus one.
+    let last_settled = unsettled(session, store, subscription).await?;
+    let mut next = subscription.start_offset.checked_add(1);
+    while let Some(position) = next.filter(|position| *position <= last_settled) {
+        let (filter, start, end) = (projection.filter(), Some(position), Some(last_settled));
+        let read = Read { filter, start, end, ..Read::default() };
+        let page = session.read_events(store, read).await?;
+        if page.events.iter().any(|event| projection.includes(&event.content)) {
+            return Ok(true);
+        }
+        next = page.next;
+    }
+    Ok(false)
 }
 
 /// Returns the offset of the oldest event in a queue, or `u64::MAX` if it has none.
