@@ -32,7 +32,7 @@ use tonic::service::interceptor::InterceptedService;
 use crate::activity::Sampler;
 use crate::connections::ConnectionRegistry;
 use crate::counters::{RequestCollector, RequestCounters};
-use crate::gateways::Responder;
+use crate::gateways::Responders;
 use crate::limits::{self, LimitGauges, ListenerUsage};
 use crate::peer::PeerService;
 use crate::services::Services;
@@ -126,7 +126,7 @@ pub struct Broker {
     pub(crate) auth: Authenticator,
     counters: Arc<RequestCounters>,
     limit_gauges: LimitGauges,
-    pub(crate) responder: Arc<OnceLock<Responder>>,
+    pub(crate) responders: Arc<Responders>,
 }
 
 impl Broker {
@@ -204,8 +204,8 @@ impl Broker {
         });
         services.node.attach(Arc::downgrade(&services) as _);
         services.node.attach_validator(Arc::downgrade(&services.schemas) as _);
-        let (counters, limit_gauges, responder) = Default::default();
-        Ok((Self { services, cluster, auth, counters, limit_gauges, responder }, committer))
+        let (counters, limit_gauges, responders) = Default::default();
+        Ok((Self { services, cluster, auth, counters, limit_gauges, responders }, committer))
     }
 
     /// Creates the session through which a connected client makes all its requests.

@@ -1,6 +1,7 @@
 //! Lets a protocol gateway collect state that each node keeps locally, such as its client
 //! connections. The gateway that asks must check the client's permissions.
 
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +15,15 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers a query from another node for this node's protocol state, such as its client
 /// connections.
-pub(crate) type Responder = Box<dyn Fn(&[u8]) -> Bytes + Send + Sync>;
+type Responder = Box<dyn Fn(&[u8]) -> Bytes + Send + Sync>;
+
+/// The responders of a node.
+#[derive(Default)]
+pub(crate) struct Responders {
+    by_prefix: Mutex<Vec<(&'static str, Responder)>>,
+    /// Answers the queries that have none of the prefixes.
+    fallback: OnceLock<Responder>,
+}
 
 impl Broker {
     /// Sets the function that answers [`query_gateways`](Self::query_gateways) on this node. Only
@@ -23,7 +32,21 @@ impl Broker {
         &self,
         responder: impl Fn(&[u8]) -> Bytes + Send + Sync + 'static,
     ) {
-        self.responder.get_or_init(|| Box::new(responder));
+        self.responders.fallback.get_or_init(|| Box::new(responder));
+    }
+
+    /// Adds a function that answers the queries that start with `prefix`, and gets their rest. A
+    /// node's response is the concatenation of the results of all such functions.
+    ///
+    /// # Panics
+    /// A responder has panicked.
+    pub fn add_gateway_responder(
+        &self,
+        prefix: &'static str,
+        responder: impl Fn(&[u8]) -> Bytes + Send + Sync + 'static,
+    ) {
+        let mut all = self.responders.by_prefix.lock().expect("no responder panics");
+        all.push((prefix, Box::new(responder)));
     }
 
     /// Sends a query about protocol state, such as client connections, to all reachable nodes.
@@ -50,6 +73,18 @@ impl Broker {
     }
 
     pub(crate) fn respond(&self, request: &[u8]) -> Bytes {
-        self.responder.get().map(|responder| responder(request)).unwrap_or_default()
+        let Responders { by_prefix, fallback } = &*self.responders;
+        let responses: Vec<Bytes> = by_prefix
+            .lock()
+            .expect("no responder panics")
+            .iter()
+            .filter_map(|(prefix, responder)| {
+                request.strip_prefix(prefix.as_bytes()).map(responder)
+            })
+            .collect();
+        if responses.is_empty() {
+            return fallback.get().map(|responder| responder(request)).unwrap_or_default();
+        }
+        Bytes::from(responses.concat::<u8>())
     }
 }

@@ -187,7 +187,7 @@ pub struct Info {
     #[prost(string, tag = "3")]
     pub status: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "4")]
-    pub connections: ::prost::alloc::vec::Vec<super::Empty>,
+    pub connections: ::prost::alloc::vec::Vec<Connection>,
     #[prost(int64, tag = "6")]
     pub delivered_total: i64,
     #[prost(string, tag = "8")]
@@ -228,6 +228,34 @@ pub struct Info {
     pub consumers_max: i32,
     #[prost(int64, tag = "28")]
     pub parked: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Connection {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(int32, tag = "3")]
+    pub delivered_per_second: i32,
+    #[prost(int64, tag = "4")]
+    pub delivered_total: i64,
+    #[prost(int64, tag = "5")]
+    pub delivered_recently: i64,
+    #[prost(message, repeated, tag = "6")]
+    pub measurements: ::prost::alloc::vec::Vec<Measurement>,
+    #[prost(int32, tag = "7")]
+    pub free_slots: i32,
+    #[prost(int32, tag = "8")]
+    pub in_flight: i32,
+    #[prost(string, tag = "9")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Measurement {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub ms: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplayRequest {

@@ -6,11 +6,14 @@
 //! | `key`, `settings` | conversions of names, errors and settings |
 //! | `subscription`, `offsets` | the stored definition, and the place where its feed starts |
 //! | `admin`, `replay`, `info` | create, update and delete; replay parked events; describe |
-//! | `read` | one consumer, with its `membership`, `deliveries` and `dispatch` strategy |
+//! | `read` | one consumer, with its `membership`, `deliveries`, `credit` and `dispatch` strategy |
+//! | `connections` | the consumers of all nodes, with their statistics |
 //! | `freshness` | skips the events that were deleted after the feed copied them |
 //! | `parked` | the dead-letter queue as a stream |
 
 mod admin;
+mod connections;
+mod credit;
 mod deliveries;
 mod dispatch;
 mod freshness;
@@ -27,20 +30,23 @@ mod subscription;
 use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_broker::Session;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::admin::Admin;
+use self::connections::{Caller, Connections};
 use self::dispatch::Turns;
 use self::key::Key;
+use self::subscription::Subscription;
 use crate::authentication::session;
 use crate::error::{missing, status};
 use crate::gateway::Gateway;
 use crate::wire::Empty;
 use crate::wire::persistent::persistent_subscriptions_server::PersistentSubscriptions;
 use crate::wire::persistent::{
-    DefineRequest, DeleteRequest, InfoRequest, InfoResponse, ListRequest, ListResponse,
+    DefineRequest, DeleteRequest, Info, InfoRequest, InfoResponse, ListRequest, ListResponse,
     ReadRequest, ReadResponse, ReplayRequest,
 };
 
@@ -52,16 +58,26 @@ const DESCRIPTIONS_MAX: usize = 16;
 pub(crate) struct Service {
     gateway: Arc<Gateway>,
     turns: Arc<Turns>,
+    connections: Arc<Connections>,
 }
 
 impl Service {
     pub(crate) fn new(gateway: Arc<Gateway>) -> Self {
-        Self { gateway, turns: Arc::default() }
+        let connections = Connections::serve(&gateway.broker);
+        Self { gateway, turns: Arc::default(), connections }
     }
 
     fn admin<T>(&self, request: &Request<T>) -> Result<Admin, Status> {
         Ok(Admin { session: session(request)?, store: self.gateway.store.clone() })
     }
+}
+
+/// Describes a subscription and its connections.
+async fn describe(gateway: Arc<Gateway>, session: Session, subscription: Subscription) -> Info {
+    let (store, queue) = (gateway.store.clone(), subscription.queue.clone());
+    let mut info = Box::pin(info::describe(session.clone(), store, subscription)).await;
+    connections::describe(&gateway.broker, &session, &queue, &mut info).await;
+    info
 }
 
 /// Runs a change of several steps to its end, even if the client cancels the call.
@@ -100,8 +116,9 @@ impl PersistentSubscriptions for Service {
     ) -> Result<Response<Self::ReadStream>, Status> {
         let (session, store) = (session(&request)?, self.gateway.store.clone());
         let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
-        let turns = Arc::clone(&self.turns);
-        tokio::spawn(read::serve(session, store, turns, request.into_inner().boxed(), responses));
+        let (turns, caller) = (Arc::clone(&self.turns), Caller::of(&request, &self.connections));
+        let requests = request.into_inner().boxed();
+        tokio::spawn(read::serve(session, store, turns, caller, requests, responses));
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
@@ -113,7 +130,7 @@ impl PersistentSubscriptions for Service {
         let options = request.into_inner().options.ok_or_else(|| missing("options"))?;
         let key = Key::new(options.stream.as_ref(), options.all.is_some(), options.group)?;
         let found = subscription::find(&session, &store, &key).await?;
-        let info = info::describe(session, store, found).await;
+        let info = describe(Arc::clone(&self.gateway), session, found).await;
         Ok(Response::new(InfoResponse { info: Some(info) }))
     }
 
@@ -138,8 +155,9 @@ impl PersistentSubscriptions for Service {
         if let Some(stream) = source.filter(|_| all.is_empty()) {
             return Err(Key { stream, group: String::new() }.not_found());
         }
-        let describe = move |one| info::describe(session.clone(), store.clone(), one);
-        let described = stream::iter(all).map(describe).buffered(DESCRIPTIONS_MAX);
+        let gateway = Arc::clone(&self.gateway);
+        let describe_one = move |one| describe(Arc::clone(&gateway), session.clone(), one);
+        let described = stream::iter(all).map(describe_one).buffered(DESCRIPTIONS_MAX);
         Ok(Response::new(ListResponse { subscriptions: described.collect().await }))
     }
 

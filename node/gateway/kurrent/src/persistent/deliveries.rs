@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tokio::time::Instant;
 use uuid::Uuid;
 
 #[derive(Debug)]
 struct Lease {
     receipt: String,
     until_ms: i64,
-    is_sent: bool,
+    sent_at: Option<Instant>,
 }
 
 /// The leases by event id and position; events of different streams can have the same id. Each
@@ -21,6 +22,15 @@ impl Deliveries {
         self.0.is_empty()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns the time at which the client got the event with this id.
+    pub(super) fn sent_at(&self, id: Uuid) -> Option<Instant> {
+        self.0.get(&(id, self.sent(id)?))?.sent_at
+    }
+
     /// Adds a delivery. Returns the receipt of an earlier one, whose lease must have expired.
     pub(super) fn insert(
         &mut self,
@@ -29,7 +39,7 @@ impl Deliveries {
         receipt: String,
         until_ms: i64,
     ) -> Option<String> {
-        let lease = Lease { receipt, until_ms, is_sent: false };
+        let lease = Lease { receipt, until_ms, sent_at: None };
         self.0.insert((id, position), lease).map(|lease| lease.receipt)
     }
 
@@ -58,7 +68,7 @@ impl Deliveries {
     /// Lets the client settle an event. Returns false if its lease has expired.
     pub(super) fn mark_sent(&mut self, id: Uuid, position: u64) -> bool {
         let Some(lease) = self.0.get_mut(&(id, position)) else { return false };
-        lease.is_sent = true;
+        lease.sent_at = Some(Instant::now());
         true
     }
 
@@ -71,7 +81,7 @@ impl Deliveries {
     /// Returns the position of the sent event with this id.
     fn sent(&self, id: Uuid) -> Option<u64> {
         let mut leases = self.0.range((id, 0)..=(id, u64::MAX));
-        leases.find(|(_, lease)| lease.is_sent).map(|((_, position), _)| *position)
+        leases.find(|(_, lease)| lease.sent_at.is_some()).map(|((_, position), _)| *position)
     }
 
     /// Removes the events whose leases have expired, and returns their receipts.

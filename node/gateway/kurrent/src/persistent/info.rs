@@ -7,8 +7,7 @@ use kontiki_broker::{Error, Session};
 use super::offsets;
 use super::settings::place;
 use super::subscription::Subscription;
-use crate::wire::Empty;
-use crate::wire::persistent::Info;
+use crate::wire::persistent::{Connection, Info};
 
 /// Describes a subscription. It never fails, so that one unavailable queue does not fail a list.
 pub(super) async fn describe(session: Session, store: String, subscription: Subscription) -> Info {
@@ -28,7 +27,7 @@ async fn add_counts(
     let queue = session.describe_queue(&subscription.queue).await?;
     let parked = session.describe_queue(&subscription.definition.parked).await?;
     let small = |count: u64| i32::try_from(count).unwrap_or(i32::MAX);
-    info.connections = vec![Empty {}; queue.consumers as usize];
+    info.connections = vec![Connection::default(); queue.consumers as usize];
     info.delivered_total = queue.totals.delivered.cast_signed();
     info.waiting = small(queue.available + queue.scheduled);
     info.in_flight = small(queue.leased);

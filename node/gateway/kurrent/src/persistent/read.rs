@@ -2,7 +2,7 @@
 //!
 //! The consumer's buffer size is its credit. Every delivery ends with one settlement, by the client
 //! or after the timeout, whose result returns the credit. A retried event is therefore back in the
-//! queue before the next one is received.
+//! queue before the next one is received. [`Credit`] keeps it from overtaking earlier ones.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,6 +19,8 @@ use tokio::time::MissedTickBehavior;
 use tonic::Status;
 use uuid::Uuid;
 
+use super::connections::{Caller, Registration};
+use super::credit::Credit;
 use super::deliveries::Deliveries;
 use super::dispatch::{Dispatch, Turns};
 use super::freshness::Freshness;
@@ -49,6 +51,7 @@ pub(super) async fn serve(
     session: Session,
     store: String,
     turns: Arc<Turns>,
+    caller: Caller,
     mut requests: Requests,
     responses: ResponseSender,
 ) {
@@ -63,17 +66,20 @@ pub(super) async fn serve(
         Ok(joined) => joined,
         Err(error) => return report(&responses, Err(error)).await,
     };
-    let mut reader = Reader::new(&member, &store, &turns, rank, &options);
+    let mut reader = Reader::new(&member, &store, &turns, caller, rank, &options);
     let result = tokio::select! {
         biased;
         error = session.ended() => Err(status(error)),
         error = member.dropped() => Err(error),
         error = member.renew() => Err(error),
-        result = Box::pin(reader.run(options.buffer_size, &mut requests, &responses)) => result,
+        result = Box::pin(reader.run(&mut requests, &responses)) => result,
     };
+    let Reader { mut consumer, mut credit, registration, .. } = reader;
+    drop(registration);
+    consumer.settle(credit.release(true));
     let leave = Box::pin(async {
         // A disconnection uses up no retry.
-        reader.consumer.leave(false).await;
+        consumer.leave(false).await;
         drop(shutdown_guard);
     });
     future::join(report(&responses, result), leave).await;
@@ -122,6 +128,8 @@ struct Reader<'a> {
     store: &'a str,
     form: UuidForm,
     consumer: Consumer<Dispatch>,
+    credit: Credit,
+    registration: Registration,
     deliveries: Deliveries,
     freshness: Freshness,
     /// The events of the last receive that are not sent yet, with their ids and retry counts.
@@ -133,6 +141,7 @@ impl<'a> Reader<'a> {
         member: &'a Member,
         store: &'a str,
         turns: &Turns,
+        caller: Caller,
         rank: i32,
         options: &ReadOptions,
     ) -> Self {
@@ -140,11 +149,14 @@ impl<'a> Reader<'a> {
         let strategy = member.subscription.definition.settings.strategy;
         let resolves_links = member.subscription.definition.settings.resolve_links;
         let dispatch = Dispatch::new(member.session.clone(), strategy, rank, turns, queue);
+        let buffer_size = u32::try_from(options.buffer_size).unwrap_or(0).clamp(1, CREDIT_MAX);
         Self {
             member,
             store,
             form: UuidForm::requested(options.uuid_option),
             consumer: Consumer::new(dispatch, Arc::clone(&member.attachment), None),
+            credit: Credit::new(buffer_size),
+            registration: caller.register(member, buffer_size),
             deliveries: Deliveries::default(),
             freshness: Freshness { resolves_links, ..Freshness::default() },
             unsent: VecDeque::new(),
@@ -153,12 +165,9 @@ impl<'a> Reader<'a> {
 
     async fn run(
         &mut self,
-        buffer_size: i32,
         requests: &mut Requests,
         responses: &ResponseSender,
     ) -> Result<(), Status> {
-        let credit = u32::try_from(buffer_size).unwrap_or(0).clamp(1, CREDIT_MAX);
-        self.consumer.add_credit(credit).map_err(status)?;
         let member = self.member;
         let store = member.session.event_visibility(self.store, &[]).await.map_err(status)?;
         self.freshness.head = store.head;
@@ -172,6 +181,9 @@ impl<'a> Reader<'a> {
         expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let backpressure = Backpressure::default();
         loop {
+            self.release_retries().await;
+            self.consumer.add_credit(self.credit.grant()).map_err(status)?;
+            self.registration.set_in_flight(self.deliveries.len());
             let (is_drained, may_settle) = (self.unsent.is_empty(), self.consumer.may_settle());
             let unsent = self.unsent.iter();
             let unsent = unsent.map(|(id, event, _)| (*id, &*event.content.stream, event.position));
@@ -184,7 +196,7 @@ impl<'a> Reader<'a> {
                     None => return Ok(()),
                 },
                 () = responses.closed() => return Ok(()),
-                _ = expiry.tick(), if !self.deliveries.is_empty() => {
+                _ = expiry.tick(), if !self.deliveries.is_empty() || self.credit.is_holding() => {
                     let expired = self.deliveries.take_expired(member.session.time_ms());
                     self.settle(expired, RETRY, None);
                 }
@@ -199,10 +211,25 @@ impl<'a> Reader<'a> {
                         && self.deliveries.mark_sent(id, event.position)
                     {
                         let resolved = resolve(member, self.store, event).await?;
+                        self.registration.count_delivery();
                         backpressure.send(permit, response(resolved, retries, self.form));
                     }
                 }
             }
+        }
+    }
+
+    /// Releases the held retries that are due, or all if the queue has no event to precede them.
+    async fn release_retries(&mut self) {
+        self.consumer.settle(self.credit.release(false));
+        if !self.credit.is_holding() || self.credit.backlog > 0 {
+            return;
+        }
+        let Member { session, subscription, .. } = self.member;
+        let described = Box::pin(session.describe_queue(&subscription.queue)).await;
+        self.credit.backlog = described.map_or(0, |queue| queue.available);
+        if self.credit.backlog == 0 {
+            self.consumer.settle(self.credit.release(true));
         }
     }
 
@@ -214,13 +241,14 @@ impl<'a> Reader<'a> {
                 if !self.consumer.has_credit() {
                     self.freshness.full_ms = self.member.session.time_ms();
                 }
-                let count = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);
-                self.consumer.add_credit(count).map_err(status)
+                self.credit.on_completed(outcomes.len());
+                Ok(())
             }
         }
     }
 
     async fn on_received(&mut self, messages: Vec<Message>) -> Result<(), Status> {
+        self.credit.on_received(messages.len());
         let (member, store) = (self.member, self.store);
         let revision_min = member.subscription.definition.revision_min;
         let projection = member.subscription.key().projection();
@@ -266,12 +294,25 @@ impl<'a> Reader<'a> {
             }
             Some(read_request::Content::Options(_)) | None => return Err(missing("ack or nack")),
         };
-        let mut receipts = Vec::new();
+        let (member, mut receipts) = (self.member, Vec::new());
+        let settings = &member.subscription.definition.settings;
         for id in &ids {
+            let id = id::decode(Some(id))?;
+            if settings.extra_statistics
+                && let Some(sent_at) = self.deliveries.sent_at(id)
+            {
+                self.registration.record_timing(sent_at.elapsed());
+            }
             // An unknown id is not an error: its event may have timed out.
-            receipts.extend(self.deliveries.take(id::decode(Some(id))?));
+            receipts.extend(self.deliveries.take(id));
         }
-        self.settle(receipts, action, cause.as_ref());
+        // A pinned stream gets no new event while one awaits its retry, so a hold would only delay.
+        if matches!(action, Action::Release { .. }) && !settings.is_pinned() {
+            let settle = |receipt| Settle { receipt, action, cause: cause.clone() };
+            self.credit.hold(receipts.into_iter().map(settle).collect());
+        } else {
+            self.settle(receipts, action, cause.as_ref());
+        }
         Ok(())
     }
 
@@ -281,6 +322,7 @@ impl<'a> Reader<'a> {
         action: Action,
         cause: Option<&Arc<FailureReason>>,
     ) {
+        self.credit.on_started(receipts.len());
         let settle = |receipt| Settle { receipt, action, cause: cause.cloned() };
         self.consumer.settle(receipts.into_iter().map(settle).collect());
     }

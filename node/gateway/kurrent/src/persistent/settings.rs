@@ -75,8 +75,8 @@ pub(super) struct Settings {
     pub(super) consumers_max: i32,
     timeout_ms: i32,
     retries_max: i32,
+    pub(super) extra_statistics: bool,
     // The other settings have no effect, but clients read them back.
-    extra_statistics: bool,
     checkpoint_ms: i32,
     checkpoint_count_min: i32,
     checkpoint_count_max: i32,

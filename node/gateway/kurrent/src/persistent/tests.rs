@@ -1,5 +1,7 @@
 //! Deliveries and parked streams of a subscription, and projected streams, on a node.
 
+mod consumers;
+
 use std::time::Duration;
 
 use kontiki_broker::access::{Credentials, NewUser};
@@ -80,9 +82,14 @@ impl Fixture {
     }
 
     async fn connect(&self, buffer_size: i32) -> Consumer {
+        self.connect_as(Caller::default(), buffer_size).await
+    }
+
+    async fn connect_as(&self, caller: Caller, buffer_size: i32) -> Consumer {
         let ((requests, incoming), (outgoing, responses)) = (mpsc::channel(16), mpsc::channel(16));
         let (session, incoming) = (self.session.clone(), ReceiverStream::new(incoming).boxed());
-        tokio::spawn(read::serve(session, STORE.to_owned(), Arc::default(), incoming, outgoing));
+        let (store, turns) = (STORE.to_owned(), Arc::default());
+        tokio::spawn(read::serve(session, store, turns, caller, incoming, outgoing));
         let mut consumer = Consumer { requests, responses };
         let (stream, group) = (Some(wire_name(self.key.source_name())), "g".to_owned());
         let options =
