@@ -4338,6 +4338,16 @@ pub mod feeds_server {
             tonic::Response<crate::v1::DescribeFeedResponse>,
             tonic::Status,
         >> + std::marker::Send;
+        /// Omits the record at which a feed is paused because the queue refuses it as invalid or too
+        /// large. Fails with FAILED_PRECONDITION unless the feed is paused at exactly that record, so a
+        /// repeated call never skips another one. The record stays in its topic.
+        fn skip_feed_record(
+            &self,
+            request: tonic::Request<crate::v1::SkipFeedRecordRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SkipFeedRecordResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
     /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
@@ -4498,6 +4508,51 @@ pub mod feeds_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeFeedSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Feeds/SkipFeedRecord" => {
+                    #[allow(non_camel_case_types)]
+                    struct SkipFeedRecordSvc<T: Feeds>(pub Arc<T>);
+                    impl<
+                        T: Feeds,
+                    > tonic::server::UnaryService<crate::v1::SkipFeedRecordRequest>
+                    for SkipFeedRecordSvc<T> {
+                        type Response = crate::v1::SkipFeedRecordResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::SkipFeedRecordRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Feeds>::skip_feed_record(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SkipFeedRecordSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -5866,6 +5921,7 @@ pub mod schemas_server {
     /// * "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
     ///  JSON value to that version with the subject's converters. The result is plain JSON.
     /// * "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
+    ///  With "json-decimals", an Avro decimal is a string such as "12.30" instead of base64.
     ///
     /// A value that cannot be converted or decoded is returned unchanged, with the reason in the header
     /// "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
@@ -10454,6 +10510,173 @@ pub mod queue_client {
             let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Peek");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Peek"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated client implementations.
+pub mod feeds_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
+    /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    /// `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
+    ///
+    /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",
+    /// "kontiki.source.partition", "kontiki.source.offset" and "kontiki.source.timestamp". In a FIFO
+    /// queue, the record's key determines the message group, so the events of a stream stay in order.
+    /// A tombstone becomes an empty body with the header "kontiki.source.tombstone".
+    #[derive(Debug, Clone)]
+    pub struct FeedsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> FeedsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> FeedsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            FeedsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a feed. The queue must exist.
+        pub async fn create_feed(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::CreateFeedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CreateFeedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Feeds/CreateFeed",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Feeds", "CreateFeed"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a feed's definition and progress.
+        pub async fn describe_feed(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::DescribeFeedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DescribeFeedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Feeds/DescribeFeed",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Feeds", "DescribeFeed"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Omits the record at which a feed is paused because the queue refuses it as invalid or too
+        /// large. Fails with FAILED_PRECONDITION unless the feed is paused at exactly that record, so a
+        /// repeated call never skips another one. The record stays in its topic.
+        pub async fn skip_feed_record(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::SkipFeedRecordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SkipFeedRecordResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Feeds/SkipFeedRecord",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Feeds", "SkipFeedRecord"));
             self.inner.unary(req, path, codec).await
         }
     }

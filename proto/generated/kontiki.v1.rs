@@ -9026,6 +9026,25 @@ pub struct DescribeFeedResponse {
     #[prost(message, repeated, tag = "3")]
     pub partitions: ::prost::alloc::vec::Vec<FeedPartition>,
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkipFeedRecordRequest {
+    /// Subscription name.
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+    /// Topic name.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Partition number.
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// The record's offset.
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkipFeedRecordResponse {}
 /// The progress of a feed in one partition.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12115,6 +12134,10 @@ pub struct SchemaConfig {
     /// The registry's id counter: new schemas get higher ids.
     #[prost(uint32, tag = "6")]
     pub last_id: u32,
+    /// The settings for data contracts that are set on this subject, or on the registry, as a JSON
+    /// object with the names of the REST API, such as "defaultRuleSet". Absent: none.
+    #[prost(string, optional, tag = "7")]
+    pub own_contract: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12145,6 +12168,10 @@ pub struct AlterSchemaConfigRequest {
     /// for the registry, and only in the mode IMPORT, which the same request may set.
     #[prost(uint32, optional, tag = "6")]
     pub last_id: ::core::option::Option<u32>,
+    /// The settings for data contracts to change, in the form of `SchemaConfig.own_contract`. A null
+    /// member resets its setting. Absent: unchanged. Requires feature level 9.
+    #[prost(string, optional, tag = "7")]
+    pub contract: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Converts JSON messages from one version to another. A message's version is its header "version",
 /// else its member "version", else "1.0".
@@ -12239,6 +12266,7 @@ pub mod schemas_client {
     /// * "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
     ///  JSON value to that version with the subject's converters. The result is plain JSON.
     /// * "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
+    ///  With "json-decimals", an Avro decimal is a string such as "12.30" instead of base64.
     ///
     /// A value that cannot be converted or decoded is returned unchanged, with the reason in the header
     /// "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
@@ -12721,6 +12749,7 @@ pub mod schemas_server {
     /// * "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
     ///  JSON value to that version with the subject's converters. The result is plain JSON.
     /// * "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
+    ///  With "json-decimals", an Avro decimal is a string such as "12.30" instead of base64.
     ///
     /// A value that cannot be converted or decoded is returned unchanged, with the reason in the header
     /// "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.

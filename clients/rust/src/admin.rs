@@ -3,6 +3,7 @@
 use kontiki_proto::{latest, v1};
 use latest::access_client::AccessClient as LatestAccessClient;
 use latest::cluster_client::ClusterClient as LatestClusterClient;
+use latest::feeds_client::FeedsClient as LatestFeedsClient;
 use latest::log_client::LogClient as LatestLogClient;
 use latest::topics_client::TopicsClient as LatestTopicsClient;
 use v1::access_client::AccessClient;
@@ -115,6 +116,8 @@ calls! {
     LatestLogClient Always list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
     /// Gives up a record batch of which no replica has an intact copy.
     LatestLogClient IfNoEffect skip_damaged(SkipDamagedRequest) -> SkipDamagedResponse;
+    /// Omits the record at which a feed is paused because its queue refuses that record.
+    LatestFeedsClient IfNoEffect skip_feed_record(SkipFeedRecordRequest) -> SkipFeedRecordResponse;
 }
 
 calls! {
@@ -136,8 +139,6 @@ calls! {
     FeedsClient IfNoEffect create_feed(CreateFeedRequest) -> CreateFeedResponse;
     /// Returns the definition and progress of a feed.
     FeedsClient Always describe_feed(DescribeFeedRequest) -> DescribeFeedResponse;
-    /// Omits the record at which a feed is paused because its queue refuses that record.
-    FeedsClient IfNoEffect skip_feed_record(SkipFeedRecordRequest) -> SkipFeedRecordResponse;
 
     /// Adds a schema to a subject as its next version, or returns the version that already has it.
     SchemasClient Always register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse;

@@ -132,7 +132,7 @@ async fn skip(admin: &Admin, args: SkipArgs, json: bool) -> Result<(), CommandEr
     request.subscription.clone_from(&subscription);
     request.topic.clone_from(&topic);
     (request.partition, request.offset) = (partition, offset);
-    admin.skip_feed_record(request).await?;
+    admin.latest().skip_feed_record(request).await?;
     let text = format!("Skipped record {topic}/{partition}/{offset} for {subscription}");
     print_result(json, &text, || {
         json!({

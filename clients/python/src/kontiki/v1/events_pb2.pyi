@@ -165,7 +165,8 @@ class Event(google.protobuf.message.Message):
     removal: builtins.int
     """0 for a stored event. Otherwise this is a placeholder for a removed event, which only a
     `complete` selection returns, and the value is the number of the store's removal that included
-    it. A placeholder has only the stream, type, revision, position and time.
+    it. A placeholder has only the stream, type, revision, position and time. That of an event
+    which was lost to disk damage has the type `$lost` and the highest possible value.
     """
     @property
     def tags(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:

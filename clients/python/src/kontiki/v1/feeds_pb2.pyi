@@ -103,6 +103,44 @@ class DescribeFeedResponse(google.protobuf.message.Message):
 global___DescribeFeedResponse = DescribeFeedResponse
 
 @typing.final
+class SkipFeedRecordRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    SUBSCRIPTION_FIELD_NUMBER: builtins.int
+    TOPIC_FIELD_NUMBER: builtins.int
+    PARTITION_FIELD_NUMBER: builtins.int
+    OFFSET_FIELD_NUMBER: builtins.int
+    subscription: builtins.str
+    """Subscription name."""
+    topic: builtins.str
+    """Topic name."""
+    partition: builtins.int
+    """Partition number."""
+    offset: builtins.int
+    """The record's offset."""
+    def __init__(
+        self,
+        *,
+        subscription: builtins.str = ...,
+        topic: builtins.str = ...,
+        partition: builtins.int = ...,
+        offset: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["offset", b"offset", "partition", b"partition", "subscription", b"subscription", "topic", b"topic"]) -> None: ...
+
+global___SkipFeedRecordRequest = SkipFeedRecordRequest
+
+@typing.final
+class SkipFeedRecordResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+
+global___SkipFeedRecordResponse = SkipFeedRecordResponse
+
+@typing.final
 class FeedPartition(google.protobuf.message.Message):
     """The progress of a feed in one partition."""
 

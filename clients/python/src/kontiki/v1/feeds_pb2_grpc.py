@@ -32,6 +32,11 @@ class FeedsStub(object):
                 request_serializer=kontiki_dot_v1_dot_feeds__pb2.DescribeFeedRequest.SerializeToString,
                 response_deserializer=kontiki_dot_v1_dot_feeds__pb2.DescribeFeedResponse.FromString,
                 )
+        self.SkipFeedRecord = channel.unary_unary(
+                '/kontiki.v1.Feeds/SkipFeedRecord',
+                request_serializer=kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordResponse.FromString,
+                )
 
 
 class FeedsServicer(object):
@@ -59,6 +64,15 @@ class FeedsServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SkipFeedRecord(self, request, context):
+        """Omits the record at which a feed is paused because the queue refuses it as invalid or too
+        large. Fails with FAILED_PRECONDITION unless the feed is paused at exactly that record, so a
+        repeated call never skips another one. The record stays in its topic.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_FeedsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -71,6 +85,11 @@ def add_FeedsServicer_to_server(servicer, server):
                     servicer.DescribeFeed,
                     request_deserializer=kontiki_dot_v1_dot_feeds__pb2.DescribeFeedRequest.FromString,
                     response_serializer=kontiki_dot_v1_dot_feeds__pb2.DescribeFeedResponse.SerializeToString,
+            ),
+            'SkipFeedRecord': grpc.unary_unary_rpc_method_handler(
+                    servicer.SkipFeedRecord,
+                    request_deserializer=kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -121,5 +140,22 @@ class Feeds(object):
         return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Feeds/DescribeFeed',
             kontiki_dot_v1_dot_feeds__pb2.DescribeFeedRequest.SerializeToString,
             kontiki_dot_v1_dot_feeds__pb2.DescribeFeedResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def SkipFeedRecord(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Feeds/SkipFeedRecord',
+            kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordRequest.SerializeToString,
+            kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)

@@ -41,6 +41,15 @@ class FeedsStub:
     ]
     """Returns a feed's definition and progress."""
 
+    SkipFeedRecord: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.feeds_pb2.SkipFeedRecordRequest,
+        kontiki.v1.feeds_pb2.SkipFeedRecordResponse,
+    ]
+    """Omits the record at which a feed is paused because the queue refuses it as invalid or too
+    large. Fails with FAILED_PRECONDITION unless the feed is paused at exactly that record, so a
+    repeated call never skips another one. The record stays in its topic.
+    """
+
 class FeedsAsyncStub:
     """A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
     a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
@@ -63,6 +72,15 @@ class FeedsAsyncStub:
         kontiki.v1.feeds_pb2.DescribeFeedResponse,
     ]
     """Returns a feed's definition and progress."""
+
+    SkipFeedRecord: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.feeds_pb2.SkipFeedRecordRequest,
+        kontiki.v1.feeds_pb2.SkipFeedRecordResponse,
+    ]
+    """Omits the record at which a feed is paused because the queue refuses it as invalid or too
+    large. Fails with FAILED_PRECONDITION unless the feed is paused at exactly that record, so a
+    repeated call never skips another one. The record stays in its topic.
+    """
 
 class FeedsServicer(metaclass=abc.ABCMeta):
     """A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
@@ -90,5 +108,16 @@ class FeedsServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.feeds_pb2.DescribeFeedResponse, collections.abc.Awaitable[kontiki.v1.feeds_pb2.DescribeFeedResponse]]:
         """Returns a feed's definition and progress."""
+
+    @abc.abstractmethod
+    def SkipFeedRecord(
+        self,
+        request: kontiki.v1.feeds_pb2.SkipFeedRecordRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.feeds_pb2.SkipFeedRecordResponse, collections.abc.Awaitable[kontiki.v1.feeds_pb2.SkipFeedRecordResponse]]:
+        """Omits the record at which a feed is paused because the queue refuses it as invalid or too
+        large. Fails with FAILED_PRECONDITION unless the feed is paused at exactly that record, so a
+        repeated call never skips another one. The record stays in its topic.
+        """
 
 def add_FeedsServicer_to_server(servicer: FeedsServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

@@ -512,6 +512,7 @@ class SchemaConfig(google.protobuf.message.Message):
     OWN_COMPATIBILITY_FIELD_NUMBER: builtins.int
     OWN_NORMALIZE_FIELD_NUMBER: builtins.int
     LAST_ID_FIELD_NUMBER: builtins.int
+    OWN_CONTRACT_FIELD_NUMBER: builtins.int
     compatibility: builtins.str
     """NONE, BACKWARD, FORWARD or FULL; or one of the last three followed by _TRANSITIVE."""
     mode: builtins.str
@@ -524,6 +525,10 @@ class SchemaConfig(google.protobuf.message.Message):
     """The same for `normalize`."""
     last_id: builtins.int
     """The registry's id counter: new schemas get higher ids."""
+    own_contract: builtins.str
+    """The settings for data contracts that are set on this subject, or on the registry, as a JSON
+    object with the names of the REST API, such as "defaultRuleSet". Absent: none.
+    """
     def __init__(
         self,
         *,
@@ -533,11 +538,14 @@ class SchemaConfig(google.protobuf.message.Message):
         own_compatibility: builtins.str | None = ...,
         own_normalize: builtins.bool | None = ...,
         last_id: builtins.int = ...,
+        own_contract: builtins.str | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_own_compatibility", b"_own_compatibility", "_own_normalize", b"_own_normalize", "own_compatibility", b"own_compatibility", "own_normalize", b"own_normalize"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_own_compatibility", b"_own_compatibility", "_own_normalize", b"_own_normalize", "compatibility", b"compatibility", "last_id", b"last_id", "mode", b"mode", "normalize", b"normalize", "own_compatibility", b"own_compatibility", "own_normalize", b"own_normalize"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_own_compatibility", b"_own_compatibility", "_own_contract", b"_own_contract", "_own_normalize", b"_own_normalize", "own_compatibility", b"own_compatibility", "own_contract", b"own_contract", "own_normalize", b"own_normalize"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_own_compatibility", b"_own_compatibility", "_own_contract", b"_own_contract", "_own_normalize", b"_own_normalize", "compatibility", b"compatibility", "last_id", b"last_id", "mode", b"mode", "normalize", b"normalize", "own_compatibility", b"own_compatibility", "own_contract", b"own_contract", "own_normalize", b"own_normalize"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_own_compatibility", b"_own_compatibility"]) -> typing.Literal["own_compatibility"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_own_contract", b"_own_contract"]) -> typing.Literal["own_contract"] | None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_own_normalize", b"_own_normalize"]) -> typing.Literal["own_normalize"] | None: ...
 
@@ -569,6 +577,7 @@ class AlterSchemaConfigRequest(google.protobuf.message.Message):
     FORCE_FIELD_NUMBER: builtins.int
     NORMALIZE_FIELD_NUMBER: builtins.int
     LAST_ID_FIELD_NUMBER: builtins.int
+    CONTRACT_FIELD_NUMBER: builtins.int
     subject: builtins.str
     """Empty: the registry."""
     compatibility: builtins.str
@@ -583,6 +592,10 @@ class AlterSchemaConfigRequest(google.protobuf.message.Message):
     """Raise the id counter to this value, at most 1,610,612,736; a lower value changes nothing. Only
     for the registry, and only in the mode IMPORT, which the same request may set.
     """
+    contract: builtins.str
+    """The settings for data contracts to change, in the form of `SchemaConfig.own_contract`. A null
+    member resets its setting. Absent: unchanged. Requires feature level 9.
+    """
     def __init__(
         self,
         *,
@@ -592,11 +605,14 @@ class AlterSchemaConfigRequest(google.protobuf.message.Message):
         force: builtins.bool = ...,
         normalize: builtins.str | None = ...,
         last_id: builtins.int | None = ...,
+        contract: builtins.str | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_compatibility", b"_compatibility", "_last_id", b"_last_id", "_mode", b"_mode", "_normalize", b"_normalize", "compatibility", b"compatibility", "last_id", b"last_id", "mode", b"mode", "normalize", b"normalize"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_compatibility", b"_compatibility", "_last_id", b"_last_id", "_mode", b"_mode", "_normalize", b"_normalize", "compatibility", b"compatibility", "force", b"force", "last_id", b"last_id", "mode", b"mode", "normalize", b"normalize", "subject", b"subject"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_compatibility", b"_compatibility", "_contract", b"_contract", "_last_id", b"_last_id", "_mode", b"_mode", "_normalize", b"_normalize", "compatibility", b"compatibility", "contract", b"contract", "last_id", b"last_id", "mode", b"mode", "normalize", b"normalize"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_compatibility", b"_compatibility", "_contract", b"_contract", "_last_id", b"_last_id", "_mode", b"_mode", "_normalize", b"_normalize", "compatibility", b"compatibility", "contract", b"contract", "force", b"force", "last_id", b"last_id", "mode", b"mode", "normalize", b"normalize", "subject", b"subject"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_compatibility", b"_compatibility"]) -> typing.Literal["compatibility"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_contract", b"_contract"]) -> typing.Literal["contract"] | None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_last_id", b"_last_id"]) -> typing.Literal["last_id"] | None: ...
     @typing.overload

@@ -14,6 +14,7 @@ class SchemasStub(object):
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
     JSON value to that version with the subject's converters. The result is plain JSON.
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
+    With "json-decimals", an Avro decimal is a string such as "12.30" instead of base64.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
     "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
@@ -96,6 +97,7 @@ class SchemasServicer(object):
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
     JSON value to that version with the subject's converters. The result is plain JSON.
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
+    With "json-decimals", an Avro decimal is a string such as "12.30" instead of base64.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
     "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
@@ -265,6 +267,7 @@ class Schemas(object):
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
     JSON value to that version with the subject's converters. The result is plain JSON.
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
+    With "json-decimals", an Avro decimal is a string such as "12.30" instead of base64.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
     "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.

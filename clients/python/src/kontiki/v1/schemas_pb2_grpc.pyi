@@ -26,6 +26,7 @@ class SchemasStub:
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
       JSON value to that version with the subject's converters. The result is plain JSON.
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
+      With "json-decimals", an Avro decimal is a string such as "12.30" instead of base64.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
     "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
@@ -115,6 +116,7 @@ class SchemasAsyncStub:
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
       JSON value to that version with the subject's converters. The result is plain JSON.
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
+      With "json-decimals", an Avro decimal is a string such as "12.30" instead of base64.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
     "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
@@ -203,6 +205,7 @@ class SchemasServicer(metaclass=abc.ABCMeta):
     - "kontiki-convert-subject" and "kontiki-convert-version", both percent-encoded: convert each
       JSON value to that version with the subject's converters. The result is plain JSON.
     - "kontiki-decode: json": return values and keys in Confluent's wire format as plain JSON.
+      With "json-decimals", an Avro decimal is a string such as "12.30" instead of base64.
 
     A value that cannot be converted or decoded is returned unchanged, with the reason in the header
     "kontiki-convert-error", or in an event's `convert_error`. A fetch must use RECORD_FORMAT_RECORDS.
