@@ -177,6 +177,7 @@ def check_links_and_indexes() -> None:
 
 def check_category_and_type_streams() -> None:
     client.enable_projection("$by_category")
+    client.set_stream_metadata(f"$ce-{unique()}", metadata={"$maxAge": 60})
     category, first, second = unique(), event(unique()), event()
     stream = f"$ce-{category}"
     with raises(exceptions.NotFoundError):
@@ -245,8 +246,6 @@ def check_refusals() -> None:
         client.get_stream("$bc-order")
     with raises(refused, "writes to $ce-"):
         append("$ce-order", ANY, event())
-    with raises(refused, "take no space"):
-        client.set_stream_metadata("$ce-order", metadata={"$maxAge": 60})
     with raises(exceptions.MaximumAppendSizeExceededError, "Max size is 16777216"):
         append(unique(), ANY, *(event(data=bytes(1 << 20)) for _ in range(16)))
 

@@ -5,10 +5,8 @@
 //! append that expects no particular revision is a retry if its first event is stored.
 
 use kontiki_broker::events::event::{METADATA_PREFIX, NewEvent};
-use kontiki_broker::events::limits_in;
 use kontiki_broker::events::request::{
-    Append, AppendOutcome, Appended, Conflict, Expected, IdCheck, LimitChanges, StreamRow,
-    StreamStatus,
+    Append, AppendOutcome, Appended, Conflict, Expected, IdCheck, StreamRow, StreamStatus,
 };
 use kontiki_broker::{Code, Error, Kind, Session};
 use serde_json::Value;
@@ -17,7 +15,6 @@ use tonic::Status;
 use crate::error::{status, unsupported};
 use crate::gateway::Gateway;
 use crate::persistent::parked;
-use crate::projection::Projection;
 
 /// The most events that a store accepts in one append.
 const EVENTS_MAX: usize = 10_000;
@@ -160,17 +157,10 @@ impl Builder {
     }
 }
 
-/// Refuses the events that would have no effect on the stream that they name.
+/// Refuses an event for a stream that cannot have any.
 fn check_supported(event: &NewEvent) -> Result<(), Status> {
     if event.stream == "$all" {
         return Err(Status::invalid_argument("$all is read-only: append to a stream"));
-    }
-    if event.stream.strip_prefix(METADATA_PREFIX).and_then(Projection::of).is_some()
-        && event.data.len() <= METADATA_BYTES_MAX
-        && limits_in(&event.data) != LimitChanges::default()
-    {
-        let feature = "$maxCount, $maxAge and $tb on $ce- and $et- streams";
-        return Err(unsupported(feature, "omit them, because these links take no space"));
     }
     Ok(())
 }
