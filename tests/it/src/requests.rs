@@ -112,6 +112,7 @@ fn put_field(
         // An unknown name would be refused before the permission is checked.
         Type::String if field.name() == "compatibility" => text(b"NONE"),
         Type::String if field.name() == "normalize" => text(b"true"),
+        Type::String if field.name() == "contract" => text(b"{}"),
         Type::String if field.name() == "mode" => text(b"READWRITE"),
         Type::String if field.name() == "transaction_id" => text(TRANSACTION_ID),
         Type::String | Type::Bytes if field.name() == "backup_id" => text(&[b'x'; 16]),

@@ -139,7 +139,7 @@ async fn a_failed_import_can_be_repeated_and_loses_nothing() {
     run(&target, "schema mode --set READONLY", "");
     expect(&target, "schema import -", &export, 4, "READONLY");
     run(&target, "schema mode --reset", "");
-    let broken = export.replace("float", "unknown");
+    let broken = export.replace(r#"\"float\""#, "<float>");
     expect(&target, "schema import -", &broken, 2, "stays in the mode IMPORT");
     let register = "schema register new - --format avro --output json";
     expect(&target, register, r#""string""#, 4, "IMPORT");
@@ -154,6 +154,10 @@ async fn a_failed_import_can_be_repeated_and_loses_nothing() {
     assert_eq!(run(&target, "schema config s", ""), "NONE\n");
     let new: Value = serde_json::from_str(&run(&target, register, r#""string""#)).unwrap();
     assert_eq!(new["id"], 6, "5 was the id of a permanently deleted schema");
+
+    let lenient = Cluster::launch("schema-repeat-lenient", 1, LaunchConfig::default()).await;
+    let unknown = export.replace("float", "unknown");
+    expect(&lenient, "schema import -", &unknown, 0, "is imported, but is not a valid schema");
 
     // A registry that has subjects keeps its settings, and so does a subject with its own.
     run(&target, "schema config --reset", "");

@@ -132,6 +132,7 @@ async fn import_versions(admin: &Admin, lines: &[Line]) -> Result<(), CommandErr
                 let is_shared = count.is_some_and(|count| *count > 1);
                 let label = if is_shared { "" } else { version.label.as_str() };
                 register(admin, version, label).await.map_err(at(*number))?;
+                Box::pin(warn_if_invalid(admin, *number, version)).await;
                 if version.deleted {
                     deleted.push((*number, version, is_shared));
                 } else if is_shared {
@@ -213,6 +214,20 @@ async fn has_version(admin: &Admin, wanted: &Version) -> Result<bool, CommandErr
         found.version.unwrap_or_default();
     let schema = Schema::from_wire(found.schema)?;
     Ok(*wanted == Version { subject, version, id, label, deleted, schema })
+}
+
+/// An import accepts schemas that a registration refuses, so a damaged export would go unnoticed.
+async fn warn_if_invalid(admin: &Admin, number: usize, version: &Version) {
+    let mut request = v1::CheckSchemaRequest::default();
+    (request.subject, request.version) = (version.subject.clone(), version.version);
+    request.schema = Some(version.schema.clone().into_wire());
+    if let Err(error) = admin.check_schema(request).await
+        && error.kind == v1::ErrorKind::Invalid
+    {
+        let text =
+            format!("warning: line {number} is imported, but is not a valid schema: {error}");
+        output::notice(&text);
+    }
 }
 
 async fn register(admin: &Admin, version: &Version, label: &str) -> Result<(), CommandError> {
