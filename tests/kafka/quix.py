@@ -32,7 +32,7 @@ TOTAL = len(KEYS) * COUNT
 PARTITIONS = 3
 # The run takes about three minutes: each worker has a new transactional id, so it waits
 # until the transaction of a killed one times out. This limit only ends a hang.
-TIMEOUT_S = 500
+TIMEOUT_S = 300
 deadline = time.monotonic() + TIMEOUT_S
 
 
