@@ -27,6 +27,7 @@ mod context;
 mod messages;
 mod migration;
 mod partitions;
+mod session;
 mod state;
 mod stored;
 

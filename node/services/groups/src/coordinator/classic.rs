@@ -487,10 +487,13 @@ impl ClassicGroup {
             }
         }
         self.try_complete_join(context);
+        for member in self.members.values_mut() {
+            *context.changed |= member.update_silence(now);
+        }
     }
 
     pub(crate) fn due_ms(&self) -> Option<u64> {
-        let members = self.members.values().filter_map(Member::expires_at);
+        let members = self.members.values().filter_map(Member::due_ms);
         let phase = match self.phase {
             Phase::Empty | Phase::Stable => None,
             Phase::Joining { until, initial_delay: Some((first, _)) } => Some(until.min(first)),

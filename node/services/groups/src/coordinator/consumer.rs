@@ -293,6 +293,9 @@ impl ConsumerGroup {
         // Patterns were validated with the heartbeat that set them.
         self.refresh_topics(context, false).expect("stored patterns are valid");
         self.complete_long_polls(context);
+        for member in self.members.values_mut() {
+            *context.changed |= member.update_silence(now);
+        }
     }
 
     /// Responds to long-polling heartbeats that have timed out or whose epoch or assignment

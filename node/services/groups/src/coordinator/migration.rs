@@ -63,6 +63,7 @@ pub(crate) fn upgrade(
             revoking: owned(&reported),
             target,
             classic_protocols: Some(member.protocols),
+            silence: member.silence,
             ..StoredConsumerMember::default()
         };
         members.insert(id, row);
@@ -83,6 +84,7 @@ pub(crate) fn downgrade(group: StoredConsumer, topics: &dyn Topics) -> StoredCla
             protocols: member.classic_protocols.unwrap_or_default(),
             assignment: encode_assignment(&owned, topics),
             generation: Some(member.epoch),
+            silence: member.silence,
         };
         (id, row)
     };

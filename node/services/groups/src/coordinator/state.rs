@@ -65,7 +65,8 @@ impl Coordinator {
         Self { limits, ..Self::default() }
     }
 
-    /// Restores a coordinator from stored state. Every member's session timeout starts again.
+    /// Restores a coordinator from stored state. Every member's session timeout starts again,
+    /// less its stored silence.
     ///
     /// # Errors
     /// The bytes are corrupt or were written by a newer release.
@@ -146,8 +147,8 @@ impl Coordinator {
         self.check_transactional(by, partitions)
     }
 
-    /// Processes timeouts and topic changes. Call it at the time that [`due_ms`](Self::due_ms)
-    /// returns.
+    /// Processes timeouts and topic changes. Call it after handling requests, and at the time that
+    /// [`due_ms`](Self::due_ms) returns.
     pub fn tick(&mut self, env: &Environment<'_>) {
         let Self { limits, epoch, members, changed, responses } = self;
         let mut context = Context { env, limits, epoch, changed, responses };

@@ -7,6 +7,7 @@ use minicbor::{Decode, Encode};
 
 use crate::coordinator::messages::{MemberInfo, Protocol, Subscription};
 use crate::coordinator::partitions::{OwnedPartitions, Partitions};
+use crate::coordinator::session::Silence;
 
 const VERSION: u8 = 1;
 
@@ -72,6 +73,8 @@ pub(crate) struct StoredClassicMember {
     /// member's generation until the next one begins. Needs feature level 8.
     #[n(5)]
     pub(crate) generation: Option<u32>,
+    #[n(6)]
+    pub(crate) silence: Option<Silence>,
 }
 
 /// The stored state of a consumer group whose partitions the coordinator assigns.
@@ -124,6 +127,8 @@ pub(crate) struct StoredConsumerMember {
     /// The supported protocols of a member that uses the classic protocol. Needs feature level 8.
     #[n(13)]
     pub(crate) classic_protocols: Option<Vec<Protocol>>,
+    #[n(14)]
+    pub(crate) silence: Option<Silence>,
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use crate::coordinator::consumer_protocol::{
 use crate::coordinator::context::{Context, Token, Topics};
 use crate::coordinator::messages::{Committer, GroupRejection, JoinRequest};
 use crate::coordinator::partitions::Partitions;
+use crate::coordinator::session::SessionTimer;
 use crate::coordinator::stored::StoredClassicMember;
 
 /// A member: its stored row and the state that exists only in the coordinator's memory.
@@ -25,7 +26,7 @@ pub(super) struct Member {
     pub(super) joining: Option<Token>,
     /// The member's pending sync request, which waits for the leader's assignments.
     pub(super) syncing: Option<Token>,
-    session_deadline: u64,
+    session: SessionTimer,
 }
 
 impl Member {
@@ -39,6 +40,7 @@ impl Member {
             protocols,
             assignment,
             generation,
+            silence: None,
         };
         let mut member = Self::load(row, now);
         (member.in_generation, member.joining) = (false, Some(token));
@@ -46,9 +48,9 @@ impl Member {
     }
 
     pub(super) fn load(row: StoredClassicMember, now: u64) -> Self {
-        let session_deadline = now + u64::from(row.session_ms);
+        let session = SessionTimer::start(now, row.session_ms, row.silence);
         let (in_generation, is_absent) = (true, false);
-        Self { row, in_generation, is_absent, joining: None, syncing: None, session_deadline }
+        Self { row, in_generation, is_absent, joining: None, syncing: None, session }
     }
 
     pub(super) fn update(&mut self, join: JoinRequest, now: u64) {
@@ -75,17 +77,26 @@ impl Member {
     }
 
     pub(super) fn renew_session(&mut self, now: u64) {
-        self.session_deadline = now + u64::from(self.row.session_ms);
+        self.session = SessionTimer::start(now, self.row.session_ms, None);
     }
 
-    /// Returns the time at which the session expires; `None` while a join or sync is pending.
-    pub(super) fn expires_at(&self) -> Option<u64> {
-        let waits = self.joining.is_some() || self.syncing.is_some();
-        (!waits).then_some(self.session_deadline)
+    /// Returns the session's timer; `None` while a join or sync is pending.
+    fn running_session(&self) -> Option<SessionTimer> {
+        (self.joining.is_none() && self.syncing.is_none()).then_some(self.session)
+    }
+
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.running_session().map(|session| session.due_ms(self.row.silence))
+    }
+
+    /// Updates the row's silence, and returns whether the group must be stored.
+    pub(super) fn update_silence(&mut self, now: u64) -> bool {
+        let silence = self.running_session().and_then(|session| session.silence(now));
+        std::mem::replace(&mut self.row.silence, silence) != silence && self.in_generation
     }
 
     pub(super) fn is_expired(&self, now: u64) -> bool {
-        self.expires_at().is_some_and(|at| at <= now)
+        self.running_session().is_some_and(|session| session.is_expired(now))
     }
 
     /// Returns the member's metadata for `protocol`.

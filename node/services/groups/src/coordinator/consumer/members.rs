@@ -14,13 +14,14 @@ use crate::coordinator::messages::{
     Committer, GroupRejection, Heartbeat, MemberInfo, UnchangedPart,
 };
 use crate::coordinator::partitions::Partitions;
+use crate::coordinator::session::SessionTimer;
 use crate::coordinator::stored::StoredConsumerMember;
 
 /// A member: its stored row and the state that exists only in the coordinator's memory.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) row: StoredConsumerMember,
-    session_deadline: u64,
+    session: SessionTimer,
     /// Deadline by which the member must acknowledge its pending revocations. For a classic member,
     /// also the deadline of a join or sync that it owes.
     pub(super) revoke_until: Option<u64>,
@@ -45,34 +46,34 @@ pub(super) struct LongPoll {
 
 impl Member {
     pub(super) fn load(row: StoredConsumerMember, now: u64) -> Self {
-        let session_deadline = now + u64::from(row.session_ms);
+        let session = SessionTimer::start(now, row.session_ms, row.silence);
         let revokes = !row.revoking.0.is_empty();
         let revoke_until = revokes.then(|| now + u64::from(row.rebalance_ms));
-        Self {
-            row,
-            session_deadline,
-            revoke_until,
-            long_poll: None,
-            recently_assigned: BTreeMap::new(),
-        }
+        Self { row, session, revoke_until, long_poll: None, recently_assigned: BTreeMap::new() }
     }
 
     pub(super) fn record_heartbeat(&mut self, now: u64) {
         let endless = mutant::is(Mutant::GroupKeepsSilent);
-        self.session_deadline =
-            now + u64::from(if endless { u32::MAX } else { self.row.session_ms });
+        let session_ms = if endless { u32::MAX } else { self.row.session_ms };
+        self.session = SessionTimer::start(now, session_ms, None);
+    }
+
+    /// Updates the row's silence, and returns whether it has changed.
+    pub(super) fn update_silence(&mut self, now: u64) -> bool {
+        let silence = self.session.silence(now).filter(|_| self.long_poll.is_none());
+        std::mem::replace(&mut self.row.silence, silence) != silence
     }
 
     /// Whether the session has timed out, or the member did not revoke partitions in time.
     pub(super) fn has_expired(&self, now: u64) -> bool {
-        let silent = self.long_poll.is_none() && self.session_deadline <= now;
+        let silent = self.long_poll.is_none() && self.session.is_expired(now);
         silent || self.revoke_until.is_some_and(|until| until <= now)
     }
 
     pub(super) fn due_ms(&self) -> u64 {
-        let record_heartbeat =
-            self.long_poll.as_ref().map_or(self.session_deadline, |long_poll| long_poll.until);
-        self.revoke_until.map_or(record_heartbeat, |until| until.min(record_heartbeat))
+        let session = self.session.due_ms(self.row.silence);
+        let due = self.long_poll.as_ref().map_or(session, |long_poll| long_poll.until);
+        self.revoke_until.map_or(due, |until| until.min(due))
     }
 
     /// Starts the rebalance timeout, unless it is running.

@@ -172,6 +172,22 @@ fn failover_does_not_cause_a_rebalance() {
 }
 
 #[test]
+fn failover_keeps_half_a_session_of_silence_until_the_next_heartbeat() {
+    let (mut group, live, _dead) = stable_pair();
+    group.advance(6_000);
+    assert_eq!(group.call(heartbeat(&live)), Ok(CoordinatorResponse::Done));
+    group.with(|coordinator, env| coordinator.tick(env));
+    group.fail_over();
+    let members = |group: &Group| group.coordinator.describe().members.len();
+    group.advance(4_999);
+    assert_eq!(members(&group), 2);
+    group.advance(1);
+    assert_eq!(members(&group), 1);
+    group.advance(4_999);
+    assert_eq!(group.call(heartbeat(&live)), Err(GroupRejection::Rebalancing));
+}
+
+#[test]
 fn failover_during_a_rebalance_restarts_it() {
     let (mut group, first, second) = stable_pair();
     let leaving = LeavingMember { member: second.member, instance: None };

@@ -396,6 +396,19 @@ fn a_new_session_timeout_applies_from_the_next_heartbeat_and_after_a_failover() 
 }
 
 #[test]
+fn failover_keeps_half_a_session_of_silence() {
+    let (mut group, mut ann) = (Group::new(), Client::default());
+    group.coordinator.set_timeouts(60_000, 1_000);
+    send_heartbeat(&mut group, &mut ann);
+    group.advance(40_000);
+    group.fail_over();
+    group.advance(29_999);
+    assert!(!group.coordinator.is_empty());
+    group.advance(1);
+    assert!(group.coordinator.is_empty());
+}
+
+#[test]
 fn a_grpc_member_keeps_the_session_timeout_that_it_connected_with() {
     let mut group = Group::new();
     let mut ann = Client { connection: Some(0), ..Client::default() };

@@ -1,0 +1,46 @@
+//! The session timer of a member.
+//!
+//! Heartbeats are not stored, so a new coordinator must start every session again. Each leader
+//! change would then keep a dead member's partitions unread for another session timeout. To halve
+//! that delay, the coordinator stores which members have been silent for half of their session.
+
+use minicbor::{Decode, Encode};
+
+/// The stored part of a session that passed without a heartbeat. Older releases ignore it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct Silence {
+    #[n(0)]
+    ms: u32,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SessionTimer {
+    deadline: u64,
+    session_ms: u32,
+}
+
+impl SessionTimer {
+    /// Starts a session, of which `silence` has already passed.
+    pub(super) fn start(now: u64, session_ms: u32, silence: Option<Silence>) -> Self {
+        let left_ms = session_ms.saturating_sub(silence.map_or(0, |silence| silence.ms));
+        Self { deadline: now + u64::from(left_ms), session_ms }
+    }
+
+    pub(super) fn is_expired(self, now: u64) -> bool {
+        self.deadline <= now
+    }
+
+    /// Returns the silence to store at the time `now`.
+    pub(super) fn silence(self, now: u64) -> Option<Silence> {
+        (self.halfway() <= now).then_some(Silence { ms: self.session_ms / 2 })
+    }
+
+    /// Returns the next time at which the session expires or its silence must be stored.
+    pub(super) fn due_ms(self, stored: Option<Silence>) -> u64 {
+        if stored.is_some() { self.deadline } else { self.halfway() }
+    }
+
+    fn halfway(self) -> u64 {
+        self.deadline.saturating_sub(self.session_ms.div_ceil(2).into())
+    }
+}
