@@ -8,7 +8,7 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use kontiki_storage::id::{NodeId, ReplicaId};
+use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::sync::watch;
 
 use crate::node::{NodeInner, RaftNode};
@@ -57,6 +57,20 @@ async fn fail_over(node: RaftNode, lost: NodeId) {
     }
 }
 
+impl RaftNode {
+    /// Tries to make this node the first leader of a shard that was just initialized. All of its
+    /// replicas vote for themselves, so the first one to campaign again wins.
+    pub async fn campaign_in_new_shard(&self, shard: ShardId) {
+        for _ in 0..ATTEMPTS * 2 {
+            let Some(shard) = self.shard(shard).filter(|it| it.role().leader.is_none()) else {
+                return;
+            };
+            shard.campaign().await;
+            tokio::time::sleep(ATTEMPT_INTERVAL + self.round_trips(2)).await;
+        }
+    }
+}
+
 fn led_by(shard: &Shard, node: NodeId) -> bool {
     shard.role().leader.is_some_and(|leader| leader.node() == node)
 }
@@ -69,4 +83,32 @@ fn is_candidate(shard: &Shard, lost: NodeId, attempt: usize) -> bool {
     voters.sort_unstable();
     let turn = usize::try_from(shard.id().0).unwrap_or(0) + attempt;
     !voters.is_empty() && voters[turn % voters.len()] == shard.replica()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use crate::Options;
+    use crate::tests::cluster::{Cluster, SHARD};
+
+    #[tokio::test]
+    async fn the_node_that_campaigns_leads_a_new_shard() {
+        let options = Options {
+            election_timeout_ms_min: 50_000,
+            election_timeout_ms_max: 60_000,
+            ..Options::default()
+        };
+        let (cluster, replicas) = Cluster::uninitialized(options).await;
+        // Without connections, each replica votes for itself.
+        cluster.nodes.iter().for_each(|node| node.set_peers(&BTreeMap::new()));
+        for node in &cluster.nodes {
+            node.initialize(SHARD, &replicas).await.unwrap();
+        }
+        cluster.connect();
+        while cluster.shard(1).role().leader.is_none() {
+            cluster.nodes[1].campaign_in_new_shard(SHARD).await;
+        }
+        assert_eq!(cluster.shard(1).role().leader, Some(replicas[1]));
+    }
 }

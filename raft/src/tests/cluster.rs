@@ -114,6 +114,13 @@ impl Cluster {
     }
 
     pub(crate) async fn new(options: Options) -> Self {
+        let (cluster, replicas) = Self::uninitialized(options).await;
+        cluster.nodes[0].initialize(SHARD, &replicas).await.unwrap();
+        until("a leader", || cluster.shard(0).role().ready).await;
+        cluster
+    }
+
+    pub(crate) async fn uninitialized(options: Options) -> (Self, [ReplicaId; 3]) {
         let disks = vec![Disk::new(), Disk::new(), Disk::new()];
         let mut cluster = Self { nodes: Vec::new(), disks, options, peers: BTreeMap::new() };
         let replicas = [1, 2, 3].map(|id| ReplicaId::new(NodeId(id), 1));
@@ -121,9 +128,7 @@ impl Cluster {
             cluster.start(index).await;
             cluster.nodes[index].create_replica(SHARD, *replica).await.unwrap();
         }
-        cluster.nodes[0].initialize(SHARD, &replicas).await.unwrap();
-        until("a leader", || cluster.shard(0).role().ready).await;
-        cluster
+        (cluster, replicas)
     }
 
     /// Starts a node from its disk, at a new address.
@@ -150,8 +155,7 @@ impl Cluster {
         } else {
             self.nodes.push(node);
         }
-        let running = self.nodes.iter().filter(|node| !node.0.admission.is_stopping());
-        running.for_each(|node| node.set_peers(&self.peers));
+        self.connect();
     }
 
     /// Stops a node as the worst power cut would: all its rows survive, and no unsynced payload.
@@ -161,6 +165,11 @@ impl Cluster {
         self.nodes[index].shutdown().await;
         // Its server keeps running, so the others must forget its address.
         self.peers.remove(&self.nodes[index].node());
+        self.connect();
+    }
+
+    /// Gives the running nodes the addresses of each other.
+    pub(crate) fn connect(&self) {
         let running = self.nodes.iter().filter(|node| !node.0.admission.is_stopping());
         running.for_each(|node| node.set_peers(&self.peers));
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, ControlShardResponse, status_response};
 use kontiki_raft::Status;
-use kontiki_state::catalog::{Command, NodeState, Placement, PlacementVersion};
+use kontiki_state::catalog::{Command, NodeState, Placement, PlacementVersion, plan};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
@@ -365,8 +365,9 @@ impl Cluster {
             tracing::warn!(%error, "failed to reconcile replicas; retrying");
             return;
         }
+        let preferred = self.with_catalog(plan::leader_preferences);
         for (shard, step) in steps {
-            if let Err(reason) = self.run_step(shard, step).await {
+            if let Err(reason) = self.run_step(shard, step, &preferred).await {
                 tracing::warn!(%shard, reason, "failed to reconcile a replica; retrying");
             }
         }
@@ -386,7 +387,12 @@ impl Cluster {
         }
     }
 
-    async fn run_step(&self, shard: ShardId, step: Step) -> Result<(), String> {
+    async fn run_step(
+        &self,
+        shard: ShardId,
+        step: Step,
+        preferred: &BTreeMap<ShardId, NodeId>,
+    ) -> Result<(), String> {
         let raft = &self.0.raft;
         let text = |error: kontiki_raft::ControlError| error.to_string();
         match step {
@@ -394,6 +400,11 @@ impl Cluster {
                 raft.create_replica(shard, replica).await.map_err(text)?;
                 if let Some(voters) = voters {
                     raft.initialize(shard, &voters).await.map_err(text)?;
+                    if preferred.get(&shard) == Some(&self.0.node) {
+                        // Otherwise the leader would move after `leader_keep_ms`, under load.
+                        let raft = raft.clone();
+                        tokio::spawn(async move { raft.campaign_in_new_shard(shard).await });
+                    }
                 }
                 Ok(())
             }
