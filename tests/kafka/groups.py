@@ -6,7 +6,6 @@ A member prints `has N` for its partitions, and `read VALUE` for each record.
 """
 
 import asyncio
-import os
 import signal
 import subprocess
 import sys
@@ -23,21 +22,12 @@ OPTIONS = {"bootstrap_servers": SERVERS, "auto_offset_reset": "earliest"}
 
 
 def kafka_python(name: str) -> None:
-    from kafka import ConsumerRebalanceListener, KafkaConsumer
+    from kafka import KafkaConsumer
 
-    # The listener has its own thread, so each line is a single write.
-    class Listener(ConsumerRebalanceListener):  # type: ignore[misc]
-        def on_partitions_revoked(self, revoked: Any) -> None:
-            os.write(1, b"has 0\n")
-
-        def on_partitions_assigned(self, assigned: Any) -> None:
-            os.write(1, b"has %d\n" % len(assigned))
-
-    consumer = KafkaConsumer(group_id=name, **OPTIONS)
-    consumer.subscribe([name], listener=Listener())
-    # kafka-python 3.0 can lose the result of a join during which `poll` times out.
-    for record in consumer:
-        os.write(1, b"read %s\n" % record.value)
+    consumer = KafkaConsumer(name, group_id=name, **OPTIONS)
+    while True:
+        batches = consumer.poll(500).values()
+        say(consumer, [record.value for batch in batches for record in batch])
 
 
 async def aiokafka(name: str) -> None:

@@ -24,7 +24,8 @@ pub struct GroupOptions {
     /// s. 0 ..= 10,000; default 512.
     pub held_max: usize,
     /// Time that the first members of a group wait for more members before partitions are assigned.
-    /// 0 ..= 60,000; default 100.
+    /// Below 300, a kafka-python leader may assign before it has the topics' metadata. 0 ..=
+    /// 60,000; default 300.
     pub first_wait_ms: u32,
     /// Time after its last commit at which a group without members is deleted, with its offsets. At
     /// least 1,000; default 604,800,000 (7 days).
@@ -43,7 +44,7 @@ impl Default for GroupOptions {
             session_max_ms: 1_800_000,
             session_ms: 45_000,
             held_max: 512,
-            first_wait_ms: 100,
+            first_wait_ms: 300,
             retention_ms: 7 * 24 * 3_600_000,
             gauges_max: 100,
         }
